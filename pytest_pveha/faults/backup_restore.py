@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
 
@@ -24,7 +24,7 @@ from pytest_pveha.handles.backup.restored_guests import UNUSED, TaskState
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.handles.guests.guest import Guest
-from pytest_pveha.handles.guests.guest_devices import boot_settings_in_backup, hardware
+from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import shared_lvm
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, LVM
@@ -401,8 +401,6 @@ class Choice:
     original: Original
     contents: Contents
     ejected: tuple[str, ...] = ()
-    present: Mapping[str, str] = field(default_factory=dict)
-    """The guest's settings now. A standby has none."""
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Return the copy that the fault makes."""
@@ -457,7 +455,7 @@ def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
     except SiteError as error:
         code = SITE_CHANGING if LOCKED.search(str(error)) else SITE_UNREADABLE
         raise refusal(code, f"what would be restored cannot be told, so nothing was made: {error}") from error
-    return Choice(guest, backup, copy, node, terms, before, contents, present=present)
+    return Choice(guest, backup, copy, node, terms, before, contents)
 
 
 def _of_first_site(observer: Observer, guest: Guest, planned_node: str) -> Choice:
@@ -547,7 +545,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         sum(sizes) if choice.backup.is_file else 0,
         tuple((job.id, job.excluded) for job in jobs if job.begins < ends),
         stated_size(site, choice.guest.sid) or 0,
-        boot_settings=tuple(sorted(boot_settings_in_backup(settings, choice.present).items())),
+        boot_settings=tuple(sorted(boot_settings(settings).items())),
     )
 
 

@@ -7,20 +7,28 @@ from typing import Final
 
 MEMORY: Final = "memory"
 CORES: Final = "number of cores"
+BOOT_VOLUME: Final = "boot volume"
+BOOT_VOLUME_SIZE: Final = "boot volume's size"
 
 
 def changed_settings(then: Mapping[str, str] | None, now: Mapping[str, str] | None) -> list[str]:
     """Return the names of the settings for which an earlier boot or trial says nothing; none if either is unknown."""
     if not then or not now:
         return []
-    changed = []
-    for name in sorted({*then, *now}):
-        old, new = then.get(name, ""), now.get(name, "")
-        # the forecast checks anew whether a larger guest fits on its recovery node
-        has_grown = name in (MEMORY, CORES) and _amount(new) >= _amount(old)
-        if old != new and not has_grown:
-            changed.append(name)
-    return changed
+    return [name for name in sorted({*then, *now}) if _matters(name, then.get(name, ""), now.get(name, ""))]
+
+
+def _matters(name: str, old: str, new: str) -> bool:
+    """Return whether a setting's change may change the boot. Runs before version 0.6 recorded no boot volume."""
+    if old == new:
+        return False
+    if name in (MEMORY, CORES):  # the forecast checks anew whether a larger guest fits on its recovery node
+        return _amount(new) < _amount(old)
+    if name == BOOT_VOLUME:  # a disk that moves to another storage may get any name there
+        return old.partition(":")[0] == new.partition(":")[0]
+    if name == BOOT_VOLUME_SIZE:  # Proxmox VE shrinks no disk, so a smaller one is another
+        return bool(old and new) and _amount(new) < _amount(old)
+    return True
 
 
 def _amount(value: str) -> float:

@@ -6,6 +6,8 @@ parse_property_string).
 
 from __future__ import annotations
 
+import re
+
 
 def options_of(setting: str) -> dict[str, str]:
     """Return the options by their names. A part without ``=`` is a name with an empty value."""
@@ -29,3 +31,9 @@ def main_value(setting: str, *names: str) -> str:
         if name in names:
             return value
     return ""
+
+
+def disk_size(text: str) -> int:
+    """Return the bytes of a drive's option ``size``; 0 if it has none."""
+    size = re.fullmatch(r"(?P<number>\d+(?:\.\d+)?)(?P<unit>[KMGT]?)", text)
+    return int(float(size["number"]) * 1024 ** " KMGT".index(size["unit"] or " ")) if size else 0

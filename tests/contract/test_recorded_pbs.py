@@ -65,10 +65,10 @@ def test_server_and_cluster_list_the_same_backups(there: str, here: str, states:
     assert all(one.key and one.size > 2**30 and one.verified for one in snapshots)
 
 
-def test_a_container_is_known_by_its_address_or_its_name() -> None:
+def test_a_container_is_known_by_its_address() -> None:
     contents = storage("ct-config").contents(storage("content").every("pve1")[0], "pve1")
     name, nic = {"hostname": "mail"}, {"net0": "name=eth0,hwaddr=BC:24:11:00:00:01"}
-    assert [contents.is_of_another(contents.settings | new) for new in (name, nic, name | nic)] == [False, False, True]
+    assert [contents.is_of_another(contents.settings | new) for new in (name, nic, name | nic)] == [False, True, True]
 
 
 @pytest.mark.parametrize(

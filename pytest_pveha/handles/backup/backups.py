@@ -24,6 +24,8 @@ from pytest_pveha.inventory.storage import Backup as Block
 from pytest_pveha.passes import is_planning, once_per_plan
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import identity
+from pytest_pveha.terms.replaced_guests import is_replaced
+from pytest_pveha.terms.system import identity_of
 
 KEYS = "/etc/pve/priv/storage"
 """PVE stores the keys of encrypted backups here, as ``STORAGE.enc``."""
@@ -92,11 +94,14 @@ class Contents:
         return self.settings.get("template") == "1"
 
     def is_of_another(self, guest: Mapping[str, str]) -> bool:
-        """Return whether it is of another guest than the one with this configuration: by its uid, else by its marks.
+        """Return whether it is of another guest than the one with this configuration.
 
         A backup is named only by a number, which another cluster or an earlier guest may have used too.
+        Clones of one template share their other marks, so those count only if the identity doesn't differ.
         A uid that is younger than the backup proves nothing, because an older node may have dropped the earlier one.
         """
+        if is_replaced(identity_of(self.settings), identity_of(guest)):
+            return True
         (saved, _), (uid, since) = (identity(one.get("meta", "")) for one in (self.settings, guest))
         if saved and uid and (saved == uid or since < self.taken):
             return saved != uid

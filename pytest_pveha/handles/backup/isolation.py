@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.property_strings import main_value, options_of
+from pytest_pveha.terms.property_strings import disk_size, main_value, options_of
 
 _CARD = re.compile(r"net\d+")
 _MAC = r"(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}"
@@ -30,7 +30,6 @@ _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp)\d+|rootfs")
 _OWNER = re.compile(r"[^:/]+:(?:.*/)?(?:vm|base|subvol|basevol)-(?P<number>\d+)-[^/]+")
 """A volume's own name has its owner's number. A linked clone's id has its base first (pve-storage, parse_volname)."""
 _CLOUD_INIT = re.compile(r".*[:/](?:vm-\d+-)?cloudinit(?:\.\w+)?")
-_SIZE = re.compile(r"(?P<number>\d+(?:\.\d+)?)(?P<unit>[KMGT]?)")
 _OFF = ("0", "no", "off", "false")
 EMPTY_DRIVE = "none,media=cdrom"
 _DEFAULT_MIB = 512
@@ -111,8 +110,7 @@ def new_volumes(settings: Mapping[str, str], saved: Collection[str]) -> list[int
     A container gets a new volume for every mount point, saved or not (pve-container 6.1.10, API2/LXC.pm).
     """
     drives = (options for key, (_, options) in _drives(settings).items() if key in saved or "rootfs" in settings)
-    sizes = (_SIZE.fullmatch(options.get("size", "")) for options in drives)
-    return [int(float(size["number"]) * 1024 ** " KMGT".index(size["unit"] or " ")) if size else 0 for size in sizes]
+    return [disk_size(options.get("size", "")) for options in drives]
 
 
 def configured_memory(settings: Mapping[str, str]) -> int:

@@ -11,11 +11,10 @@ from typing import NamedTuple
 
 from pytest_pveha.handles.guests.guest_paths import HostPath, host_paths, passed_through
 from pytest_pveha.handles.nodes.processor_types import inherited_features, needed_features
-from pytest_pveha.terms.boot_settings import CORES, MEMORY
-from pytest_pveha.terms.property_strings import main_value, options_of
-from pytest_pveha.terms.replaced_guests import is_replaced
+from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, CORES, MEMORY
+from pytest_pveha.terms.property_strings import disk_size, main_value, options_of
 from pytest_pveha.terms.site_size import MOST_GUESTS
-from pytest_pveha.terms.system import System
+from pytest_pveha.terms.system import System, identity_of
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide)\d+|rootfs")
@@ -264,18 +263,16 @@ def boot_settings(config: Mapping[str, str]) -> dict[str, str]:
     settings["NIC model"] = _sorted_list(nic.model for nic in nics(config).values())
     settings["disconnected NICs"] = _sorted_list(key for key, nic in nics(config).items() if nic.is_link_down)
     settings["hook script"] = config.get("hookscript", "")
+    settings |= _boot_volume(config)
     return {name: value for name, value in settings.items() if value}
 
 
-def boot_settings_in_backup(saved: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str]:
-    """Return the backup's ``boot_settings``. They differ from the guest's if it may be of a predecessor.
-
-    A new clone of the same template has the same hardware, but its disk may hold another system.
-    """
-    settings, identity = boot_settings(saved), _system(saved).identity
-    if is_replaced(identity, _system(present).identity):
-        settings["MAC address" if "rootfs" in saved else "SMBIOS UUID"] = identity
-    return settings
+def _boot_volume(config: Mapping[str, str]) -> dict[str, str]:
+    disk = boot_disk(config)
+    if disk is None:
+        return {}
+    size = disk_size(option(config, disk.key, "size"))
+    return {BOOT_VOLUME: disk.volume, BOOT_VOLUME_SIZE: str(size) if size else ""}
 
 
 def _container_settings(config: Mapping[str, str]) -> dict[str, str]:
@@ -350,9 +347,8 @@ def _gateways(config: Mapping[str, str]) -> Iterator[tuple[str, str]]:
 
 def _system(config: Mapping[str, str]) -> System:
     if "rootfs" in config:
-        return System(option(config, "net0", "hwaddr").lower())
-    uuid = option(config, "smbios1", "uuid").lower()
-    return System(uuid, linux=config.get("ostype") == "l26", uefi=config.get("bios") == "ovmf")
+        return System(identity_of(config))
+    return System(identity_of(config), linux=config.get("ostype") == "l26", uefi=config.get("bios") == "ovmf")
 
 
 def option(config: Mapping[str, str], key: str, name: str, default: str = "") -> str:

@@ -116,12 +116,12 @@ def test_backups_of_another_guest_with_the_same_number_do_not_count(foreign: int
     assert [one[0] for one in found(RECENT, observer_of(world, FIRST, THIRD))] == [code, "backup-of-another-guest"]
 
 
-@pytest.mark.parametrize("kept", ["smbios1", "meta"])
-def test_one_common_mark_makes_a_backup_the_guests_own(kept: str) -> None:
+@pytest.mark.parametrize(("kept", "codes"), [("smbios1", []), ("meta", ["no-backup", "backup-of-another-guest"])])
+def test_the_uuid_makes_a_backup_the_guests_own_and_a_templates_creation_time_does_not(kept: str, codes: Any) -> None:
     world = split()
     for snapshot in world.pbs.snapshots:
         snapshot.config = snapshot.config | STRANGER | {kept: snapshot.config[kept]}
-    assert found(RECENT, observer_of(world, FIRST)) == []
+    assert [finding[0] for finding in found(RECENT, observer_of(world, FIRST))] == codes
 
 
 def test_a_guest_may_have_a_backup_behind_those_that_were_searched() -> None:

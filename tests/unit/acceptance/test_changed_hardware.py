@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.acceptance.requirements import restore_test
-from pytest_pveha.handles.guests.guest_devices import boot_settings, boot_settings_in_backup, hardware
-from pytest_pveha.terms.boot_settings import changed_settings
+from pytest_pveha.handles.backup.backups import Contents
+from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
+from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, changed_settings
 from pytest_pveha.terms.completeness import State
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_changing_site import web_now
@@ -16,6 +17,7 @@ __all__ = ["spared"]
 
 DISK, NIC = "nas:vm-102-disk-0", "virtio=BC:24:11:00:00:01,bridge=vmbr0"
 VM = {"scsi0": DISK, "scsi1": "nas:vm-102-disk-1", "net0": NIC, "memory": "2048", "cores": "2"}
+SIZED = VM | {"scsi0": f"{DISK},size=32G"}
 CONTAINER = {"rootfs": DISK, "features": "nesting=1,keyctl=1"}
 OLD, NEW = boot_settings(VM), boot_settings(VM | {"cpu": "host"})
 
@@ -27,7 +29,12 @@ OLD, NEW = boot_settings(VM), boot_settings(VM | {"cpu": "host"})
         (VM, {"cpu": "kvm64,flags=+aes", "machine": "pc-i440fx-9.0"}, ["CPU type", "machine type"]),
         (VM, {"bios": "ovmf", "efidisk0": f"{DISK},pre-enrolled-keys=1"}, ["Secure Boot", "firmware"]),
         (VM, {"ostype": "win11", "tpmstate0": DISK}, ["OS type", "TPM"]),
-        (VM, {"scsihw": "pvscsi", "boot": "order=scsi1"}, ["boot disk", "disk controller"]),
+        (VM, {"scsihw": "pvscsi", "boot": "order=scsi1"}, ["boot disk", "boot volume", "disk controller"]),
+        (VM, {"scsi0": "nas:vm-102-disk-2", "unused0": DISK}, ["boot volume"]),
+        (SIZED, {"scsi0": "ceph:vm-102-disk-0,size=3584M"}, ["boot volume's size"]),
+        (SIZED, {"scsi0": "files:102/vm-102-disk-1.qcow2,size=32G", "unused0": DISK}, []),
+        (SIZED, {"scsi0": f"{DISK},size=1T", "scsi1": "nas:vm-102-disk-2"}, []),
+        (CONTAINER, {"rootfs": "nas:vm-102-disk-1"}, ["boot volume"]),
         (VM, {"scsi0": f"{DISK},iothread=1", "net0": f"{NIC},queues=4"}, ["I/O thread", "multiqueue"]),
         (VM, {"net1": "e1000,bridge=vmbr0", "hostpci0": "mapping=gpu"}, ["NIC model", "devices"]),
         (VM, {"args": "-no-hpet", "hookscript": "nas:snippets/a"}, ["QEMU arguments", "hook script"]),
@@ -49,17 +56,24 @@ def test_which_edits_change_the_hardware(config: dict[str, str], edit: dict[str,
     assert changed_settings(boot_settings(config), boot_settings(config | edit)) == changed
 
 
+def test_a_run_that_recorded_no_boot_volume_still_counts() -> None:
+    now = boot_settings(SIZED)
+    then = {name: value for name, value in now.items() if name not in (BOOT_VOLUME, BOOT_VOLUME_SIZE)}
+    assert changed_settings(then, now) == []
+
+
 @pytest.mark.parametrize(
-    ("saved", "present", "changed"),
+    ("saved", "present", "is_foreign"),
     [
-        (VM | {"smbios1": "uuid=a"}, VM | {"smbios1": "uuid=b"}, ["SMBIOS UUID"]),
-        (VM | {"smbios1": "uuid=a"}, VM | {"smbios1": "uuid=A"}, []),
-        (VM, VM | {"smbios1": "uuid=b"}, []),
-        (CONTAINER | {"net0": "hwaddr=BC:24:11:00:00:01"}, CONTAINER | {"net0": "hwaddr=02:00"}, ["MAC address"]),
+        (VM | {"smbios1": "uuid=a"}, VM | {"smbios1": "uuid=b"}, True),
+        (VM | {"smbios1": "uuid=a"}, VM | {"smbios1": "uuid=A"}, False),
+        (VM, VM | {"smbios1": "uuid=b"}, False),
+        (CONTAINER | {"net0": "hwaddr=BC:24:11:00:00:01"}, CONTAINER | {"net0": "hwaddr=02:00"}, True),
     ],
 )
-def test_the_backup_of_a_predecessor_times_no_boot(saved, present, changed) -> None:
-    assert changed_settings(boot_settings_in_backup(saved, present), boot_settings(present)) == changed
+def test_the_backup_of_a_predecessor_is_another_guests(saved, present, is_foreign) -> None:
+    of_template = {"meta": "ctime=1", "hostname": "worker"}
+    assert Contents(saved | of_template).is_of_another(present | of_template) == is_foreign
 
 
 @pytest.mark.parametrize(
