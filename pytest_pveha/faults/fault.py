@@ -337,6 +337,11 @@ class Fault(ABC):
     def reach(self) -> Reach:
         """The nodes, guests, votes and OSDs that the fault takes away."""
 
+    @property
+    def may_move_guests(self) -> bool:
+        """Whether HA may migrate running guests because of this fault. Otherwise healing undoes no migration."""
+        return bool(self.reach.nodes or self.reach.guests.emptied) or self.effect is Effect.MOVE
+
     def beyond(self, consent: Consent) -> str:
         """Return why the fault exceeds a consent that grants its family and target; empty if it doesn't."""
         return ""

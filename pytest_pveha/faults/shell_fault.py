@@ -77,6 +77,11 @@ class ShellFault(Fault):
             return Reach(frozenset({self.node}))
         return Reach(frozenset(), costs_membership=False)
 
+    @property
+    def may_move_guests(self) -> bool:
+        """We don't know what its commands do."""
+        return True
+
     def preflight(self, observer: Observer) -> None:
         """Refuse the fault unless the node can start each command, and is healthy now."""
         problem = self._unusable_command(observer)

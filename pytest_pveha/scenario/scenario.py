@@ -9,7 +9,6 @@ from typing import TypeVar
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
-from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import GRACE, DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
@@ -562,7 +561,7 @@ class Scenario:
                 self._objectives.settle,
                 self._without_ha,
                 may_relocate=may_relocate,
-                keeps_migrations=self._session.kinds == {GuestRestored.kind},
+                keeps_migrations=not self._session.may_have_moved_guests,
             )
 
         if self._session.unhealed:

@@ -100,8 +100,8 @@ class FaultSession:
         """The faults whose heal couldn't be confirmed. They make even a site that looks healthy dirty."""
         self.touched = False
         """Whether a fault of this session is on the register, so that the site must be compared and healed."""
-        self.kinds: set[str] = set()
-        """The kinds of these faults."""
+        self.may_have_moved_guests = False
+        """Whether any of these faults can make HA migrate a guest."""
 
     def close(self) -> None:
         """Stop monitoring the cluster, at the end of the test."""
@@ -155,7 +155,7 @@ class FaultSession:
 
         # the undo is on disk before anything changes
         self.touched = True
-        self.kinds.add(fault.kind)
+        self.may_have_moved_guests |= fault.may_move_guests
         self._register.opened()
         outer_incident = observer.incident.begin()
         observer.write(FaultPlan.KIND, plan)

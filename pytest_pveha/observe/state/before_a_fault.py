@@ -16,7 +16,7 @@ from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
-from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind
+from pytest_pveha.terms.tasks import MIGRATIONS, STARTS, ChangeKind
 
 QUEUED = 3 * ha_timers.ROUND
 """Seconds for which HA may not have begun a migration that somebody has requested."""
@@ -64,9 +64,12 @@ def remember_migrations(observer: Observer, found: Snapshot, now: Snapshot) -> N
         was = Placement.of(place)
         if was.state != "running" or not _runs_where_ha_wants(now, sid) or now.guests[sid] == place:
             continue
+        if sid in observer.requested:  # the test has moved it itself, or HA has at a start that we asked for
+            continue
         tasks = read_tasks(observer.site, observer.undisturbed_until.get((sid, place), observer.opened))
         own = [task for task in tasks if (task.id, task.node) == (GuestId.of(sid).number, was.node)]
-        if any(task.type in MIGRATIONS and not task.failed for task in own):
+        was_relocated = any(task.type in STARTS and task.failed for task in own)  # our fault may have caused that
+        if not was_relocated and any(task.type in MIGRATIONS and not task.failed for task in own):
             placed[sid] = now.guests[sid]
     if placed:
         _remember(observer, placed, {}, observer.site.clock.now().utc / SECOND)

@@ -196,6 +196,17 @@ def dhcp_gives_an_address_meanwhile(site: Site) -> None:
     site.every(40.0, look)
 
 
+@defect("a script moves a VM with ha-manager when a corosync link is lost")
+def balances_meanwhile(site: Site) -> None:
+    def look() -> None:
+        first, second, third = site.nodes
+        guest = site.guests[0]
+        if not site.world.network.link_up(first, second, 0) and guest.config_node == first.name:
+            site.world.crm_command(first.name, f"migrate {guest.sid} {third.name}")
+
+    site.every(40.0, look)
+
+
 @defect("guests answer in 40 to 200 ms, at random")
 def answers_vary(site: Site) -> None:
     luck = Random(3)

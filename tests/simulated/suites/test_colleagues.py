@@ -122,6 +122,18 @@ def test_a_new_dhcp_address_is_no_downtime() -> None:
     assert {claim["low"] for claim in claims} == {0}
 
 
+@pytest.mark.slow
+def test_a_balancers_migration_stays_if_the_fault_moves_no_guest() -> None:
+    guests = [{"id": "vm:101", "tier": "silver"}]
+    with whole_run.place() as here:
+        defects = [colleagues.planted(here.folder, "balances_meanwhile")]
+        inventory = here.inventory({"guests": guests}, guests=[], links=2, defects=defects)
+        suite = whole_run.ROOT / "suites" / "quorum" / "test_link_loss.py"
+        outcome = whole_run.run(inventory, here, "-k", "everywhere and 0", suites=suite)
+    assert outcome.exit_code == 0, outcome.output
+    assert sum(event["kind"] == "guest_migrated" for event in outcome.truth) == 1
+
+
 @pytest.mark.proof
 @pytest.mark.parametrize("name", ["test_power_loss.py", "test_hang.py"])
 def test_answers_whose_times_vary_are_timed_longer(name: str) -> None:

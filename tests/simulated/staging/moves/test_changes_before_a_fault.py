@@ -7,6 +7,10 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.faults.catalogue import Faults
+from pytest_pveha.faults.fault import Fault
+from pytest_pveha.faults.power import PowerCut
+from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.faults.shell_fault import ShellFault
 from pytest_pveha.logbook.kinds import FaultPlan, Note, SnapshotLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.at_the_end import compare
@@ -49,6 +53,33 @@ def test_a_migration_without_a_request_stays_if_no_fault_can_have_caused_it(keep
     heal_site(night.observer, found, 300, keeps_migrations=keeps_migrations)
     heal_site(healer(night, "pveha heal"), found, 300)
     assert night.where(101) == node
+
+
+@pytest.mark.parametrize("cause", ["a failed start", "our request"])
+def test_a_migration_that_we_may_have_caused_is_undone(cause: str) -> None:
+    night, found = night_with()
+    if cause == "our request":
+        night.observer.requested.add("vm:101")
+    else:
+        start = night.world.open_task(night.world.nodes["pve1"], "qmstart", "101", "root@pam")
+        night.world.close_task(start, "start failed")
+    night.world.crm_command("pve1", "migrate vm:101 pve3")
+    night.site.clock.sleep(25)
+    heal_site(night.observer, found, 300, keeps_migrations=True)
+    assert night.where(101) == "pve1"
+
+
+@pytest.mark.parametrize(
+    ("fault", "may_move"),
+    [
+        (ServiceStopped(HOME, "pvestatd", 1), False),
+        (ServiceStopped(HOME, "corosync", 1), True),
+        (PowerCut(HOME), True),
+        (ShellFault(HOME, "true", "true", resets_node=False), True),
+    ],
+)
+def test_only_some_faults_can_make_guests_migrate(fault: Fault, may_move: bool) -> None:
+    assert fault.may_move_guests is may_move
 
 
 def in_a_test(night: Night, line: FaultPlan | Note) -> None:
