@@ -92,7 +92,7 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     if any(needed.kind is Kind.NODE and needed.way is None for needed in due):
         yield NextStep("The inventory doesn't have the cluster's nodes. Bring it up to date:", (commands.init(),))
         return
-    if site.runs and site.runs[-1].outcome is Outcome.DIRTY:
+    if site.runs and site.runs[-1].outcome is Outcome.DIRTY and not site.runs[-1].is_healed:
         yield NextStep("The last run left something broken. Repair that first:", (commands.heal(),))
     yield from _waivers_of_deleted_tests(site)
     waiting = [needed for needed in due if needed.way is None and needed.remedy]

@@ -209,7 +209,7 @@ def _come_back(status: Status) -> rows.Forecasts | None:
 def _row(site: Evidence, result: Result) -> rows.ResultRow:
     return rows.ResultRow(
         id=result.id,
-        verdict=result.outcome,
+        verdict=Outcome.INCONCLUSIVE if result.stored.get("without_fault") else result.outcome,
         reason=result.reason,
         code=result.cause.code if result.cause else "",
         findings=[finding for finding in result.findings if finding.counts],

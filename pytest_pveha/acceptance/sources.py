@@ -27,6 +27,7 @@ from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import GateCheck, RecoveryTimes, TakeoverTurn
+from pytest_pveha.logbook.later_heals import was_healed
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history import history
 from pytest_pveha.results.history.entry import HistoryEntry
@@ -58,12 +59,15 @@ class SourceRun:
     """The journal's first line, with the site's snapshot. After ``pveha update``, with the new versions."""
     as_sealed: SourceRun | None = None
     """The same run with its sealed verdict, if this one was judged by corrected limits."""
+    is_healed: bool = False
+    """Whether it left the site dirty, and a heal has repaired that since."""
 
     @classmethod
     def read(cls, site: Path, entry: HistoryEntry) -> SourceRun:
         path = site / entry.folder
         verdict = mapping(json.loads((path / "verdict.json").read_bytes())) if entry.sealed else {}
-        return cls(path, entry, verdict, {**opening(path), **mapping(verdict.get("updated_software"))})
+        run = cls(path, entry, verdict, {**opening(path), **mapping(verdict.get("updated_software"))})
+        return replace(run, is_healed=was_healed(path)) if run.outcome is Outcome.DIRTY else run
 
     @property
     def id(self) -> str:
@@ -408,7 +412,10 @@ class Result:
         """Return what is left of a dirty result after the site's repair; None if nothing is.
 
         A step keeps its other findings. A test has failed if it had injected its fault, and is unclear otherwise.
+        A built-in one changes nothing before its fault, so it then only hasn't run.
         """
+        if self.stored.get("without_fault") and not is_own(self.id):
+            return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, "the site needed a repair before its fault")
         findings = [finding for finding in self.findings if finding.verdict != Outcome.DIRTY]
         if "::" in self.id:
             headline = "the site needed a repair after this test"

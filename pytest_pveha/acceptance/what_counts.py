@@ -188,7 +188,7 @@ class Evidence:
         last_fault = max((run.folder for run in self.runs if run.entry.targets and not run.watched), default="")
         for run in self.runs:
             if not run.watched:
-                history.add(run, is_healed=run.folder < last_fault)
+                history.add(run, is_healed=run.is_healed or run.folder < last_fault)
         history.finish(outdated_reasons(self.inventory))
         return history
 
@@ -196,7 +196,7 @@ class Evidence:
     def tests(self) -> SiteResults:
         history, found = self._history, SiteResults(selected=self._history.selected)
         found.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
-        found.earlier |= dict.fromkeys(history.healed, "the site was healed before a later run")
+        found.earlier |= dict.fromkeys(history.healed, "the site was healed")
         found.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
         for name in sorted({*history.results, *history.excused, *history.absent}):
             results, why = history.results.get(name, []), ""

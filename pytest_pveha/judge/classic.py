@@ -225,12 +225,17 @@ def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutc
     if not main:
         related = [test for test in related if test["verdict"] != "accepted"]
 
-    counted = sorted([*main, *related], key=lambda test: verdicts.WORST_FIRST.index(test["verdict"]))
+    counted = sorted([*main, *related], key=lambda test: verdicts.WORST_FIRST.index(_about_its_fault(test)))
     if not counted:
         return _left_out(classic, own)
     worst = counted[0]
     note = _caveat(classic, counted, own) if worst["verdict"] == "accepted" else worst["reason"]
-    return ClassicOutcome(classic, worst["verdict"], tuple(counted), _main_claim(classic, main), note)
+    return ClassicOutcome(classic, _about_its_fault(worst), tuple(counted), _main_claim(classic, main), note)
+
+
+def _about_its_fault(test: Mapping[str, Any]) -> str:
+    """Return the test's verdict. One that met a dirty site before its fault hasn't failed."""
+    return "inconclusive" if test.get("without_fault") else str(test["verdict"])
 
 
 def _main_tests(classic: Classic, own: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:

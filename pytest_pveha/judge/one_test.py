@@ -31,7 +31,7 @@ from pytest_pveha.terms.durations import VAGUE
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.left_out import RULED_OUT
 from pytest_pveha.terms.levels import Levels
-from pytest_pveha.terms.verdicts import worst
+from pytest_pveha.terms.verdicts import is_test, worst
 
 WITH_LEVELS: Final = 5
 """The first version of the rules for judging in which a finding can be a warning."""
@@ -85,6 +85,8 @@ class TestVerdict:
     """Whether it is a site's own test that measured a test guest instead of an application."""
     notes: tuple[str, ...] = ()
     """What a site's own test didn't show of production guests, whatever its title promises."""
+    without_fault: bool = False
+    """Whether it is dirty, although it injected no fault and rejected nothing. It then says nothing about its fault."""
 
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
@@ -120,6 +122,7 @@ class TestVerdict:
             "means": list(self.means),
             "stand_in": self.stand_in,
             "notes": list(self.notes),
+            "without_fault": self.without_fault,
             "content_checked": self.content_checked,
             "content_checks": list(self.content_checks),
             "takeovers": [turn.to_json() for turn in self.takeovers],
@@ -177,10 +180,18 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
         content_checked=content_checked(test),
         content_checks=content_checks(test),
         takeovers=tuple(test.turns),
+        without_fault=_is_dirty_without_fault(test, findings),
     )
     if notes:
         verdict = replace(verdict, title=f"{verdict.title} ({' '.join(notes)})", notes=tuple(notes))
     return _with_test_guests_marked(verdict, test, test_guests)
+
+
+def _is_dirty_without_fault(test: TestFacts, findings: Sequence[Finding]) -> bool:
+    """Return whether the site needed a repair before the test's fault, as when guests couldn't return from a node."""
+    if not is_test(test.id) or any(fault.was_injected for fault in test.faults):
+        return False
+    return _verdict_of(findings) == "dirty" and not causes_of("rejected", findings)
 
 
 def _why_nothing_is_proven(test: TestFacts) -> list[Finding]:

@@ -299,6 +299,7 @@ def _test() -> dict[str, Any]:
             "means": {"type": "array", "items": _TEXT},
             "stand_in": {"type": "boolean"},
             "notes": _TEXTS,
+            "without_fault": {"type": "boolean"},
             "content_checked": {"type": "boolean"},
             "content_checks": _TEXTS,
             "forecasts": {"type": "array", "items": _forecast()},
@@ -318,6 +319,7 @@ def _test() -> dict[str, Any]:
             "content_checks",
             "stand_in",
             "notes",
+            "without_fault",
         ),
     )
 

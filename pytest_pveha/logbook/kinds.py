@@ -334,6 +334,8 @@ class Note(LineData):
     """The error in spite of which the run went on. ``text`` says what followed from it."""
     unhealed: Omitted[bool] = False
     """Whether healing has failed outside a test, as at the end of the run. That makes the run dirty."""
+    healed: Omitted[bool] = False
+    """Whether a heal after the run has undone all that the run left."""
 
 
 # --- tests ------------------------------------------------------------------------------------------------------------

@@ -11,8 +11,8 @@ from typing import Final
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import EvidenceError, Unrecorded
-from pytest_pveha.logbook.journal import Journal, Line, read
-from pytest_pveha.logbook.kinds import RunClose
+from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
+from pytest_pveha.logbook.kinds import Note, RunClose
 from pytest_pveha.terms.sealed import CHANGES, JOURNAL, is_sealed
 
 HEALS: Final = "heals"
@@ -36,6 +36,14 @@ def read_with_heals(run_dir: Path) -> list[Line]:
     if lines and heals.exists():
         lines += read(heals, tolerant_tail=True, after=lines[-1])
     return lines
+
+
+def was_healed(run_dir: Path) -> bool:
+    """Return whether a heal has undone all that the run left. A heal whose lines can't be read doesn't count."""
+    try:
+        return any(note.healed for _, note in of_kind(read_with_heals(run_dir), Note))
+    except EvidenceError:
+        return False
 
 
 def changes_of_heals(run_dir: Path) -> Path:

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
-from pytest_pveha.results.report import words
+from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.badges import WARNING, Badge, badge
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
@@ -108,7 +108,8 @@ def _tests(run: StoredRun, owner: str, due: str) -> Iterator[Problem]:
 
 def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner: str, due: str) -> Problem:
     word, names = cause.verdict, run.environment.guests
-    label, observation = badge(word).text.capitalize(), words.named(tests[0].reason, names)
+    result = badge(results.UNCLEAR if all(test.without_fault for test in tests) else word)
+    label, observation = result.text.capitalize(), words.named(tests[0].reason, names)
     if cause.code == WAIVED.name:
         label, observation = "Waived", cause.fields.get("why") or observation
         owner, due = cause.fields.get("owner") or owner, cause.fields.get("until") or due
@@ -118,7 +119,7 @@ def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner
     ids = tuple(test.id for test in tests)
     return Problem(
         severity=_SEVERITY.get(word, "low"),
-        badge=badge(word),
+        badge=result,
         title=f"{label}: {title}",
         observation=observation,
         impact=_impact(word, ids, run.verdict),

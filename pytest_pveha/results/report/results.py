@@ -105,7 +105,7 @@ def _warning(claims: Iterable[Claim]) -> str:
 
 
 def word_of_test(test: JudgedTest) -> str:
-    return word_of(test.verdict, caveat(test))
+    return UNCLEAR if test.without_fault else word_of(test.verdict, caveat(test))
 
 
 def word_of(verdict: str, lacking: str) -> str:

@@ -64,6 +64,7 @@ class JudgedTest(Shape):
     """How its node lost power, such as ``bmc``."""
     stand_in: bool = False
     notes: Sequence[str] = ()
+    without_fault: bool = False
     forecasts: Sequence[FaultForecast] = ()
     caveat: str = ""
     """What it didn't prove although it is accepted. This isn't stored: ``read`` asks ``judge.caveats``."""

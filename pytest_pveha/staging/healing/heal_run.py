@@ -176,7 +176,7 @@ def _heal_all(
     for name, fired in dead_men.clear().items():
         record_fired(observer.write, name, fired)
     observer.questions.clear()
-    Note("the site is as it was found again").write_to(observer.write)
+    Note("the site is as it was found again", healed=True).write_to(observer.write)
 
 
 def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, accept: bool, unhealed: bool) -> None:

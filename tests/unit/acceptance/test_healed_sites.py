@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pytest_pveha.clock import LiveClock
 from pytest_pveha.judge.endings import DIRTY
+from pytest_pveha.logbook.kinds import Note
+from pytest_pveha.logbook.later_heals import open_for_healing
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.move_harm import CRASHED
 from tests.unit.acceptance.conftest import POWER, Lab
@@ -15,10 +19,10 @@ LEFT = DIRTY(message="the site is DIRTY: vm:102 isn't back on pve2")
 HARM = CRASHED("vm:102", source="pve1", target="pve2")
 
 
-def leave_dirty(lab: Lab, test: str, *findings: Finding, injects: bool) -> None:
+def leave_dirty(lab: Lab, test: str, *findings: Finding, injects: bool, **stored: Any) -> Path:
     entry: dict[str, Any] = {"id": test, "title": "", "verdict": "dirty", "reason": LEFT.text, "phases": []}
-    entry |= {"findings": [finding.to_json() for finding in (LEFT, *findings)], "claims": []}
-    lab.run(test=POWER if injects else None, judged={"tests": [entry]})
+    entry |= {"findings": [finding.to_json() for finding in (LEFT, *findings)], "claims": [], **stored}
+    return lab.run(test=POWER if injects else None, judged={"verdict": "dirty", "tests": [entry]})
 
 
 def open_results(lab: Lab) -> list[tuple[str, str]]:
@@ -49,3 +53,16 @@ def test_a_test_that_met_a_dirty_site_before_its_fault_has_not_failed(lab: Lab) 
     leave_dirty(lab, other, injects=False)
     lab.run()
     assert open_results(lab) == [(other, "inconclusive")]
+
+
+@pytest.mark.parametrize(("injects", "verdict"), [(True, "rejected"), (False, "not proven")])
+def test_a_heal_that_succeeds_ends_the_dirty_state_without_a_run(lab: Lab, injects: bool, verdict: str) -> None:
+    def after(note: Note) -> tuple[str, str]:
+        with open_for_healing(folder, LiveClock(), by="pveha heal") as journal:
+            note.write_to(journal.write)
+        first_step = lab.combined().completeness.steps[0]
+        return lab.status().verdict, first_step.commands[0].split()[1]
+
+    folder = leave_dirty(lab, POWER, injects=injects, without_fault=not injects)
+    assert after(Note("vm:102 could not be moved")) == ("dirty", "heal")
+    assert after(Note(healed=True)) == (verdict, "run")
