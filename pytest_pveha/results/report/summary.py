@@ -450,7 +450,7 @@ def _facts(verdict: StoredVerdict, environment: Environment) -> dict[str, str]:
     if environment.rendered_again:
         signature += "; this copy is not sealed"
     facts = {
-        "Date": words.moment(verdict.started),
+        "Date": words.on_site_clock(verdict.started, simulated=verdict.simulated),
         "Duration": "" if verdict.seconds is None else durations.length(verdict.seconds),
         "Operator": environment.operator,
         "Change ticket": environment.ticket,

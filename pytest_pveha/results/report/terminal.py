@@ -153,7 +153,7 @@ def _on_one_line(lines: Iterable[Styled]) -> list[Styled]:
 def heading(run: StoredRun) -> str:
     """Return which run this is."""
     verdict = run.verdict
-    about = [f"run {verdict.run}", words.moment(verdict.started)]
+    about = [f"run {verdict.run}", words.on_site_clock(verdict.started, simulated=verdict.simulated)]
     if verdict.seconds is not None:
         about.append(durations.length(verdict.seconds))
     if run.environment.ticket:

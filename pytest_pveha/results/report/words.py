@@ -85,6 +85,11 @@ def moment(text: str | None) -> str:
     return f"{at.day} {_MONTHS[at.month - 1]} {at.year}, {at:%H:%M:%S} UTC"
 
 
+def on_site_clock(text: str | None, *, simulated: bool) -> str:
+    """Return a moment of the journal. A simulated site has its own date, which differs from that of the record."""
+    return f"{moment(text)} (virtual time)" if simulated else moment(text)
+
+
 def between(started: str | None, finished: str | None) -> float | None:
     """Return the seconds between two UTC moments; None if one is missing or invalid."""
     try:

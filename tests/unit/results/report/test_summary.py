@@ -57,7 +57,8 @@ def test_who_ran_what_when() -> None:
     """Site, date, operator and change ticket are there; what the run doesn't know is empty."""
     short = summary(samples.run()[0], ticket="CHG-7")
     assert short.subject == "High availability test of sim-3node"
-    assert list(short.facts.values())[:4] == ["2 January 2026, 08:00:00 UTC", "41 min 12 s", "Jo Fischer", "CHG-7"]
+    date = "2 January 2026, 08:00:00 UTC (virtual time)"
+    assert list(short.facts.values())[:4] == [date, "41 min 12 s", "Jo Fischer", "CHG-7"]
     assert "Change ticket" not in summarise(StoredRun.read(samples.run()[0])).facts
 
 

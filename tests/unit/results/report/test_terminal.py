@@ -31,7 +31,8 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
     verdict["tests"][2] |= samples.ended(samples.found("vm:105 is lost", remedy="find it"))
     environment |= {"ticket": "CHG-7", "next": [{"text": "Repeat it:", "commands": ["pveha run lab.yml"]}]}
     assert summary_lines(StoredRun.read(verdict, environment)) == [
-        "sim-3node (SIMULATED): run 7f3a90c2d1, 2 January 2026, 08:00:00 UTC, 41 min 12 s, change ticket CHG-7",
+        "sim-3node (SIMULATED): run 7f3a90c2d1, 2 January 2026, 08:00:00 UTC (virtual time), 41 min 12 s, "
+        "change ticket CHG-7",
         "not covered by this run:",
         "  1 further test wasn't part of this run: the run keeps to the scope one-per-role. "
         "Run with --pveha-scope all.",
