@@ -23,6 +23,8 @@ from tests.support.warm_start import Ended
 
 _ALLOW = re.compile(r"^To allow (?:all of )?that, run: pveha (.*)", re.MULTILINE)
 _ACCEPT = re.compile(r"pveha (acceptance \S+ --accept \S+)")
+_GO_ON = "after_first_loss: continue"
+"""Where production crashes, the run asks whether to go on. The plan names this line as the yes without a terminal."""
 _MOST_PLANS = 4
 
 
@@ -52,7 +54,10 @@ class FirstAcceptance:
             planned = self._type(*shlex.split(offered[0]), "--json", "plan.json")
             offered = _ALLOW.findall(planned.out)
         assert "\nconsent:\n" in planned.out, "The plan proposes no consent."
-        inventory.write_text(f"{inventory.read_text()}\n{signed(planned.out)}\n")
+        consent = signed(planned.out)
+        if f"`{_GO_ON}`" in " ".join(planned.out.split()):
+            consent += f"\n  {_GO_ON}"
+        inventory.write_text(f"{inventory.read_text()}\n{consent}\n")
         gaps = json.loads((self.site.folder / "plan.json").read_text())["stays_unproven"]
         assert all(gap["remedy"] for gap in gaps), gaps
         self.announced = {gap["id"]: gap["why"] for gap in gaps}

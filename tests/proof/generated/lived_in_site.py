@@ -1,8 +1,10 @@
 """Draw a cluster that has been in use for years, and that nobody has tidied up for an acceptance.
 
-It has 10 to 40 guests, a third of them without HA, and up to 75 % of its memory in use. Cluster, BMCs, storages,
-networks, rules and backups are those of ``healthy_site``. HA guests use no local disk or device. Most nodes
-have just enough memory for a failover, and one cluster in twenty has outgrown that. Nothing else is arranged.
+It has 10 to 40 guests, a third of them without HA, and 45 to 75 % of its memory in use. Cluster, BMCs, storages,
+networks, rules and backups are those of ``healthy_site``. HA guests use no local disk or device.
+
+The share of memory is drawn first. Then guests are drawn until HA has room for a failover at that share, except in the
+one cluster of twenty that has outgrown its nodes. Nothing else is arranged.
 """
 
 from __future__ import annotations
@@ -27,6 +29,8 @@ _FOR_THE_HOST = 2
 """GiB that the system of each node uses."""
 _LEFT_FREE = 2
 """GiB of the fullest node."""
+_SHARES = (0.45, 0.55, 0.66, 0.7, 0.75, 0.75)
+_DRAWS, _MOST_PLAYED = 100, 8
 
 
 @dataclass(frozen=True)
@@ -37,7 +41,7 @@ class LivedInSite:
 
     @property
     def memory_in_use(self) -> float:
-        return _used_per_node(self.site) / int(self.site.simulator["node_memory"].split()[0])
+        return _used_per_node(self.site) / _node_memory(self.site)
 
     def __str__(self) -> str:
         site = self.site
@@ -48,8 +52,8 @@ class LivedInSite:
 
 
 def draw(seed: int) -> LivedInSite:
-    site = draw_with(seed, {2: 3, 3: 11, 4: 3, 5: 3}, guests=_lived_in_guests, memory=_tight_memory)
     chance = Random(f"lived in {seed}")
+    site = _filled(seed, chance.choice(_SHARES), is_outgrown=chance.random() < 0.05)
     for guest in site.guests:
         _windows(guest, chance)
         if not guest["ha"] and guest["id"].startswith("vm:") and chance.random() < 0.15:
@@ -71,15 +75,62 @@ def grow_disks(world: World, disks: dict[str, int]) -> None:
     world.pbs.begin()
 
 
-def _lived_in_guests(site: Site, chance: Random) -> None:
+def _filled(seed: int, share: float, *, is_outgrown: bool) -> Site:
+    """Return the first draw on which HA has room at that share. If none has, enlarge the nodes of the closest one."""
+    if is_outgrown:
+        site = _with_guests(seed, 0, max(_SHARES))
+        fullest = max(_used([guest for guest in site.running if guest["node"] == node]) for node in site.nodes)
+        return _with_at_least(site, fullest)
+    sites = [_with_guests(seed, attempt, share) for attempt in range(_DRAWS)]
+    shortages = []
+    for site in sorted(sites, key=_overload)[:_MOST_PLAYED]:
+        fullest = _fullest_node(site)
+        if fullest + _FOR_THE_HOST + _LEFT_FREE <= _node_memory(site):
+            return site
+        shortages.append((fullest / _node_memory(site), fullest, site))
+    _, fullest, site = min(shortages, key=lambda shortage: shortage[0])
+    return _with_at_least(site, fullest)
+
+
+def _with_at_least(site: Site, gib: float) -> Site:
+    """Return the site with nodes on which guests can use so much memory."""
+    site.simulator["node_memory"] = f"{max(_node_memory(site), math.ceil(gib + _FOR_THE_HOST + _LEFT_FREE))} GiB"
+    return site
+
+
+def _with_guests(seed: int, attempt: int, share: float) -> Site:
+    """Return the seed's site. Only its guests, and what is drawn for them, differ between attempts."""
+
+    def guests(site: Site, chance: Random) -> None:
+        _lived_in_guests(site, chance.randint(10, 40), Random(f"guests {seed} {attempt}"))
+
+    def memory(site: Site, _: Random) -> None:
+        site.simulator["node_memory"] = f"{math.ceil(_used_per_node(site) / share)} GiB"
+
+    return draw_with(seed, {2: 3, 3: 11, 4: 3, 5: 3}, guests=guests, memory=memory)
+
+
+def _overload(site: Site) -> float:
+    """Return how many times too full a node gets in the best failover, but at least 1. It costs less than playing."""
+    fullest = 0.0
+    for lost in site.nodes:
+        others = [node for node in site.nodes if node != lost]
+        loads = [_used([guest for guest in site.running if guest["node"] == node]) for node in others]
+        for size in sorted((_used([guest]) for guest in site.kept_running if guest["node"] == lost), reverse=True):
+            loads[loads.index(min(loads))] += size
+        fullest = max(fullest, *loads)
+    return max(1.0, (fullest + _FOR_THE_HOST + _LEFT_FREE) / _node_memory(site))
+
+
+def _lived_in_guests(site: Site, count: int, chance: Random) -> None:
     """One of them is the large database."""
     containers, with_agent = chance.choice((0.0, 0.2, 0.4)), chance.choice((0.6, 0.8, 0.95))
     on_local_disks, reachable = chance.choice((0.0, 0.2, 0.5)), chance.choice((0.7, 1.0, 1.0))
     guests: list[Block] = []
-    for number in chance.sample(range(100, 400), chance.randint(10, 40)):
-        is_database = not guests
-        state = "started" if is_database else weighted(chance, {"started": 17, "stopped": 2, "template": 1})
-        ha = is_database or (state != "template" and chance.random() < 0.7)
+    for number in chance.sample(range(100, 400), count):
+        is_database, ha = not guests, len(guests) % 3 != 1
+        states = {"started": 17, "stopped": 2, "template": 0 if ha else 2}
+        state = "started" if is_database else weighted(chance, states)
         is_local = not ha and chance.random() < on_local_disks
         storage = "local-lvm" if is_local else chance.choice(list(site.simulator["storages"]))
         is_container = not is_database and storage != "lun" and chance.random() < containers
@@ -119,29 +170,27 @@ def _windows(guest: Block, chance: Random) -> None:
         guest["agent"] = guest["agent"] and chance.random() < 0.85
 
 
-def _tight_memory(site: Site, chance: Random) -> None:
-    """Choose the smallest nodes that the guests fill at most to the drawn share, and on which HA has room."""
-    needed = _used_per_node(site) / chance.choice((0.45, 0.6, 0.75, 0.75, 0.75))
-    is_outgrown = chance.random() < 0.05
-    for lost in [None] if is_outgrown else site.nodes:
-        needed = max(needed, _fullest_node(site, lost) + _FOR_THE_HOST + _LEFT_FREE)
-    site.simulator["node_memory"] = f"{4 * math.ceil(needed / 4)} GiB"
-
-
-def _fullest_node(site: Site, lost: str | None) -> float:
-    """Return the GiB that guests use there once the simulator's HA has recovered those of the lost node."""
+def _fullest_node(site: Site) -> float:
+    """Return the most GiB that guests use on a node once the simulator's HA has recovered those of any other."""
     inventory = site.inventory() | {"simulator": site.simulator | {"node_memory": "512 GiB"}}
-    spec = simulator_spec(load(Path("site.yml"), json.dumps(inventory).encode()).model)
-    world = World(SiteSpec.from_json(json.loads(json.dumps(spec))), Timeline(), lambda kind, data: None)
+    spec = json.dumps(simulator_spec(load(Path("site.yml"), json.dumps(inventory).encode()).model))
+    return max(_fullest_without(SiteSpec.from_json(json.loads(spec)), lost) for lost in site.nodes)
+
+
+def _fullest_without(spec: SiteSpec, lost: str) -> float:
+    world = World(spec, Timeline(), lambda kind, data: None)
     world.timeline.run_until(world.timeline.now + 60 * SECOND)
-    if lost:
-        world.mains(lost, False)
-        world.timeline.run_until(world.timeline.now + 240 * SECOND)
-    used = dict.fromkeys(site.nodes, 0)
+    world.mains(lost, False)
+    world.timeline.run_until(world.timeline.now + 240 * SECOND)
+    used = dict.fromkeys(world.nodes, 0)
     for guest in world.guests.values():
         for node in guest.processes:
             used[node] += guest.spec.uses
     return max(used.values()) / GIB
+
+
+def _node_memory(site: Site) -> int:
+    return int(site.simulator["node_memory"].split()[0])
 
 
 def _used_per_node(site: Site) -> float:

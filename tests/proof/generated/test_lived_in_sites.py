@@ -1,7 +1,8 @@
 """A lived-in site gets a signable record from ``init``, the plan's offers, one run and at most one ``--accept``.
 
 If it can't, its plan says so. Either way the record's gaps are the announced ones. SEEDS=N or SEEDS=FIRST-LAST names
-the sites. With PROOF_TABLES=FOLDER, each site adds a row to FOLDER/lived-in.jsonl.
+the sites. With PROOF_TABLES=FOLDER, each site adds a row to FOLDER/lived-in.jsonl. KEEP_SITES=FOLDER keeps
+the files of every site.
 """
 
 from __future__ import annotations
@@ -51,9 +52,10 @@ def play(seed: int) -> FirstAcceptance:
         except AssertionError as error:
             faults = [str(error)]
         keep("lived-in", [_row(drawn, acceptance, faults)])
-        if faults:
-            folder = tempfile.mkdtemp(prefix=f"pveha-lived-in-{seed}-")
+        if faults or "KEEP_SITES" in os.environ:
+            folder = tempfile.mkdtemp(prefix=f"pveha-lived-in-{seed}-", dir=os.environ.get("KEEP_SITES"))
             shutil.copytree(site.folder, folder, symlinks=True, ignore=_sockets, dirs_exist_ok=True)
+        if faults:
             again = f"SEEDS={seed} pytest tests/proof/generated/test_lived_in_sites.py -m proof"
             pytest.fail("\n".join([*faults, f"seed {seed}: {drawn}", f"files: {folder}", again]), pytrace=False)
     return acceptance
@@ -65,6 +67,7 @@ def _row(drawn: LivedInSite, acceptance: FirstAcceptance, faults: list[str]) -> 
         "site": str(drawn),
         "nodes": len(drawn.site.nodes),
         "guests": len(drawn.site.guests),
+        "memory_in_use": round(drawn.memory_in_use, 2),
         "signable": acceptance.is_signable,
         "told_to_correct": acceptance.is_told_of_rejection,
         "announced": sorted(acceptance.announced),
