@@ -35,6 +35,7 @@ from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.pace import Pace, read_pace
 from pytest_pveha.run.planning.planned_tests import to_prove
 from pytest_pveha.run.planning.planner import only_plans
+from pytest_pveha.run.planning.room import restores_without_room
 from pytest_pveha.run.planning.targets import Targets, targets_asked
 from pytest_pveha.run.planning.trials import ungranted_rows
 from pytest_pveha.run.present import look
@@ -64,7 +65,7 @@ from pytest_pveha.run.selection.suite_test import (
 )
 from pytest_pveha.run.selection.targets import ROLES, left_out, targets
 from pytest_pveha.run.selection.waivers import deleted_tests, refusal, waiver_of, without_test
-from pytest_pveha.scenario.footprint import PARAMETRISED
+from pytest_pveha.scenario.footprint import PARAMETRISED, Risk
 from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.scenario.target_needs import backup, ha_guests
 from pytest_pveha.terms import left_out as why
@@ -322,6 +323,7 @@ class SelectedTests:
         self._leave_out_site_resets(items)
         self._leave_out_surplus(items)
         self._keep_rest(items)
+        self._leave_out_without_room(items)
         self._add_watchdog_tests(items)
         self._asked = suite_tests(items)
         if self.campaign is not None and self._inventory is not None:
@@ -473,6 +475,19 @@ class SelectedTests:
                 suite_tests(items), len(self._inventory.model.nodes), lambda: len(self._busy_nodes)
             )
         self._leave_out(items, "covered", dict.fromkeys(tests, why.COVERED()))
+
+    def _leave_out_without_room(self, items: list[pytest.Item]) -> None:
+        """Remove an acceptance's restores whose copies don't fit. Plan and record name the gaps that this leaves."""
+        inventory = self._inventory
+        if inventory is None or inventory.model.standby is not None or not acceptance.is_whole(self._config):
+            return
+        restores = [test for test in suite_tests(items) if test.footprint.risk is Risk.RESTORE and test.footprint.guest]
+        if not restores or not self._may_ask:
+            return
+        with suppress(PvehaError):  # the plan or the run says what is wrong
+            lacking = restores_without_room(inventory, restores)
+            if len(lacking) < len(restores) or not restore_required(inventory):  # otherwise they must refuse the run
+                self._leave_out(items, "not granted", lacking)
 
     @cached_property
     def _busy_nodes(self) -> set[str]:

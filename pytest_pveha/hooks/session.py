@@ -138,7 +138,8 @@ class RunSession:
         if self._inventory and (why := self._hindrance(session, tests)):
             if not only_plans(session.config):
                 self._notify(self._inventory, "not proven", 6, [f"{self._inventory.name}: not proven: {clean(why)}"])
-            pytest.exit(f"not proven: {clean(why)}. Nothing was touched.", returncode=6)
+            self._progress.prose(f"No test can begin: {clean(why)}.", "red")  # pytest's banner would hide the remedy
+            pytest.exit("not proven. Nothing was touched.", returncode=6)
         if tests and (only_plans(session.config) or not option.collectonly):
             for line in self._selected.own_tests_left_out(tests):
                 self._progress.prose(f"warning: {line}", "yellow")

@@ -13,8 +13,6 @@ _LAST_LINE = re.compile(r"^verdict: ([A-Z]+(?: PROVEN)?)\b", re.MULTILINE)
 _ONLY_FOR = {0: "accepted", 9: "accepted", 10: "accepted", DIRTY: "dirty"}
 """An exit code → the only verdict that may have it."""
 _OF_OPEN_RECORDS = {1: ("rejected",), 6: ("not proven", "inconclusive", "invalid")}
-_ONLY_GAPS_ARE_LEFT = re.compile(r"this run: Not proven.* --accept .* verdict: ACCEPTED \(PARTIAL")
-"""The end of an acceptance in which a restore lacked room. The run has its own line, and the last is the record's."""
 
 
 def check(command: Command) -> Iterator[Violation]:
@@ -27,11 +25,8 @@ def _disagreements(command: Command, run: Run) -> Iterator[str]:
     verdict, code = run.verdict["verdict"].partition(" (")[0], command.exit_code
     # If an accepted run leaves its record open, terminal and exit code are the record's; see pages.py.
     speaks_of_record = verdict == "accepted" and code in _OF_OPEN_RECORDS and "= acceptance record =" in command.output
-    possible = _OF_OPEN_RECORDS[code] if speaks_of_record else (verdict,)
-    if verdict == "not proven" and code == 6 and _ONLY_GAPS_ARE_LEFT.search(" ".join(command.output.split())):
-        possible = (verdict, "accepted")
     for printed in _LAST_LINE.findall(command.output)[-1:]:
-        if printed.lower() not in possible:
+        if printed.lower() not in (_OF_OPEN_RECORDS[code] if speaks_of_record else (verdict,)):
             yield f"The terminal says {printed}, and the verdict is {verdict}."
     if verdict != "dirty" and _SAYS_DIRTY.search(" ".join(command.output.split())):
         yield f"The terminal says that the site is dirty, and the verdict is {verdict}."

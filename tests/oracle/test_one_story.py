@@ -5,7 +5,6 @@ import pytest
 from tests.oracle.forgery import Records
 
 ACCEPTED = "verdict: ACCEPTED (SIMULATED). All is well."
-PARTIAL = "pveha acceptance site.yml --accept database\nverdict: ACCEPTED (PARTIAL). It is not complete yet."
 
 
 @pytest.fixture
@@ -24,9 +23,6 @@ def loss(tmp_path):
         ("dirty", 7, "the site is DIRTY: so\nverdict: DIRTY. So.", set()),
         ("accepted", 0, f"the site is\n  DIRTY: so\n{ACCEPTED}", {"two-stories"}),
         ("rejected", 1, ACCEPTED, {"two-stories"}),
-        ("not proven", 6, f"this run: Not proven yet.\n{PARTIAL}", set()),
-        ("not proven", 6, PARTIAL, {"two-stories"}),
-        ("rejected", 1, f"this run: Not proven yet.\n{PARTIAL}", {"two-stories"}),
         ("rejected", 7, "verdict: REJECTED. So.", {"two-stories"}),
         ("dirty", 1, "verdict: DIRTY. So.", {"two-stories"}),
     ],

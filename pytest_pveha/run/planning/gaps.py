@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS, named_like
@@ -68,8 +69,6 @@ class RecordOutlook(NamedTuple):
     """All that the record will lack."""
     is_begun: bool
     """Whether earlier runs have proven a part, and another run can add to it."""
-    can_be_signed: bool
-    """Whether the signer can accept all its gaps without proof."""
 
 
 def foreseen_gaps(
@@ -163,13 +162,20 @@ def _vms(
             continue
         restore = restores.get(guest.id)
         if restore is None:
-            yield guest.id, NOT_RESTORED(guest.id)
+            yield guest.id, _why_not_restored(guest.id, obstacles)
         elif restore.id in obstacles:
             yield guest.id, obstacles[restore.id]
         elif hardware := cluster.hardware(guest.id):
             changed = changed_settings(known.hardware_in_backup(restore), boot_settings(hardware.config))
             if changed:
                 yield guest.id, BACKUP_OUTDATED(guest.id, settings=listed(changed), vmid=GuestId.of(guest.id).number)
+
+
+def _why_not_restored(sid: str, obstacles: Mapping[str, Finding]) -> Finding:
+    for why in obstacles.values():
+        if why.subject == sid and why.code in NO_ROOM_FOR_A_COPY:
+            return why
+    return NOT_RESTORED(sid)
 
 
 def _after_crashes(
@@ -220,7 +226,7 @@ def _containers(
         if not GuestId.of(guest.id).is_container:
             continue
         if guest.id not in restores:
-            unrestored[guest.id] = NOT_RESTORED(guest.id)
+            unrestored[guest.id] = _why_not_restored(guest.id, obstacles)
         elif restores[guest.id] in obstacles:
             unrestored[guest.id] = obstacles[restores[guest.id]]
     routes = {}

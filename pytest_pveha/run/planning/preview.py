@@ -12,7 +12,6 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError, SiteError
-from pytest_pveha.faults.safety.objections import backups
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import price_refusal, purpose_refusal, unnamed_purpose
 from pytest_pveha.inventory.window import Window
@@ -67,9 +66,6 @@ from pytest_pveha.terms.run_plan import Price, RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
 
-_NO_ROOM_FOR_A_COPY = frozenset({backups.NO_SPACE.name, backups.NO_MEMORY.name})
-"""The refusals that leave a gap in the record, and that keep no other test of an acceptance from running."""
-
 
 class Preview:
     """Says before a run what its tests will break, and whether consent, approval and site allow it."""
@@ -108,24 +104,22 @@ class Preview:
         risks = self._risks()
         approval_risks = also_approved(findings.document, self._tests, findings.decisions, history)
         document = replace(findings.document, risks=(*risks, *approval_risks))
-        only_due, hindered = False, findings.expects_trouble
+        only_due = False
         if findings.gaps is not None:
             record = foresee_record(findings.gaps)
             document = replace(document, stays_unproven=tuple(record.gaps))
             only_due = record.is_begun
-            if record.can_be_signed:
-                hindered = findings.has_trouble_besides(_NO_ROOM_FOR_A_COPY)
         checksum = self._save(document)
 
         consent_check = self._check_consent(document)
         steps = NextSteps(self._config, self._inventory, self._asked.purpose, only_due=only_due)
         page = self._page(document, checksum, risks, consent_check)
-        page = replace(page, next_step=self._next_step(consent_check, steps, hindered=hindered))
+        page = replace(page, next_step=self._next_step(consent_check, steps))
         proposal = []
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
             offers = self._useful_offers(document)
-            will_be_asked = self._hand_over(steps, document, offers, hindered=hindered)
+            will_be_asked = self._hand_over(steps, document, offers)
             page = replace(page, offers=[*findings.shortages, *_offer_lines([] if will_be_asked else offers, steps)])
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
@@ -250,12 +244,12 @@ class Preview:
                     return True
         return False
 
-    def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer], *, hindered: bool) -> bool:
+    def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer]) -> bool:
         """Pass a complete proposal to the ``pveha`` command that started pytest. Return whether that waits for one."""
         path = os.environ.get(CONSENT_FILE)
         if not path or self._proposal is None or self._plan_understates_proposal():
             return False
-        needs_approval = needed(self._inventory)
+        needs_approval, hindered = needed(self._inventory), self._findings.expects_trouble
         next_step = steps.after_grant(unsigned=needs_approval, hindered=hindered)
         consent_suffices = not (needs_approval or hindered)
         window_warning = self._short_window(document, self._proposal)
@@ -338,7 +332,7 @@ class Preview:
         """Return whether the run needs a new consent, or the user has asked for a recurring one."""
         return consent_check.lacks_consent or bool(self._config.getoption("--pveha-plan-standing"))
 
-    def _next_step(self, consent_check: _ConsentCheck, steps: NextSteps, *, hindered: bool) -> str:
+    def _next_step(self, consent_check: _ConsentCheck, steps: NextSteps) -> str:
         """Return the advice with which the plan ends; empty if no test needs consent.
 
         If the user asked for a new consent and needs one, or asked for a recurring (standing) one, the advice is about
@@ -347,6 +341,7 @@ class Preview:
         """
         if not consent_check.needs_consent:
             return ""
+        hindered = self._findings.expects_trouble
         if self._proposes_consent:
             if self._plan_understates_proposal():
                 return steps.after_limited_proposal()

@@ -9,10 +9,12 @@ from datetime import datetime, timedelta
 from math import ceil
 from typing import Final, Literal, NamedTuple
 
+from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.ceph_load import CephLoad
 from pytest_pveha.faults.closed_network import ClosedNetwork
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS, Consent
 from pytest_pveha.inventory.values import is_selector
@@ -20,6 +22,7 @@ from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.terms.estimates import longest
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import TEST_GUESTS, Mode, empties_nodes, never_crashes
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT
 from pytest_pveha.terms.run_plan import EmptiedNode, RunPlan
@@ -152,6 +155,12 @@ def families_asked(plan: RunPlan, *, hands_over: bool) -> set[str]:
     return families
 
 
+def _restores_without_room(plan: RunPlan) -> set[str]:
+    """Return the guests whose copies don't fit now. The consent grants their restores, for when room has been made."""
+    reasons = [Finding.from_json(test.finding) for test in plan.not_granted if test.finding]
+    return {why.subject for why in reasons if why.code in NO_ROOM_FOR_A_COPY}
+
+
 def lacks_stops(inventory: InventoryFile, plan: RunPlan) -> bool:
     """Return whether the plan stops guests that the present consent doesn't let it stop."""
     consent = inventory.model.consent
@@ -170,7 +179,7 @@ def _hit(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> se
     if request.only:
         return {request.only}
     model, tests = inventory.model, plan.destructive_tests
-    hit = {emptied.node for emptied in _evacuations(plan)}
+    hit = {emptied.node for emptied in _evacuations(plan)} | _restores_without_room(plan)
     for test in tests:
         hit.update(test.target_names)
     has_open_roles = any(test.role and test.role not in hit for test in tests)
@@ -198,6 +207,8 @@ def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) ->
     families = families_asked(plan, hands_over=request.hands_over or request.standing is not None)
     if inventory.model.test_guests:
         families.add(TEST_GUESTS)
+    if _restores_without_room(plan):
+        families.add(GuestRestored.family)
     families.update(trial.consent for trial in plan.trials)
     return tuple(family for family in FAULT_KINDS if family in families)
 
@@ -233,13 +244,12 @@ def _after_first_loss(inventory: InventoryFile, request: ConsentRequest) -> Lite
 
 
 def _needed_stops(evacuations: Iterable[EmptiedNode]) -> _Stops:
-    stops, for_memory, restarts = list[str](), list[str](), list[str]()
+    clean, for_memory, restarts = list[str](), list[str](), list[str]()
     for emptied in evacuations:
-        stops += emptied.stops
+        clean += [sid for sid in emptied.stops if sid not in (*emptied.for_memory, *emptied.restarts)]
         for_memory += emptied.for_memory
         restarts += emptied.restarts
-    clean = tuple(sid for sid in stops if sid not in for_memory and sid not in restarts)
-    return _Stops(clean, tuple(for_memory), tuple(restarts))
+    return _Stops(tuple(clean), tuple(for_memory), tuple(restarts))
 
 
 def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: ConsentRequest) -> _Stops:

@@ -8,13 +8,19 @@ from dataclasses import replace
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.closed_network import ClosedNetwork
-from pytest_pveha.faults.safety.objections.backups import NEARFULL
+from pytest_pveha.faults.safety.dry_run import DryRun
+from pytest_pveha.faults.safety.objections.backups import NEARFULL, NO_ROOM_FOR_A_COPY
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.observe.site_facts.standby import Takeover
+from pytest_pveha.passes import one_pass
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, NOT_GRANTED, Evacuations
+from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.run.planning.preflights import Preflights
 from pytest_pveha.run.planning.prerequisites import granted_faults, refusing_some
+from pytest_pveha.run.read_only import unrecorded_observer, visited
+from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import loses_a_node
 from pytest_pveha.scenario.takeover_steps import takeover_steps
 from pytest_pveha.staging.provision.layout import OwnGuest
@@ -82,6 +88,19 @@ def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer
     else:
         saw = f"our token sees no active storage {terms.storage} on {', '.join(nodes)}. Check `pvesm status` there"
     yield PreflightAnswer("no", COPIES, f"{saw}, or correct backup.restore.storage", refuses_some=True)
+
+
+def restores_without_room(inventory: InventoryFile, tests: Sequence[SuiteTest]) -> dict[SuiteTest, Finding]:
+    """Return those of the restores that are refused only because their copy doesn't fit. Raises PvehaError."""
+    lacking = {}
+    with visited(inventory) as site, one_pass(site.clock):
+        observer = unrecorded_observer(site)
+        preflights = Preflights(observer, DryRun(observer, site_terms(inventory, Gate())).objections)
+        for test in tests:
+            refusals = preflights.refusals(test, test.footprint.guest)
+            if refusals and NO_ROOM_FOR_A_COPY.issuperset(why.code for why in refusals):
+                lacking[test] = refusals[0]
+    return lacking
 
 
 def room_for_drill(inventory: InventoryFile, site: Site) -> list[str]:

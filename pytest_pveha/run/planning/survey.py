@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 import pytest
@@ -83,12 +83,8 @@ class PlanFindings:
     @property
     def expects_trouble(self) -> bool:
         """Whether the site is expected to refuse or fail a test, or the whole run."""
-        return self.has_trouble_besides(())
-
-    def has_trouble_besides(self, refusals: Collection[str]) -> bool:
-        """Return whether that is also so without the refusals that have these codes."""
         for decision in self.decisions.values():
-            if decision.doubts or decision.predicted or any(why.code not in refusals for why in decision.refused):
+            if decision.doubts or decision.predicted or decision.refused:
                 return True
         return any(answer.blocks or answer.rejects for answer in self.troubles)
 

@@ -134,14 +134,12 @@ def test_a_power_cut_needs_a_node_with_a_bmc_that_can_be_tested(lab: Lab, full: 
     lab.blocks["simulator"]["bmcs"] = [{"node": node, "state": "absent"} for node in ("pve2", "pve3")]
     outlook = foresee_record(lab.status(), {full: FULL[full]})
     assert {gap.id for gap in outlook.gaps} - {"reboot"} == gaps
-    assert outlook.can_be_signed
 
 
 def test_a_record_without_any_proof_cant_be_signed(lab: Lab) -> None:
     no_test = dict.fromkeys(("reboot", "power-cut", "network-loss", "failback"), FULL["pve1"])
     outlook = foresee_record(lab.status(), FULL | no_test)
     remedies = {gap.id: gap.remedy for gap in outlook.gaps}
-    assert not outlook.can_be_signed
     assert remedies[ANYTHING] == remedies["pve1"]
 
 

@@ -90,6 +90,8 @@ NO_MEMORY = objection(
     "Free memory there, or name another node in backup.restore",
 )
 
+NO_ROOM_FOR_A_COPY = frozenset({NO_SPACE.name, NO_MEMORY.name})
+
 
 def copy_memory(survey: RestoreSurvey, reach: Reach) -> Objections:
     if (copy := reach.restoring) is not None and copy.memory > (left := survey.free_memory.get(copy.node, 0)):

@@ -128,13 +128,14 @@ def test_the_plan_names_a_vm_whose_backup_has_other_hardware() -> None:
         assert announced == gaps_of(site, ordered_run(site)) == {"vm:101"}
 
 
-def test_the_printed_commands_complete_the_record_after_a_full_storage_refused_all_restores(tmp_path) -> None:
+def test_the_printed_commands_complete_the_record_after_a_full_storage_left_out_all_restores(tmp_path) -> None:
     (tmp_path / "full.py").write_text(FULL_STORAGE)
     inventory = small_site(guests=[*GUESTS, {"id": "ct:104", "node": "pve3"}], defects=[str(tmp_path / "full.py")])
     with lasting_site(inventory) as site:
         announced = grant(site, inventory)
         ended = ordered_run(site)
         assert announced == gaps_of(site, ended) == {"restore", "vm:101", "vm:102"}
+        assert json.loads((site.latest / "verdict.json").read_text())["verdict"].startswith("accepted")
 
         (site.folder / "room-was-made").touch()
         for _ in range(2):  # the classic test comes first, and then the VMs
