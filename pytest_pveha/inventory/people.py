@@ -169,7 +169,7 @@ class Consent(Block):
     """Guests that can't migrate live, and may be restarted or shut down cleanly to empty their node. Any other such
     guest protects its node. `pveha plan` proposes containers, and offers the others."""
     stops_for_memory: tuple[GuestSelector, ...] = ()
-    """Guests without HA that may be shut down while their node is tested, if the other nodes lack the memory for its
+    """Guests without HA that may be shut down while any node is tested, if the other nodes lack the memory for its
     guests. The plan offers that."""
     restart_once: tuple[GuestSelector, ...] = ()
     """HA VMs that restart cleanly on another node in place of their live migration, once in each run that empties their

@@ -73,8 +73,11 @@ class Staging:
         nodes = [one.node for one in self.emptied if one.guests]
         if not self.reuses_trials:
             nodes += nodes[1:]
-        again = [trial.seconds(node) for trial in self.trials if trial.guards_moves for node in nodes]
-        return at_first + sum(again)
+        return at_first + sum(map(self.seconds_before_return, nodes))
+
+    def seconds_before_return(self, node: str) -> float:
+        """Return how long the trials take that must pass again before production returns to the node."""
+        return sum(trial.seconds(node) for trial in self.trials if trial.guards_moves)
 
     def proof_seconds(self, node: str) -> float:
         """Return how long the trials on that node take after its update."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 
 from pytest_pveha.errors import SiteError
@@ -131,6 +132,9 @@ class Evacuations:
             alike = [target for target in targets if software[target] == software.get(node)]
             if self._inventory.updating:
                 alike = self._roomiest([target for target in alike if target != node] or [*{*targets} - {node}])
+                # production may stay away from an updated node for days, so no guest of a target makes room
+                own_guests = {sid for sid, home in self._facts.state.running.items() if home == node}
+                allowed = replace(allowed, for_memory=allowed.for_memory & own_guests)
             own = {guest.sid for guest in self._own}
             return evacuation(self._facts, node, reserved, own, services, alike, allowed)
         except SiteError as error:

@@ -162,6 +162,8 @@ class EmptiedNode:
     kept: tuple[str, ...] = field(default=(), metadata=_OPTIONAL)
     crowded: tuple[str, ...] = field(default=(), metadata=_OPTIONAL)
     for_memory: tuple[str, ...] = field(default=(), metadata=_OPTIONAL)
+    elsewhere: tuple[str, ...] = field(default=(), metadata=_OPTIONAL)
+    """Those of ``for_memory`` that make room on another node."""
     restarts: tuple[str, ...] = field(default=(), metadata=_OPTIONAL)
     downtime: Mapping[str, int] | None = field(default=None, metadata=_OPTIONAL)
     """Of a later run: guest that stops → its seconds."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import ChainMap
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 from pytest_pveha.observe.failover.memory import free_memory, needs, needs_to_move
@@ -31,7 +31,7 @@ class Evacuation:
     moves: Mapping[str, str] = field(default_factory=dict)
     """Guest → the node to which it migrates: a VM live, a container by a restart."""
     shutdowns: Mapping[str, str] = field(default_factory=dict)
-    """Guest that is shut down until the node's tests are over → why it can't leave, as a clause."""
+    """Guest that is shut down until the node's tests are over → why, as a clause."""
     no_room: Mapping[str, int] = field(default_factory=dict)
     """Guest for which no other node has the memory → the bytes that it needs. The node can't be emptied then."""
     together: tuple[tuple[str, ...], ...] = ()
@@ -43,7 +43,9 @@ class Evacuation:
     crowded: tuple[str, ...] = ()
     """Guests that join another member of their service, because no other node can take them."""
     for_memory: tuple[str, ...] = ()
-    """Those of ``shutdowns`` that could leave if the other nodes had more memory."""
+    """Those of ``shutdowns`` that would keep running if the other nodes had more memory."""
+    elsewhere: Mapping[str, str] = field(default_factory=dict)
+    """Those of ``for_memory`` that run on a target → that node. They are down from before the moves."""
     restarts: tuple[str, ...] = ()
     """The VMs among ``moves`` that are shut down and boot on their target. They come back live."""
     not_restarted: Mapping[str, str] = field(default_factory=dict)
@@ -53,6 +55,11 @@ class Evacuation:
     def guests(self) -> list[str]:
         """All that move or stop."""
         return sorted({*self.moves, *self.shutdowns})
+
+    @property
+    def staying(self) -> list[str]:
+        """The guests that are shut down on the emptied node itself."""
+        return [sid for sid in self.shutdowns if sid not in self.elsewhere]
 
     @property
     def stops(self) -> dict[str, str]:
@@ -76,13 +83,9 @@ class Allowance:
     """They restart on their target, if they are HA VMs and that is safe."""
 
     @classmethod
-    def of(cls, evacuations: Iterable[Evacuation]) -> Allowance:
-        """Return what these evacuations need."""
-        for_memory, restarts = set[str](), set[str]()
-        for planned in evacuations:
-            for_memory.update(planned.for_memory)
-            restarts.update(planned.restarts)
-        return cls(frozenset(for_memory), frozenset(restarts))
+    def of(cls, planned: Evacuation) -> Allowance:
+        """Return what that evacuation needs."""
+        return cls(frozenset(planned.for_memory), frozenset(planned.restarts))
 
 
 NO_ALLOWANCE = Allowance()
@@ -118,9 +121,7 @@ def evacuation(
         alike: the nodes with this one's software. They come first, because guests can always return from them.
     """
     state = facts.state
-    free = free_memory(state.memory)
     targets = sorted(reserved.keys() & state.ha.nodes.keys() - {node})
-    room = {target: free.get(target, 0) - reserved[target] for target in targets}
     leaving = [sid for sid, home in state.running.items() if home == node and sid in state.guests and sid not in own]
 
     open_to, immovable = _choices(facts, leaving, targets)
@@ -131,19 +132,18 @@ def evacuation(
             immovable |= dict.fromkeys(group, f"no node can take all of {', '.join(group)}, which must stay together")
             del choices[group]
 
-    fit = partial(_fit, facts, services, _preferred(state, node, choices, alike, allowed.restarts))
-    moves, no_room = fit(choices, room)
-    for_memory: list[str] = []
-    if no_room:
-        dispensable = _dispensable(facts, choices, allowed.for_memory, immovable)
-        for group in _enough(state, dispensable, choices, room, fit):
-            for_memory += group
-            del choices[group]
-    if for_memory:
-        immovable |= dict.fromkeys(for_memory, "the other nodes lack the memory for it")
-        moves, no_room = fit(choices, room)
+    preferred = _preferred(state, node, choices, alike, allowed.restarts)
+    packing = _Packing(facts, node, choices, reserved, services, preferred)
+    moves, no_room = packing.without(())
+    stopped = packing.enough(allowed.for_memory, immovable) if no_room else []
+    if stopped:
+        moves, no_room = packing.without(stopped)
+    for_memory = [sid for group in stopped for sid in group]
+    elsewhere = {sid: state.running[sid] for sid in for_memory if state.running[sid] != node}
+    immovable |= dict.fromkeys(for_memory, "the other nodes lack the memory for it")
+    immovable |= {sid: f"{target} needs its memory for the guests of {node}" for sid, target in elsewhere.items()}
 
-    together = tuple(group for group in choices if len(group) > 1)
+    together = tuple(group for group in choices if len(group) > 1 and group not in stopped)
     restarting = sorted(allowed.restarts.intersection(moves))
     not_restarted = _against_restarts(facts, {sid: moves[sid] for sid in restarting}, together, alike)
     stuck = _stuck(facts, [sid for sid in moves if GuestId.of(sid).is_container], immovable)
@@ -158,6 +158,7 @@ def evacuation(
         stuck=stuck,
         crowded=tuple(sid for sid in moves if moves[sid] in _nodes_of_peers([sid], services, homes)),
         for_memory=tuple(sid for sid in for_memory if sid not in stuck),
+        elsewhere={sid: target for sid, target in elsewhere.items() if sid not in stuck},
         restarts=tuple(sid for sid in restarting if sid not in not_restarted),
         not_restarted=not_restarted,
     )
@@ -232,43 +233,81 @@ def _fit(
     return _Placement(moves, {sid: size for sid, size in needed.items() if sid not in moves})
 
 
-def _dispensable(
-    facts: MobilityFacts, choices: Choices, allowed: frozenset[str], immovable: Collection[str]
-) -> list[Group]:
-    """Return the groups without HA that may be shut down, and that can be started again. The largest is first."""
-    state = facts.state
-    without_ha = allowed - state.ha.services.keys()
-    sizes, sids = dict[Group, int](), list(immovable)
-    for group in choices:
-        if without_ha.issuperset(group) and not any(any(against_stop(facts, sid)) for sid in group):
-            sizes[group] = sum(needs_to_move(state.guests[sid], facts.held_memory) for sid in group)
-            sids += group
-    missed = facts.needed(sids) if sizes else {}
-    return sorted((group for group in sizes if missed.keys().isdisjoint(group)), key=lambda group: -sizes[group])
+@dataclass(frozen=True, slots=True)
+class _Packing:
+    """Fits a node's guests into the memory of their targets, if need be by shutting down guests without HA."""
 
+    facts: MobilityFacts
+    node: str
+    choices: Choices
+    reserved: Mapping[str, int]
+    services: Sequence[Collection[str]]
+    preferred: Mapping[Group, Collection[str]]
 
-def _enough(
-    state: FailoverState,
-    dispensable: Sequence[Group],
-    choices: Choices,
-    room: Mapping[str, int],
-    fit: Callable[[Choices, Mapping[str, int]], _Placement],
-) -> list[Group]:
-    """Return the groups without which the others fit, and of which none could stay. If none suffice, return all."""
-    totals = {node: total for node, (total, _) in state.memory.items()}
-    less_room = {target: free - round(HEADROOM * totals.get(target, 0)) for target, free in room.items()}
+    def without(self, stopped: Collection[Group], headroom: float = 0.0) -> _Placement:
+        """Place the guests while those are shut down, and leave that share of each target free besides."""
+        state, memory = self.facts.state, dict(self.facts.state.memory)
+        for sid in chain(*stopped):
+            if (home := state.running[sid]) != self.node:
+                total, used = memory[home]
+                memory[home] = total, used - self._held(sid)
+        free, room = free_memory(memory), {}
+        for target, reserved in self.reserved.items():
+            total, _ = memory.get(target, (0, 0))
+            room[target] = free.get(target, 0) - reserved - round(headroom * total)
+        moving = {group: targets for group, targets in self.choices.items() if group not in stopped}
+        return _fit(self.facts, self.services, self.preferred, moving, room)
 
-    def fits_without(stopped: Collection[Group]) -> bool:
-        moving = {group: targets for group, targets in choices.items() if group not in stopped}
-        return not fit(moving, less_room).no_room and not fit(moving, room).no_room
+    def enough(self, allowed: frozenset[str], immovable: Collection[str]) -> list[Group]:
+        """Return the groups without which the others fit, and of which none could stay. If none suffice, return all.
 
-    stopped = list(dispensable)
-    if stopped and fits_without(stopped):
-        for group in reversed(dispensable):  # keeping the small ones leaves the fewest to stop
-            others = [other for other in stopped if other != group]
-            if fits_without(others):
-                stopped = others
-    return stopped
+        The node's own guests go first, because a real failure would stop them too.
+        """
+        own = self._dispensable(self.choices, allowed, immovable)
+        if self._suffice(own):
+            return self._fewest(own, [[group] for group in reversed(own)])
+        others = self._dispensable(self._on_targets(allowed), allowed, [*immovable, *chain(*own)])
+        if not self._suffice([*own, *others]):
+            return own if not self.without(own).no_room else [*own, *others]
+        by_target: dict[str, list[Group]] = {}
+        for group in others:
+            by_target.setdefault(self.facts.state.running[group[0]], []).append(group)
+        singles = [[group] for group in reversed([*own, *others])]
+        return self._fewest([*own, *others], [*by_target.values(), *singles])
+
+    def _fewest(self, stopped: list[Group], to_spare: Iterable[Collection[Group]]) -> list[Group]:
+        """Keep each of ``to_spare`` running if the rest suffice. Sparing small ones first leaves the fewest to stop."""
+        for spared in to_spare:
+            rest = [group for group in stopped if group not in spared]
+            if rest != stopped and self._suffice(rest):
+                stopped = rest
+        return stopped
+
+    def _suffice(self, stopped: Collection[Group]) -> bool:
+        return bool(stopped) and not self.without(stopped, HEADROOM).no_room and not self.without(stopped).no_room
+
+    def _on_targets(self, allowed: Collection[str]) -> list[Group]:
+        """Return those of the guests that run on a target. A member of a service stays, because its peers may move."""
+        state, members = self.facts.state, set(chain(*self.services))
+        targets = state.memory.keys() & chain(*self.choices.values())
+        sids = sorted((state.guests.keys() & allowed) - members)
+        return [(sid,) for sid in sids if state.running.get(sid) in targets]
+
+    def _dispensable(self, groups: Iterable[Group], allowed: frozenset[str], down: Collection[str]) -> list[Group]:
+        """Return the groups without HA that may stop besides ``down``, and can start again. The largest is first."""
+        facts, state = self.facts, self.facts.state
+        without_ha = allowed - state.ha.services.keys()
+        sizes = {}
+        for group in groups:
+            if without_ha.issuperset(group) and not any(any(against_stop(facts, sid)) for sid in group):
+                sizes[group] = sum(needs_to_move(state.guests[sid], facts.held_memory) for sid in group)
+        missed = facts.needed([*down, *chain(*sizes)]) if sizes else {}
+        return sorted((group for group in sizes if missed.keys().isdisjoint(group)), key=lambda group: -sizes[group])
+
+    def _held(self, sid: str) -> int:
+        """Return the bytes that the guest's shutdown frees."""
+        guest = self.facts.state.guests[sid]
+        return min(guest.memory, self.facts.held_memory(sid)) if GuestId.of(sid).is_vm else needs(guest)
 
 
 def _against_restarts(

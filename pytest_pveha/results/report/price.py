@@ -176,17 +176,21 @@ def _stalls(stalls: Stalls, cut: Cut) -> str:
 
 
 def _shutdowns(document: RunPlan, cut: Cut) -> Iterator[str]:
-    """Yield the guests that stay off while their node is tested."""
-    off: dict[str, EmptiedNode] = {}
+    """Yield the guests that stay off while a node is tested."""
+    staying, making_room, reasons = set[str](), set[str](), list[str]()
     for emptied in document.emptied:
-        off |= dict.fromkeys(emptied.shutdowns, emptied)
-    if off and cut >= Cut.SOME_NAMES:
-        yield f"SHUT DOWN while their node is tested: {', '.join(sorted(off))}"
-        return
-    for sid, emptied in off.items():
-        yield f"for the tests of {emptied.node}, {sid} is SHUT DOWN: {emptied.stops[sid]}"
-    if off:
+        staying.update(sid for sid in emptied.shutdowns if sid not in emptied.elsewhere)
+        making_room.update(emptied.elsewhere)
+        for sid in emptied.shutdowns:
+            reasons.append(f"for the tests of {emptied.node}, {sid} is SHUT DOWN: {emptied.stops[sid]}")
+    if staying and cut >= Cut.SOME_NAMES:
+        yield f"SHUT DOWN while their node is tested: {', '.join(sorted(staying))}"
+    elif reasons and cut < Cut.SOME_NAMES:
+        yield from dict.fromkeys(reasons)
         yield _LOST_MACHINE
+    if making_room:
+        sids = ", ".join(sorted(making_room))
+        yield f"SHUT DOWN to make room until production is back, or after a failure until `pveha heal`: {sids}"
 
 
 def _restarts(document: RunPlan) -> Iterator[str]:

@@ -65,7 +65,7 @@ def _guests(consent: ProposedConsent) -> Iterator[str]:
     if consent.clean_stops:
         yield f"  clean_stops: {_list(consent.clean_stops)}  # they are restarted or shut down"
     if consent.stops_for_memory:
-        yield f"  stops_for_memory: {_list(consent.stops_for_memory)}  # shut down while their node is tested"
+        yield f"  stops_for_memory: {_list(consent.stops_for_memory)}  # shut down to make room"
     if consent.restart_once:
         yield f"  restart_once: {_list(consent.restart_once)}  # on another node, to time their boot"
     if consent.max_downtime is not None:

@@ -118,7 +118,7 @@ class NextSteps:
             given[offer.option] += offer.guests
         for name, sids in given.items():
             if sids:
-                words += [name, ",".join(sids)]
+                words += [name, ",".join(dict.fromkeys(sids))]
         return self._planning(QUICK if self._purpose == QUICK else option.pveha_preset, words)
 
     def _planning_again(self, *words: str) -> str:

@@ -69,7 +69,7 @@ class Offers:
         for node, evacuation in self._unblocked.items():
             if not evacuation.no_room:
                 continue
-            even = " even if its guests without HA are shut down" if evacuation.for_memory else ""
+            even = " even if the guests without HA are shut down" if evacuation.for_memory else ""
             missing = f"{gib(sum(evacuation.no_room.values()))} for {self._named(evacuation.no_room)}"
             text = f"{node} can't be emptied{even}, because the other nodes lack {missing}."
             if never_crashes(self.inventory.production):
@@ -124,8 +124,12 @@ class Offers:
     def _for_memory(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
         obstacle = (
             f"{evacuation.node} can't be emptied, because the other nodes lack the memory for its guests. It is enough "
-            f"to do without {self._named(sids)}, which a real failure would stop too."
+            f"to do without {self._named(sids)}"
         )
+        if evacuation.elsewhere.keys().isdisjoint(sids):
+            obstacle += ", which a real failure would stop too."
+        else:
+            obstacle += f". Guests of other nodes start again only when those of {evacuation.node} are back."
         question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to about {self._downtime(evacuation, sids)}?"
         return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question, has_alternatives=True)
 
@@ -137,7 +141,8 @@ class Offers:
                 seconds = seconds_of(test, self.asked.history.seconds, self.pace)
                 seconds_on[test.pin.node] += round(seconds - seconds_of_moves(test.pin, self.pace))
         moves = seconds_of_moves(pin_with_moves(Pin(), evacuation), self.pace)
-        lasts = longest(max(seconds_on.values(), default=0) + moves)
+        trials = self.asked.staging.seconds_before_return(evacuation.node) if evacuation.elsewhere else 0.0
+        lasts = longest(max(seconds_on.values(), default=0) + moves + trials)
         return _minutes(max(self.rates.of_evacuation(self._guest(sid), evacuation, lasts).downtime for sid in sids))
 
     @cached_property

@@ -236,7 +236,7 @@ class Pins:
         If no choice of nodes achieves that, the first one stays, and the run refuses its price as a whole.
         """
         pins, first = self, {test: test.pin for test in tests}
-        while costly := self._above(limit, downtimes(pins)):
+        while costly := pins._above(limit, downtimes(pins)):
             further = costly.keys() - pins.too_costly.keys()
             pins = replace(self, too_costly={**costly, **pins.too_costly})
             pins.give(tests)
@@ -247,11 +247,12 @@ class Pins:
         return pins
 
     def _above(self, limit: float, downtimes: Mapping[str, float]) -> dict[str, Finding]:
-        """Return a refusal for each node with a guest whose downtime exceeds the limit."""
+        """Return a refusal for each node that takes down a guest whose downtime exceeds the limit."""
         guests: dict[str, list[str]] = {}
         for guest in self.known.scene.guests:
             if guest.node and downtimes.get(guest.id, 0) > limit:
-                guests.setdefault(guest.node, []).append(guest.id)
+                making_room_for = [planned.node for planned in self.emptied if guest.id in planned.elsewhere]
+                guests.setdefault(making_room_for[-1] if making_room_for else guest.node, []).append(guest.id)
         return {
             node: DOWNTIME_NOT_GRANTED(node, guests=sids, downtime=max(downtimes[sid] for sid in sids), limit=limit)
             for node, sids in guests.items()

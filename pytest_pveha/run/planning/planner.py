@@ -210,6 +210,7 @@ def _emptied_node(evacuation: Evacuation) -> EmptiedNode:
         kept=evacuation.kept,
         crowded=evacuation.crowded,
         for_memory=evacuation.for_memory,
+        elsewhere=tuple(evacuation.elsewhere),
         restarts=evacuation.restarts,
     )
 
@@ -250,15 +251,15 @@ def _evacuation_times(
             wanted = evacuation_of.get(test.pin.node) if test.pin.emptied else None
             if wanted is not None and wanted is not current:
                 evacuations.append(wanted)
-                seconds.append(_update_seconds(staging, wanted.node))
+                seconds.append(_seconds_besides_tests(staging, wanted))
             current = wanted
         if current is not None:
             seconds[-1] += longest(seconds_of(test, known, pace))
     return list(zip(evacuations, seconds, strict=True))
 
 
-def _update_seconds(staging: Staging, node: str) -> float:
-    """Return the most seconds that an update's command and trials add to the node's tests."""
-    if not staging.update:
-        return 0.0
-    return USUAL_COMMAND + longest(staging.proof_seconds(node))
+def _seconds_besides_tests(staging: Staging, evacuation: Evacuation) -> float:
+    """Return the most seconds for which an update's command, and trials, keep guests down."""
+    if staging.update:
+        return USUAL_COMMAND + longest(staging.proof_seconds(evacuation.node))
+    return longest(staging.seconds_before_return(evacuation.node)) if evacuation.elsewhere else 0.0

@@ -14,7 +14,7 @@ from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, FaultInject, Note, TestOpen, Trial
 from pytest_pveha.logbook.open_runs import open_faults
-from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation
+from pytest_pveha.observe.failover.evacuation import NO_ALLOWANCE, Allowance, Evacuation
 from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
@@ -90,8 +90,8 @@ class Stage:
         """Node → why it couldn't be emptied. No node gets a second attempt."""
         self._intrusions = Counter[str]()
         """Guest → how often it has turned up on an emptied node."""
-        self._allowed = Allowance.of(staging.emptied)
-        """The stops that the plan has announced, without the restarts that have had their turn."""
+        self._allowed = {planned.node: Allowance.of(planned) for planned in staging.emptied}
+        """Node → the stops that the plan has announced for it, without the restarts that have had their turn."""
         self._returned_at = 0
         """The journal's length when the last return began."""
         self.addresses: Addresses | None = None
@@ -295,7 +295,8 @@ class Stage:
             self.require_unharmed()
 
         leaving = self._plan_evacuation(node)
-        self._allowed = replace(self._allowed, restarts=self._allowed.restarts.difference(leaving.restarts))
+        if allowed := self._allowed.get(node):
+            self._allowed[node] = replace(allowed, restarts=allowed.restarts.difference(leaving.restarts))
         merged = self._merge_evacuation(replace(leaving, restarts=()))  # they come back live
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
@@ -313,10 +314,10 @@ class Stage:
         """Return the moves and shutdowns that empty the node now. Raises PreflightRefused if they aren't allowed."""
         if not grants(self._inventory, target=node):
             raise refusal(NOT_EMPTIED, f"{node} isn't emptied, because the consent grants no fault there")
-        software = self._observer.found_software
+        software, allowed = self._observer.found_software, self._allowed.get(node, NO_ALLOWANCE)
         with one_pass(self._site.clock):
             evacuations = Evacuations(
-                self._inventory, self._site, self._staging.guests, at_once=True, found=software, allowed=self._allowed
+                self._inventory, self._site, self._staging.guests, at_once=True, found=software, allowed=allowed
             )
             if reasons := evacuations.refusals(node):
                 raise carrying(PreflightRefused(in_words(reasons, len(reasons))), *reasons)
@@ -443,6 +444,8 @@ class Stage:
         evacuation = self._evacuation
         if evacuation is None or not evacuation.shutdowns:
             return
+        if evacuation.elsewhere:  # those guests start only after the return
+            takes += self._staging.seconds_before_return(evacuation.node) + self.return_seconds
         if self._changes.of(Stopped) and takes <= self.downtime.left:
             with self._observer.tolerating(f"{evacuation.node} gets its guests back", PreflightRefused):
                 wait_for_backups(self._observer, takes, self.downtime.left, self._stop_asked)
@@ -578,14 +581,15 @@ class Stage:
         Returns a message if a started guest doesn't work, otherwise an empty string. After an error the starts count as
         unconfirmed, and the return checks them again before any guest moves.
         """
-        if not self._changes.of(Stopped):
+        if all(stopped.makes_room for stopped in self._changes.of(Stopped)):
             return ""
         danger = ""
         title = f"The guests that were shut down on {evacuation.node} work again."
+        starting = {sid: evacuation.shutdowns[sid] for sid in evacuation.staying}
         with (
             self._observer.tolerating("the return starts the guests", PvehaError, AssertionError),
             self._changes.undoing(),
-            self._measured("start", title, replace(evacuation, moves={})),
+            self._measured("start", title, replace(evacuation, moves={}, shutdowns=starting)),
         ):
             start_stopped(self._changes)
             danger = self._moves.confirm_starts().danger

@@ -31,13 +31,18 @@ class Stopped:
     startup: str = ""
     stays: bool = False
     """Whether we shut it down because it can't leave. If it is on another node later, somebody else has moved it."""
+    makes_room: bool = False
+    """Whether guests that we move to its node take its memory. It then starts only after they have left."""
 
     def __str__(self) -> str:
         return f"{self.sid} is down"
 
     @property
     def by_hand(self) -> str:
-        return f"On {self.node}, run `{' '.join(command(self.sid, 'start'))}`"
+        start = " ".join(command(self.sid, "start"))
+        if self.makes_room:
+            return f"When {self.node} has the memory for it, run `{start}` there"
+        return f"On {self.node}, run `{start}`"
 
 
 @dataclass(frozen=True, slots=True)

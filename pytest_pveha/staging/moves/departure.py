@@ -1,4 +1,7 @@
-"""Empty a node. What is easiest to undo comes first: settings, a test guest's trial, moves, restarts, shutdowns."""
+"""Empty a node. What is easiest to undo comes first: settings, a test guest's trial, moves, restarts, shutdowns.
+
+Only the guests that make room on a target are shut down before the moves.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from pytest_pveha.staging.moves.changes import Stopped
 from pytest_pveha.staging.moves.failback import with_versions
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import hold, to_hold
-from pytest_pveha.staging.moves.mover import Goal, Mover
+from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.staging.moves.vm_restart import AwaitBoot, restart
@@ -56,17 +59,41 @@ def depart(
             raise refusal(RUN_ENDED if trouble.harm else NOT_EMPTIED, f"{node} couldn't be emptied", details=why)
 
     require(guarded_moves.try_routes(node, set(evacuation.moves.values()).difference(just_tried), may_go))
+    if evacuation.elsewhere:
+        require(_make_room(guarded_moves, evacuation, may_go))
     moves = _prepare_running(guarded_moves, evacuation, dict(evacuation.moves))
     # a restart proves nothing if we can't see the VM respond
     restarts = [move for move in moves if move.sid in evacuation.restarts and move.liveness.ways]
     require(guarded_moves.move_all([move for move in moves if move not in restarts], leaving=True, may_go=may_go))
     for move in sorted(restarts, key=_start_position):
         require(restart(guarded_moves, move, may_go, await_boot))
-    staying = _prepare_running(guarded_moves, evacuation, dict.fromkeys(evacuation.shutdowns, node))
-    staying.sort(key=_start_position, reverse=True)
-    for _, guests in groupby(staying, key=_start_position):
+    staying = _prepare_running(guarded_moves, evacuation, dict.fromkeys(evacuation.staying, node))
+    require(_shut_down_in_order(guarded_moves, staying, may_go))
+
+
+def _make_room(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None]) -> MoveTrouble:
+    """Shut down the guests whose memory the targets need, and wait until the cluster's figures show that."""
+    observer = guarded_moves.changes.observer
+    rows, guests = observer.site.cluster.guests(), []
+    for sid, node in evacuation.elsewhere.items():
+        if sid in rows and observer.site.cluster.guests_on(node).get(sid) == "running":
+            guests.append(guarded_moves.prepare(rows[sid], node))
+    trouble = _shut_down_in_order(guarded_moves, guests, may_go, makes_room=True)
+    if not str(trouble):
+        observer.pause(SHOWS)
+    return trouble
+
+
+def _shut_down_in_order(
+    guarded_moves: GuardedMoves, guests: Sequence[PlannedMove], may_go: Callable[[], None], *, makes_room: bool = False
+) -> MoveTrouble:
+    """Shut the guests down in the reverse of their start order, until one fails."""
+    for _, group in groupby(sorted(guests, key=_start_position, reverse=True), key=_start_position):
         may_go()
-        require(_shut_down(guarded_moves, list(guests)))
+        trouble = _shut_down(guarded_moves, list(group), makes_room=makes_room)
+        if trouble.failed:
+            return trouble
+    return MoveTrouble()
 
 
 def _prepare_running(guarded_moves: GuardedMoves, evacuation: Evacuation, targets: dict[str, str]) -> list[PlannedMove]:
@@ -107,11 +134,13 @@ def _start_position(move: PlannedMove) -> float:
     return start_order(move.startup)
 
 
-def _shut_down(guarded_moves: GuardedMoves, guests: Sequence[PlannedMove]) -> MoveTrouble:
+def _shut_down(guarded_moves: GuardedMoves, guests: Sequence[PlannedMove], *, makes_room: bool) -> MoveTrouble:
     changes = guarded_moves.changes
     heed_interrupt(changes.observer.site.clock)
     now = changes.observer.site.clock.now().utc / SECOND
-    changes.open(*(Stopped(move.sid, move.source, now, move.startup, stays=True) for move in guests))
+    changes.open(
+        *(Stopped(move.sid, move.source, now, move.startup, stays=True, makes_room=makes_room) for move in guests)
+    )
     for move in guests:
         guarded_moves.moved.forget(move.sid)
     guarded_moves.shut_down |= {move.sid: move for move in guests}

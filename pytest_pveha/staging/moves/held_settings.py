@@ -140,7 +140,7 @@ def _wanted(site: Site, rules: Rules, evacuation: Evacuation) -> Iterator[tuple[
             yield _GROUP + group, "nofailback", "1"
         else:
             yield _RESOURCE + sid, "failback", "0"
-    for sid in (*evacuation.shutdowns, *evacuation.kept):
+    for sid in (*evacuation.staying, *evacuation.kept):
         # HA would kill a VM that takes long to shut down, and move a stopped one to a node without its disks
         if sid in rules.resources:
             yield _RESOURCE + sid, "state", "ignored"

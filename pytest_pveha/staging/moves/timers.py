@@ -14,7 +14,7 @@ from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.nodes.leftovers import LASTING
 from pytest_pveha.handles.shell import ShellLine, all_of, one_of, piped, quote
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.staging.moves.changes import Change, Stopped, command
+from pytest_pveha.staging.moves.changes import Change, Moved, Stopped, command
 from pytest_pveha.staging.moves.held_settings import Held
 from pytest_pveha.terms.startup import start_delay, start_order
 
@@ -113,6 +113,8 @@ class Timers:
     def _lines(self, node: str, changes: Sequence[Change]) -> Iterator[ShellLine]:
         """Yield the node's script: start its stopped guests in their order, then restore the settings."""
         stopped = [change for change in changes if isinstance(change, Stopped) and change.node == node]
+        if any(isinstance(change, Moved) and change.target == node for change in changes):
+            stopped = [guest for guest in stopped if not guest.makes_room]  # they would overfill the node
         for guest in sorted(stopped, key=lambda guest: start_order(guest.startup)):
             runs = piped(quote(*command(guest.sid, "status")), quote("grep", "-q", "running"))
             yield one_of(runs, quote(*command(guest.sid, "start")))

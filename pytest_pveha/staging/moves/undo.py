@@ -18,6 +18,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves import maintenance, rebalancing
 from pytest_pveha.staging.moves.changes import Change, Created, Maintained, Moved, Silent, Stopped, Unproven
@@ -73,6 +74,7 @@ def restore_production(
             danger = guarded_moves.confirm_starts().danger or barred
         older = _hold_for_older_homes(changes)
         _end_maintenance(changes, accept=accept)
+        left_away = changes.of(Moved) if accept else []
         if accept:
             protecting = [setting for setting in changes.of(Held) if setting.protects]
             _accept(changes, [*changes.of(Moved), *changes.of(Silent), *changes.of(Unproven), *protecting])
@@ -80,6 +82,7 @@ def restore_production(
             with _trying(changes, changes.of(Moved)), _protecting_after_error(changes, home):
                 _move_home(guarded_moves, home, danger, unclear | older)
         start_stopped(changes)
+        _give_room_back(guarded_moves, {move.target for move in (*left_away, *changes.of(Moved))})
         if accept:
             _accept(changes, changes.of(Stopped))
         _recheck_silent(changes)
@@ -94,11 +97,16 @@ def recover(guarded_moves: GuardedMoves) -> None:
 
 
 def start_stopped(changes: OpenChanges, only: Collection[str] | None = None) -> None:
-    """Start the guests that we stopped, or ``only`` some of them, in their start order, on each node that is online."""
+    """Start the guests that we stopped, or ``only`` some of them. Those that make room wait for production's return."""
+    stopped = [guest for guest in changes.of(Stopped) if only is None or guest.sid in only]
+    _start_in_order(changes, [guest for guest in stopped if not guest.makes_room])
+
+
+def _start_in_order(changes: OpenChanges, stopped: Sequence[Stopped]) -> None:
+    """Start the guests in their start order, on each node that is online."""
     observer = changes.observer
     delay = 0
-    stopped = [guest for guest in changes.of(Stopped) if only is None or guest.sid in only]
-    stopped.sort(key=lambda guest: start_order(guest.startup))
+    stopped = sorted(stopped, key=lambda guest: start_order(guest.startup))
     for _, group in groupby(stopped, key=lambda guest: start_order(guest.startup)):
         guests = list(group)
         with _trying(changes, guests):
@@ -110,6 +118,36 @@ def start_stopped(changes: OpenChanges, only: Collection[str] | None = None) -> 
             mover.reach("the guests that we stopped run again")
             _close_unless_failed(changes, ours, mover.failed)
             delay = max(start_delay(guest.startup) for guest in ours)
+
+
+def _give_room_back(guarded_moves: GuardedMoves, crowded: Collection[str]) -> None:
+    """Start the guests that have made room. On the ``crowded`` nodes, where guests of ours remain, they must fit."""
+    changes = guarded_moves.changes
+    waiting = [guest for guest in changes.of(Stopped) if guest.makes_room]
+    if not waiting:
+        return
+    _start_in_order(changes, [guest for guest in waiting if guest.node not in crowded])
+    if tight := [guest for guest in waiting if guest.node in crowded]:
+        with _trying(changes, tight):
+            _start_in_order(changes, _with_room(changes, tight))
+    with _trying(changes, []):
+        guarded_moves.confirm_starts()
+
+
+def _with_room(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped]:
+    """Leave out the guests that would overfill their node, and record that as the reason why they stay down."""
+    site, fitting = changes.observer.site, []
+    rows, free = site.cluster.guests(), free_memory(site.memory())
+    for guest in sorted(guests, key=lambda guest: start_order(guest.startup)):
+        row = rows.get(guest.sid)
+        if row is None or row.status == "running":  # somebody else has seen to it
+            fitting.append(guest)
+        elif row.memory <= free.get(guest.node, 0):
+            free[guest.node] = free.get(guest.node, 0) - row.memory
+            fitting.append(guest)
+        else:
+            changes.failed(guest, f"the guests that we moved to {guest.node} still have its memory")
+    return fitting
 
 
 def remove_test_guests(changes: OpenChanges) -> list[str]:

@@ -128,3 +128,58 @@ def test_a_run_restarts_no_vm_that_its_plan_has_not_announced() -> None:
     night = Night(at_home(110, ha=True), blocks=RESTART, announces=False)
     night.empty()
     assert (night.told("guest_process_stop"), night.told("guest_migrated")) == ([], [110])
+
+
+# --- a guest of a target makes room
+
+
+def crowded_night(**more: object) -> Night:
+    """The HA guest of pve2 fits only where vm:120 or vm:130 is down."""
+    guests = [at_home(110, ha=True), at_home(120, node="pve1"), at_home(130, node="pve3")]
+    sizes = [{"memory_bytes": gib * GIB, "used_bytes": gib * GIB} for gib in (30, 40, 40)]
+    consent = {"consent": CONSENT | {"stops_for_memory": ["vm:130"]}}
+    return Night(*(guest | size for guest, size in zip(guests, sizes, strict=True)), blocks=consent, **more)
+
+
+def test_a_guest_of_a_target_stops_only_if_those_of_the_node_dont_suffice(full: Moving, tmp_path) -> None:
+    everybody = ["vm:111", "vm:112", "vm:113", "vm:120", "vm:130"]
+    full.consent(stops_for_memory=everybody)
+    assert list(full.evacuations().of("pve1").shutdowns) == ["vm:111"]
+
+    site = Moving(tmp_path, sized(110, 20, ha=True), sized(112, 4), sized(120, 40, "pve2"), sized(130, 40, "pve3"))
+    site.consent(stops_for_memory=everybody)
+    emptied = site.evacuations().of("pve1")
+    assert (list(emptied.shutdowns), emptied.elsewhere) == (["vm:130"], {"vm:130": "pve3"})
+    assert (emptied.moves["vm:110"], site.refusals()) == ("pve3", [])
+
+
+def test_a_guest_that_makes_room_never_shares_its_node_with_the_visitor() -> None:
+    night, together = crowded_night(), []
+    night.sim.every(1, lambda: together.append(night.where(110) == night.where(130)))
+    night.empty()
+    assert (night.where(110), night.where(130)) == ("pve3", None)
+    assert (night.end(), night.harm, night.where(110), night.where(130)) == ([], [], HOME, "pve3")
+    assert (any(together), night.told("guest_process_stop")) == (False, [130])
+
+
+def test_a_run_shuts_down_no_guest_of_a_target_that_its_plan_has_not_announced() -> None:
+    night = crowded_night(announces=False)
+    with pytest.raises(PreflightRefused):
+        night.empty()
+    assert night.told("guest_process_stop") == []
+
+
+@pytest.mark.parametrize("has_arrived", [False, True])
+def test_without_the_runner_a_guest_that_makes_room_starts_only_if_no_visitor_came(*, has_arrived: bool) -> None:
+    night = crowded_night()
+    die_when(night, lambda: night.where(110) == "pve3" if has_arrived else night.where(130) is None)
+    night.gate.play(LOST_AFTER + 60)
+    assert night.where(130) == (None if has_arrived else "pve3")
+    assert (night.heal(), night.where(110), night.where(130)) == ([], HOME, "pve3")
+
+
+def test_a_guest_that_makes_room_stays_down_and_listed_while_the_visitor_cannot_leave() -> None:
+    night = crowded_night()
+    night.empty()
+    assert (night.heal(barred="a fault isn't healed"), night.where(130)) == (["moved vm:110", "stopped vm:130"], None)
+    assert (night.heal(), night.where(130)) == ([], "pve3")
