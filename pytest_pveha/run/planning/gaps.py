@@ -93,8 +93,8 @@ def foreseen_gaps(
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
     cluster = ClusterState(observer.site)
     untimed_vms = dict(_vms(cluster, known, tests, obstacles))
+    gaps.update((why.subject, why) for why in foreseen_needs(cluster, known.inventory, asked.staging))
     if never_crashes(known.inventory.production):
-        gaps.update((why.subject, why) for why in foreseen_needs(cluster, known.inventory, asked.staging))
         gaps.update(untimed_vms)
     else:
         gaps.update(_after_crashes(observer, document, obstacles, untimed_vms))

@@ -17,6 +17,7 @@ from pytest_pveha.run.assignment import Staging
 from pytest_pveha.staging.trials.frames import NetworkTrial
 from pytest_pveha.staging.trials.hardware import HardwareTrial
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.production import never_crashes
 
 NOT_TRIED = define(
     "no-trial-for-guest",
@@ -25,6 +26,7 @@ NOT_TRIED = define(
     "unknown",
 )
 _FOR_HARDWARE = "Run `pveha plan -v` to see why no test guest can have that hardware"
+_FOR_NO_TRIAL = "Give it a probe under `guests` that this machine reaches. Or add `test_guests`, and grant their trials"
 _FOR_STORAGE = "Run an HA guest there that has an agent or a probe, and a disk on that storage"
 
 
@@ -39,16 +41,22 @@ class RecoveredGuest:
     responds: bool = True
     """Whether we see more than its process."""
     has_network_probe: bool = False
+    has_nic: bool = True
 
 
 def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Staging) -> Iterator[Finding]:
     """Yield a finding for each need that stays unseen. Raises SiteError."""
+    guests = list(_recovered(cluster, inventory))
+    if not any(isinstance(trial, NetworkTrial) for trial in staging.trials):
+        yield from without_network_trial(guests)
+    if not never_crashes(inventory.production):  # a failover shows the rest, on nodes that only HA knows beforehand
+        return
     untried: list[Trial] = []
     for trial in staging.trials:
         if isinstance(trial, NetworkTrial | HardwareTrial):
             untried += trial.remains
     tried_storages = {guest.storage for guest in staging.guests}
-    return unseen_needs(list(_recovered(cluster, inventory)), staging.emptied, untried, tried_storages)
+    yield from unseen_needs(guests, staging.emptied, untried, tried_storages)
 
 
 def _recovered(cluster: ClusterState, inventory: InventoryFile) -> Iterator[RecoveredGuest]:
@@ -61,7 +69,15 @@ def _recovered(cluster: ClusterState, inventory: InventoryFile) -> Iterator[Reco
             storages = {drive.storage for drive in hardware.drives if not drive.medium} if hardware else set()
             has_network_probe = bool(guest.probes or guest.slow_ports or guest.hosts)
             responds = not guest.shows_only_its_process
-            yield RecoveredGuest(sid, node, outcome.nodes, storages, responds, has_network_probe)
+            has_nic = hardware is None or bool(hardware.networks)
+            yield RecoveredGuest(sid, node, outcome.nodes, storages, responds, has_network_probe, has_nic)
+
+
+def without_network_trial(guests: Iterable[RecoveredGuest]) -> Iterator[Finding]:
+    """Yield a finding for each guest whose network only a trial could show, because no probe uses it."""
+    for guest in guests:
+        if guest.has_nic and not guest.has_network_probe:
+            yield NOT_TRIED(guest.sid, need="network", node=guest.recovery_nodes[0]).advising(_FOR_NO_TRIAL)
 
 
 def unseen_needs(

@@ -37,6 +37,8 @@ class FirstAcceptance:
     recorded: dict[str, str] = field(default_factory=dict)
     """The reason of each gap in the run's record."""
     is_told_of_rejection: bool = False
+    is_told_of_no_guest: bool = False
+    """Whether the plan has named every HA guest as a gap."""
     is_signable: bool = False
     hours: float = 0.0
     untrue: list[str] = field(default_factory=list)
@@ -61,6 +63,7 @@ class FirstAcceptance:
         gaps = json.loads((self.site.folder / "plan.json").read_text())["stays_unproven"]
         assert all(gap["remedy"] for gap in gaps), gaps
         self.announced = {gap["id"]: gap["why"] for gap in gaps}
+        self.is_told_of_no_guest = all(guest["id"] in self.announced for guest in self.site.call(promised_guests))
         self.is_told_of_rejection = "Correct what stands in the way" in " ".join(planned.out.split())
 
     def play(self) -> None:
@@ -72,7 +75,8 @@ class FirstAcceptance:
         self.hours = (run.spell.end - begin) / 3600
         rows = self._record()["completeness"]["requirements"]
         self.recorded = {row["id"]: row["why"] for row in rows if row["state"] != "proven"}
-        if printed := _ACCEPT.search(ended.out):
+        proves_a_guest = any((row["kind"], row["state"]) == ("guest", "proven") for row in rows)
+        if proves_a_guest and (printed := _ACCEPT.search(ended.out)):  # otherwise nobody would sign
             ended = self._type(*shlex.split(printed[1]))
         record = signed_record.Record(self._record(), ended.returncode)
         self.is_signable = record.is_complete
@@ -91,7 +95,7 @@ class FirstAcceptance:
             yield f"The plan didn't announce {name}: {self.recorded[name]}"
         for name in self.announced.keys() - self.recorded.keys():
             yield f"{name} is proven, although the plan said: {self.announced[name]}"
-        if not self.is_signable and not self.is_told_of_rejection:
+        if not self.is_signable and not self.is_told_of_rejection and not self.is_told_of_no_guest:
             yield "The record can't be signed, and the plan didn't say so."
 
     def _reality(self, run: signed_record.TypedRun) -> signed_record.Reality:

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.evacuation import Evacuation
-from pytest_pveha.run.planning.unseen_needs import RecoveredGuest, unseen_needs
+from pytest_pveha.run.planning.unseen_needs import RecoveredGuest, unseen_needs, without_network_trial
 
 DB = RecoveredGuest("vm:101", "pve1", ["pve2"], {"lun"}, has_network_probe=True)
 TRUNK = Trial("network", "vmbr0 VLAN 3", guests=[DB.sid])
@@ -27,6 +27,12 @@ def needs(guests, target=None, untried=(), tried=("lun",), restarts=()):
 def test_a_probe_shows_an_untried_network_only_where_its_guest_moves(has_probe, target, is_seen):
     found = needs([replace(DB, has_network_probe=has_probe)], target, [TRUNK])
     assert found == ([] if is_seen else [(DB.sid, "network vmbr0 VLAN 3")])
+
+
+def test_without_a_network_trial_only_a_probe_shows_a_network():
+    unprobed = replace(DB, sid="vm:102", has_network_probe=False)
+    guests = [DB, unprobed, replace(unprobed, sid="vm:103", has_nic=False)]
+    assert [why.subject for why in without_network_trial(guests)] == ["vm:102"]
 
 
 def test_untried_hardware_counts_only_where_the_guest_or_its_copy_boots():
