@@ -155,20 +155,27 @@ class RunSession:
         if to_judge and not not_collected and self._inventory is not None and self._run_folder is not None:
             self._selected.refuse_unasked(tests)
             self._refuse_unsigned(self._inventory)
-            asked = self._selected.plan(session, tests)
-            due = self._due(tests, self._inventory) if option.pveha_if_due else None
-            if due is not None and not due.reasons:
-                session.items.clear()
-            else:
-                if due is not None and (due.only or due.nodes):
-                    self._selected.keep_due(session.items, due.only, due.nodes)
-                    tests = suite_tests(session.items)
-                    asked = self._selected.plan(session, tests)
-                self._refuse_without_consent(asked, tests, self._inventory)
-                self._refuse_wider(asked, self._inventory)
-                self._open(asked, tests, self._inventory, self._run_folder)
+            self._open_if_due(session, tests, self._inventory, self._run_folder)
         self._tests_began = True
         return (yield)
+
+    def _open_if_due(
+        self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile, run_folder: RunFolder
+    ) -> None:
+        """Plan the tests, and open the run if the consent allows it. With ``--pveha-if-due``, keep only what is due."""
+        asked = self._selected.plan(session, tests)
+        if session.config.option.pveha_if_due:
+            due = self._due(tests, inventory)
+            if not due.reasons:
+                session.items.clear()
+                return
+            if due.only or due.nodes:
+                self._selected.keep_due(session.items, due.only, due.nodes)
+                tests = suite_tests(session.items)
+                asked = self._selected.plan(session, tests)
+        self._refuse_without_consent(asked, tests, inventory)
+        self._refuse_wider(asked, inventory)
+        self._open(asked, tests, inventory, run_folder)
 
     def _refuse_after_crash(self, inventory: InventoryFile) -> None:
         """Refuse before the site's state gives a misleading reason. ``pveha update --continue`` takes its run over."""
@@ -490,17 +497,22 @@ class RunSession:
             StoredRun.read(verdict.to_json(), self._environment)
         )
         add_summary(self._config, summary)
-        dirty = verdict.exit_code == conclusion.DIRTY
-        if dirty or session.exitstatus not in KEPT:
-            others_failed = self._outcomes.others_failed or self._selected.not_all_collected
-            session.exitstatus = FAILED if others_failed and not dirty else verdict.exit_code
-            fails_on = self._config.getoption("--pveha-fail-on") or ()
-            if session.exitstatus == 0 and "regression" in fails_on and run_folder.is_regression:
-                session.exitstatus = conclusion.REGRESSION
-            if session.exitstatus == 0 and "warning" in fails_on and verdict.warnings:
-                session.exitstatus = conclusion.WARNED
-            session.exitstatus = self._exit_code_with_renewals(session.exitstatus)
+        if verdict.exit_code == conclusion.DIRTY or session.exitstatus not in KEPT:
+            session.exitstatus = self._exit_code_with_renewals(self._exit_code(verdict, run_folder))
         return verdict
+
+    def _exit_code(self, verdict: Verdict, run_folder: RunFolder) -> int:
+        """Return the verdict's exit code, unless other tests have failed or ``--pveha-fail-on`` applies."""
+        if verdict.exit_code == conclusion.DIRTY:
+            return verdict.exit_code
+        if self._outcomes.others_failed or self._selected.not_all_collected:
+            return FAILED
+        fails_on = self._config.getoption("--pveha-fail-on") or ()
+        if verdict.exit_code == 0 and "regression" in fails_on and run_folder.is_regression:
+            return conclusion.REGRESSION
+        if verdict.exit_code == 0 and "warning" in fails_on and verdict.warnings:
+            return conclusion.WARNED
+        return verdict.exit_code
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_unconfigure(self) -> None:

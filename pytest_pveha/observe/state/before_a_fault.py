@@ -46,11 +46,8 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
     at_rest = {row.sid for row in changed if _is_at_rest(observer, before, now, row)}
     sids = at_rest | _shown_by_tasks(observer, found, before, now)
     if placed := {sid: now.guests[sid] for sid in sorted(sids & now.guests.keys())}:
-        wanted = {
-            one.subject: one.after or ""
-            for one in changes
-            if one.what == ChangeKind.HA_STATE and one.subject in at_rest
-        }
+        of_ha = [change for change in changes if change.what == ChangeKind.HA_STATE]
+        wanted = {change.subject: change.after or "" for change in of_ha if change.subject in at_rest}
         _remember(observer, placed, wanted, present)
 
 
