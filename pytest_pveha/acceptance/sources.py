@@ -5,12 +5,12 @@ from __future__ import annotations
 import builtins
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pytest_pveha.acceptance.changes import SiteState
 from pytest_pveha.acceptance.stored import Json, ListedTest, Setting, same_id, settings_of
@@ -122,6 +122,7 @@ class SourceRun:
     # --- the site as the run found it
 
     def _found(self, key: str) -> Json:
+        """Return a part of the site's snapshot."""
         return mapping(mapping(self.opened.get("site")).get(key))
 
     @cached_property
@@ -445,15 +446,19 @@ class Result:
         return None
 
     @property
+    def failed_subjects(self) -> set[str]:
+        """The subjects of the findings that fail the test."""
+        return {finding.subject for finding in self.findings if finding.level == "fail"}
+
+    @property
     def harmed(self) -> set[str]:
         """The production guests that its failures name."""
-        subjects = {claim.subject for claim in self.claims if claim.outcome is Outcome.REJECTED}
-        subjects |= {finding.subject for finding in self.findings if finding.level == "fail"}
-        return subjects & self.run.production
+        rejected = {claim.subject for claim in self.claims if claim.outcome is Outcome.REJECTED}
+        return (rejected | self.failed_subjects) & self.run.production
 
 
 def _is_mistake_in_code(finding: Finding) -> bool:
-    """Our own errors and an OSError may come from the site. Python's other errors don't."""
+    """Return whether the test raised one of Python's own errors. Ours and an OSError may come from the site."""
     error = getattr(builtins, str(finding.fields.get("error")), None)
     return finding.code == ERROR.name and isinstance(error, type) and not issubclass(error, OSError)
 
@@ -484,35 +489,58 @@ def read_sources(
     folder = reports / site.site
     known = history(reports, site.site, site.cluster, simulated=site.simulated, tell=tell)
     entries = known.entries if every else _without_repeated(known.entries)
-    runs = [SourceRun.read(folder, entry) for entry in entries]
     digests = {line.run: line.journal_sha256 for line in listed if line.journal_sha256}
-    altered = [run for run in runs if run.id in digests and digests[run.id] != _sealed_digest(run)]
-    runs = [run for run in runs if run not in altered]
-    uncounted = [*known.uncounted, *((run.folder, "the list of runs has another digest for it") for run in altered)]
-    stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
-    ours = (site.site, site.cluster, site.simulated)
-    foreign = {name for name, entry in stored.items() if (entry.site, entry.cluster, entry.simulated) != ours}
-    # run id → its folder or else the next one, and its verdict
-    remembered: dict[str, tuple[str, str]] = {}
-    for entry in reversed(known.entries):
-        remembered |= {name: (entry.folder, verdict) for name, verdict in _runs_before(folder / entry.folder)}
-    remembered |= {entry.past.run: (name, entry.past.verdict) for name, entry in stored.items() if name not in foreign}
-    remembered |= {
-        line.run: (line.folder, line.verdict) for line in listed if line.verdict or line.run not in remembered
-    }
+    runs, uncounted = [], list(known.uncounted)
+    for entry in entries:
+        run = SourceRun.read(folder, entry)
+        if run.id in digests and digests[run.id] != _sealed_digest(run):
+            uncounted.append((run.folder, "the list of runs has another digest for it"))
+        else:
+            runs.append(run)
 
+    stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
+    own = {name: entry for name, entry in stored.items() if _is_of_site(entry, site)}
+    remembered = _remembered_runs(folder, known.entries, own, listed)
     gaps = [_gap_of_killed(SourceRun.read(folder, entry)) for entry in known.killed]
     for name, why in uncounted:
-        _, verdict = remembered.get(_run_id(name), ("", ""))
-        if name in foreign:
+        if name in stored and name not in own:  # another site's run says nothing about this one
             gaps.append(MissingRun(name, why))
-        elif not verdict and _has_no_result(folder / name):
-            gaps.append(MissingRun(name, "not sealed, and it has no result"))
         else:
-            gaps.append(_gap(name, why, name, verdict))
-    present = {entry.past.run for entry in known.entries} | {_run_id(gap.name) for gap in gaps}
-    gaps += [_gap(name, "its folder is missing", *about) for name, about in remembered.items() if name not in present]
+            gaps.append(_gap_of_unusable(folder, name, why, remembered))
+    with_folder = {entry.past.run for entry in known.entries} | {_run_id(gap.name) for gap in gaps}
+    for run_id, (place, verdict) in remembered.items():
+        if run_id not in with_folder:
+            gaps.append(_gap(run_id, "its folder is missing", place, verdict))
     return runs, sorted(gaps, key=lambda gap: (gap.doubts, gap.name), reverse=True)
+
+
+def _is_of_site(entry: HistoryEntry, site: DeclaredSite) -> bool:
+    return (entry.site, entry.cluster, entry.simulated) == (site.site, site.cluster, site.simulated)
+
+
+class _Remembered(NamedTuple):
+    """What is known about a run without its own folder."""
+
+    place: str
+    """The name of its folder, or else of the next run's."""
+    verdict: str
+
+
+def _remembered_runs(
+    folder: Path, entries: Sequence[HistoryEntry], stored: Mapping[str, HistoryEntry], listed: Sequence[ListedRun]
+) -> dict[str, _Remembered]:
+    """Return by id each run that a later journal, the stored history or the list of runs names. The last one wins."""
+    remembered = {}
+    for entry in reversed(entries):
+        for run_id, verdict in _runs_before(folder / entry.folder):
+            remembered[run_id] = _Remembered(entry.folder, verdict)
+    for name, entry in stored.items():
+        remembered[entry.past.run] = _Remembered(name, entry.past.verdict)
+    known_ids = set(remembered)
+    for line in listed:
+        if line.verdict or line.run not in known_ids:
+            remembered[line.run] = _Remembered(line.folder, line.verdict)
+    return remembered
 
 
 def _without_repeated(entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
@@ -534,7 +562,17 @@ def _sealed_digest(run: SourceRun) -> str:
 
 
 def _gap(name: str, why: str, place: str, verdict: str) -> MissingRun:
-    return MissingRun(name, why, verdict, "" if word(verdict) in ("accepted", "not proven") else place)
+    """Return a gap that casts doubt on the runs before ``place``, unless its verdict shows that it rejected nothing."""
+    is_harmless = word(verdict) in ("accepted", "not proven")
+    return MissingRun(name, why, verdict, doubts="" if is_harmless else place)
+
+
+def _gap_of_unusable(folder: Path, name: str, why: str, remembered: Mapping[str, _Remembered]) -> MissingRun:
+    run = remembered.get(_run_id(name))
+    verdict = run.verdict if run else ""
+    if not verdict and _has_no_result(folder / name):
+        return MissingRun(name, "not sealed, and it has no result")
+    return _gap(name, why, name, verdict)
 
 
 def _gap_of_killed(run: SourceRun) -> MissingRun:
@@ -558,7 +596,7 @@ def _runs_before(folder: Path) -> Iterator[tuple[str, str]]:
 
 
 def _has_no_result(folder: Path) -> bool:
-    """Return whether the folder is no run's, or of one that didn't get to the end of a test."""
+    """Return whether the folder holds no run, or a run that didn't get to the end of a test."""
     journal = folder / "journal.jsonl"
     try:
         if {MANIFEST, "verdict.json"} & {path.name for path in folder.iterdir()}:

@@ -122,11 +122,19 @@ class SiteResults:
     selected: set[str] = field(default_factory=set)
     """The tests that a run has set out to do."""
 
+    def end_rejections(self, results: Iterable[Result], why: str) -> None:
+        """Note why the rejections among these results no longer count."""
+        for result in results:
+            if result.outcome.is_failure:
+                self.earlier[result] = why
+
     def why_never(self, path: str) -> str:
         """Return why that test has no result: what stopped it if a run selected it, or else why none did."""
         names = [name for name in self.never if is_named(path, name)]
-        stopped = [name for name in names if name in self.selected]
-        return next((self.never[name] for name in stopped or names), "")
+        for name in names:
+            if name in self.selected:
+                return self.never[name]
+        return self.never[names[0]] if names else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +172,23 @@ class GuestAnswer:
     since: SourceRun
     """The oldest of those runs."""
 
+    def completed_by(self, earlier: Forecast, run: SourceRun) -> GuestAnswer:
+        """Return the answer with what the forecast of an earlier run saw work."""
+        forecast, main_run, since = self.forecast, self.run, self.since
+        if not self.run.entry.targets and earlier.ha and earlier.latest is not None:
+            # a run that injected nothing takes no proof away
+            main_run = run
+            forecast = replace(forecast, nodes=earlier.nodes)
+        seen = [need for need in forecast.unseen if earlier.shown.get(need) == shown_on_nodes.PASSED]
+        if "hardware" in seen and changed_settings(earlier.settings, forecast.settings):
+            seen.remove("hardware")
+        if seen and set(forecast.nodes) <= set(earlier.nodes):
+            forecast = replace(forecast, shown={**forecast.shown, **dict.fromkeys(seen, shown_on_nodes.PASSED)})
+            since = run
+        if forecast.outcome is Outcome.IN_PART and forecast.in_time is InTime.YES and not forecast.unseen:
+            forecast = replace(forecast, outcome=Outcome.ACCEPTED)
+        return GuestAnswer(forecast, main_run, since)
+
 
 @dataclass(frozen=True)
 class Evidence:
@@ -194,67 +219,65 @@ class Evidence:
 
     @cached_property
     def tests(self) -> SiteResults:
-        history, found = self._history, SiteResults(selected=self._history.selected)
-        found.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
-        found.earlier |= dict.fromkeys(history.healed, "the site was healed")
-        found.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
+        """Every test of the site, sorted by whether its results count."""
+        history = self._history
+        tests = SiteResults(selected=history.selected)
+        tests.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
+        tests.earlier |= dict.fromkeys(history.healed, "the site was healed")
+        tests.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
         for name in sorted({*history.results, *history.excused, *history.absent}):
-            results, why = history.results.get(name, []), ""
+            results = history.results.get(name, [])
             if waiver := waiver_of(self.inventory, name, self.now):
-                found.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason)
-                why = f"waived until {waiver.expires}"
+                tests.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason)
+                tests.end_rejections(results, f"waived until {waiver.expires}")
             elif self._is_retired(name):
-                why = f"{target_of(name)} is no longer in the inventory"
+                tests.end_rejections(results, f"{target_of(name)} is no longer in the inventory")
             elif name in history.excused:
                 reason = history.excused[name]
-                found.left_out[name] = Result.implied(self.runs[-1], name, Outcome.NOT_APPLICABLE, reason)
-                why = f"no longer applies: {reason}"
+                tests.left_out[name] = Result.implied(self.runs[-1], name, Outcome.NOT_APPLICABLE, reason)
+                tests.end_rejections(results, f"no longer applies: {reason}")
             elif not results:
-                found.never[name] = history.absent[name]
+                tests.never[name] = history.absent[name]
             elif _is_in_a_look(name) and not results[-1].is_accepted and self._was_looked_at_after(results[-1].run):
-                why = "the readiness checks were repeated for this record"
+                tests.end_rejections(results, "the readiness checks were repeated for this record")
             elif everywhere := history.later_trial(results[-1]):
-                why = f"accepted for all nodes in run {everywhere.run.id}"
+                tests.end_rejections(results, f"accepted for all nodes in run {everywhere.run.id}")
             elif _is_removed(results, self.runs[-1]):
-                found.removed.append(results[-1])
+                tests.removed.append(results[-1])
             else:
-                self._count(results, found)
-            if why:
-                found.earlier |= {result: why for result in results if result.outcome.is_failure}
-        return found
+                self._count(results, tests)
+        return tests
 
     def _corrected(self) -> Iterator[Result]:
         """Yield the sealed rejections that corrected limits have ended."""
         for run in self.runs:
+            if run.as_sealed is None:
+                continue
             failed = {result.id for result in run.results if result.outcome.is_failure}
-            for result in run.as_sealed.results if run.as_sealed else ():
+            for result in run.as_sealed.results:
                 if result.outcome.is_failure and result.id not in failed:
                     yield result
 
-    def _count(self, results: Sequence[Result], found: SiteResults) -> None:
+    def _count(self, results: Sequence[Result], tests: SiteResults) -> None:
+        """Count a test's newest result, and each older rejection that no later result has answered."""
         *older, newest = results
-        found.counted[newest] = ""
-        for failure in older:
-            if not failure.outcome.is_failure:
+        tests.counted[newest] = ""
+        for result in older:
+            if not result.outcome.is_failure:
                 continue
-            if why := self._unanswered(failure, self._history.clear_results_after(failure.run, newest.id)):
-                found.counted[failure] = why
+            later = self._history.clear_results_after(result.run, newest.id)
+            if why := self._why_unanswered(result, later):
+                tests.counted[result] = why
             else:
-                found.earlier[failure] = f"{newest.outcome} in run {newest.run.id}"
+                tests.earlier[result] = f"{newest.outcome} in run {newest.run.id}"
 
-    def _unanswered(self, failure: Result, later: Sequence[Result]) -> str:
-        """Return why the later results don't replace this rejection; empty if they do.
-
-        An id such as ``[other-1]`` names a role, so a repetition may hit another node and other guests.
-        """
+    def _why_unanswered(self, failure: Result, later: Sequence[Result]) -> str:
+        """Return why the later results don't replace this rejection; empty if they do."""
         if not later:
             return "No later run has a clear result."
         if later[-1].takeovers:
-            failed = {finding.subject for finding in failure.findings if finding.level == "fail"}
-            failed &= {turn.guest for turn in later[-1].takeovers}
-            for drill in later:
-                failed -= {turn.guest for turn in drill.takeovers if turn.back is not None}
-            return f"No later drill has brought {_listed(failed)} back." if failed else ""
+            still_down = _not_taken_over_since(failure, later)
+            return f"No later drill has brought {_listed(still_down)} back." if still_down else ""
         if failure.id == COME_BACK and (late := failure.harmed & _late_unremarked(later[-1])):
             return f"No later run measured {_listed(late)} again."
         harmed = failure.harmed & self._targets
@@ -262,16 +285,30 @@ class Evidence:
             later = [result for result in later if not result.run.spared]
             if not later:
                 return f"Later runs measured test guests, not {_listed(harmed)}."
+        return self._why_not_repeated(failure, later)
+
+    def _why_not_repeated(self, failure: Result, later: Sequence[Result]) -> str:
+        """Return which of the rejection's slow guests or targets the later results have missed; empty if none.
+
+        An id such as ``[other-1]`` names a role, so a repetition may hit another node and other guests.
+        """
+        timed_later: set[str] = set()
+        hit_later: set[str] = set()
+        for result in later:
+            timed_later |= result.timed(Outcome.ACCEPTED, Outcome.REJECTED)
+            hit_later |= result.targets
         slow = failure.timed(Outcome.REJECTED) & self.rtos.keys()
-        if untimed := slow.difference(*(result.timed(Outcome.ACCEPTED, Outcome.REJECTED) for result in later)):
+        if untimed := slow - timed_later:
             return f"No later run measured {_listed(untimed)} in this test."
-        if slow and all(finding.subject in slow for finding in failure.findings if finding.level == "fail"):
+        if slow and failure.failed_subjects <= slow:  # only these guests failed, so the node doesn't matter
             return ""
-        untested = (failure.targets & self._targets).difference(*(result.targets for result in later))
-        return f"No later run repeated this test on {_listed(untested)}." if untested else ""
+        if untested := (failure.targets & self._targets) - hit_later:
+            return f"No later run repeated this test on {_listed(untested)}."
+        return ""
 
     @cached_property
     def _targets(self) -> set[str]:
+        """The nodes and guests that the inventory has now."""
         return {*self.inventory.model.nodes, *(guest.id for guest in self.inventory.model.guests)}
 
     @cached_property
@@ -279,6 +316,7 @@ class Evidence:
         return set[str]().union(*(run.nodes | run.production for run in self.runs)) - self._targets
 
     def _is_retired(self, test: str) -> bool:
+        """Return whether the test's target is no longer in the inventory."""
         standby = self.inventory.model.standby
         if standby is not None and "test_standby" in test:
             # each tier once had a drill
@@ -293,7 +331,9 @@ class Evidence:
         proofs = Proofs(0) if result.faults else Proofs.FAILOVER
         for fault in result.faults:
             proofs |= _REOPENED_WITH.get(fault, Proofs.ALL)
-        if why := self._why_outdated(result.run, proofs) or self.why_reconfigured(result.run, self.depends_on(result)):
+        if why := self._why_outdated(result.run, proofs):
+            return why
+        if why := self.why_reconfigured(result.run, self.depends_on(result)):
             return why
         if changed := other_drills(result, self._objectives):
             return f"The inventory has changed how the standby restores or checks {_listed(changed)}."
@@ -319,9 +359,16 @@ class Evidence:
 
     @cached_property
     def _why_outdated(self) -> Callable[[SourceRun, Proofs], str]:
+        """A cached function that returns why these proofs of a run no longer count; empty if they do."""
+
         @cache
         def why(run: SourceRun, proofs: Proofs) -> str:
-            return self._other_nodes(run) or self._updated(run, proofs) or self.why_old(run) or self._overtaken(run)
+            return (
+                self._change_of_nodes(run)
+                or self._change_of_versions(run, proofs)
+                or self.why_old(run)
+                or self._doubt_from_missing_runs(run)
+            )
 
         return why
 
@@ -340,14 +387,15 @@ class Evidence:
             return f"It is older than the {self.interval / timedelta(days=1):g} days for which a proof holds."
         return ""
 
-    def _other_nodes(self, run: SourceRun) -> str:
+    def _change_of_nodes(self, run: SourceRun) -> str:
         if added := self.nodes - run.nodes:
             return f"The cluster was tested without {_listed(added)}."
         if gone := run.nodes - self.members:
             return f"The cluster was tested before {_listed(gone)} left it."
         return ""
 
-    def _updated(self, run: SourceRun, proofs: Proofs = Proofs.ALL) -> str:
+    def _change_of_versions(self, run: SourceRun, proofs: Proofs = Proofs.ALL) -> str:
+        """Return a sentence about the updates since the run that reopen these proofs; empty if there are none."""
         if updates := self.versions.updates_since(self._proven_versions(run), proofs):
             return f"Updated since: {'; '.join(updates)}."
         declared, tested = self.inventory.model.site.version, run.entry.past.versions.values()
@@ -359,7 +407,10 @@ class Evidence:
         return ""
 
     def _proven_versions(self, run: SourceRun) -> Versions:
-        """A stopped update and its continuations count as one, with each node as it was when its turn was done."""
+        """Return the versions for which the run's proofs hold.
+
+        A stopped update and its continuations count as one, with each node as it was when its turn was done.
+        """
         versions = Versions.of(run.opened)
         for node, is_done in run.updated_nodes.items():
             finishing = [later for later in self.runs if later.folder > run.folder and later.updated_nodes.get(node)]
@@ -367,7 +418,7 @@ class Evidence:
                 versions = versions.updated_by(Versions.of(finishing[0].opened), [node])
         return versions
 
-    def _overtaken(self, run: SourceRun) -> str:
+    def _doubt_from_missing_runs(self, run: SourceRun) -> str:
         later = [gap for gap in self.gaps if run.folder < gap.doubts]
         for gap in later:
             if Outcome.of(gap.verdict).is_failure:
@@ -375,8 +426,10 @@ class Evidence:
         return f"The later run {later[0].name} can't be used, and may have rejected it." if later else ""
 
     def depends_on(self, result: Result) -> list[Setting]:
+        """Return the settings whose change makes this pass stale."""
         topics = set[Topic]().union(*(DEPENDS_ON.get(fault, ()) for fault in result.faults))
-        backup, settings = self.inventory.model.backup, []
+        backup = self.inventory.model.backup
+        settings = []
         for setting in result.run.settings:
             if setting.topic is Topic.WATCHDOG and setting.subject not in result.targets:
                 continue
@@ -419,7 +472,9 @@ class Evidence:
 
     def has_changed_since(self, run: SourceRun) -> bool:
         """Return whether the cluster has other nodes, software or settings than that run found."""
-        return run.nodes != self.members or bool(self._updated(run) or self.why_reconfigured(run, run.settings))
+        if run.nodes != self.members:
+            return True
+        return bool(self._change_of_versions(run) or self.why_reconfigured(run, run.settings))
 
     # --- 5 and 6: readiness checks and refusals speak against the site until their cause is seen to be gone
 
@@ -434,7 +489,7 @@ class Evidence:
                 elif _is_caused_by_cluster(finding):
                     found.append(Objection(finding, blocks=True))
         for refused in self._history.refused.values():
-            found += self._of_refusal(refused)
+            found += self._objections_of(refused)
         return list(dict.fromkeys(found))
 
     @cached_property
@@ -442,13 +497,13 @@ class Evidence:
         """The newest answer of each readiness check. One that can't tell keeps the findings that it had before."""
         rounds = self._rounds_of_checks()
         answers = list(next(rounds, ()))
-        untold = {check.id for check in answers if not check.is_answered}
+        unanswered = {check.id for check in answers if not check.is_answered}
         for earlier in rounds:
-            if not untold:
+            if not unanswered:
                 break
-            told = [check for check in earlier if check.id in untold and check.is_answered]
-            answers += told
-            untold -= {check.id for check in told}
+            answered = [check for check in earlier if check.id in unanswered and check.is_answered]
+            answers += answered
+            unanswered -= {check.id for check in answered}
         return answers
 
     def _rounds_of_checks(self, after: SourceRun | None = None) -> Iterator[Sequence[CheckAnswer]]:
@@ -468,16 +523,18 @@ class Evidence:
     def _was_looked_at_after(self, run: SourceRun) -> bool:
         return bool(self.present.checks) and self.present.is_newer_than(run.folder)
 
-    def _of_refusal(self, refused: Result) -> list[Objection]:
+    def _objections_of(self, refused: Result) -> list[Objection]:
+        """Return the causes of a refused test that still speak against the site."""
         if refused.id in self.tests.left_out or self._is_retired(refused.id):
             return []
         causes = [finding for finding in refused.findings if _is_caused_by_cluster(finding)]
         if "suites/backup/" in refused.id:
-            return [Objection(cause, False, refused) for cause in causes if self._still_refuses(refused, cause)]
+            lasting = [cause for cause in causes if self._still_refuses(refused, cause)]
+            return [Objection(cause, blocks=False, restore=refused) for cause in lasting]
         if classic.named_like(refused.id) is None and _has_answer(refused.run.checks, INTERLOCK):
             return []  # only this test's own fault was too much
         if any(_has_answer(checks, INTERLOCK) for checks in self._rounds_of_checks(after=refused.run)):
-            return []
+            return []  # the newer answer counts instead
         return [Objection(cause, blocks=True) for cause in causes]
 
     def _still_refuses(self, restore: Result, cause: Finding) -> bool:
@@ -498,19 +555,24 @@ class Evidence:
                 return check.saw
         return ""
 
-    def obstacle(self, is_meant: Callable[[str], bool], runs: Sequence[SourceRun] | None = None) -> Finding | None:
+    def obstacle(self, is_meant: Callable[[str], bool]) -> Finding | None:
         """Return why the site rules out a test, if the newest fresh run that got to it says so."""
-        for run in reversed(self.fresh_runs if runs is None else runs):
-            causes = [test.finding for test in run.not_asked if is_meant(test.id) and _is_obstacle(test.finding)]
+        for run in reversed(self.fresh_runs):
+            obstacle = None
             for result in run.results:
-                if not is_meant(result.id) or (result.outcome is Outcome.NOT_APPLICABLE and not result.had_its_turn):
+                if not is_meant(result.id):
+                    continue
+                if result.outcome is Outcome.NOT_APPLICABLE and not result.had_its_turn:
                     continue
                 if result.cause is not None and _is_obstacle(result.cause):
-                    causes.insert(0, result.cause)
+                    obstacle = result.cause
                 elif result.outcome is not Outcome.NOT_PROVEN:
                     return None
-            if causes:
-                return causes[0]
+            if obstacle is not None:
+                return obstacle
+            for test in run.not_asked:
+                if is_meant(test.id) and _is_obstacle(test.finding):
+                    return test.finding
         return None
 
     def why_not_emptied(self, is_meant: Callable[[str], bool]) -> Finding | None:
@@ -519,7 +581,8 @@ class Evidence:
             asked = [result for result in run.results if result.id in run.selected and is_meant(result.id)]
             causes = [result.cause for result in asked if not result.outcome.is_left_out]
             if causes and not run.is_for_one_node:
-                return causes[0] if all(cause and cause.code in CANNOT_BE_EMPTIED for cause in causes) else None
+                none_was_emptied = all(cause and cause.code in CANNOT_BE_EMPTIED for cause in causes)
+                return causes[0] if none_was_emptied else None
         return None
 
     def why_untestable(self, node: str) -> Finding | None:
@@ -552,8 +615,9 @@ class Evidence:
         return [run for run in self.runs if run.has_disturbed and self.would_repeat(run)]
 
     def tries_in_vain(self, node: str) -> int:
-        """Return how many of those runs were meant for that node since its last proof."""
-        tries, is_unfit = 0, self.why_untestable(node) is not None
+        """Return how many of the ``tries`` were meant for that node since its last proof."""
+        is_unfit = self.why_untestable(node) is not None
+        tries = 0
         for run in self.tries:
             if run.loss_of(node) is Outcome.ACCEPTED and run in self.fresh_runs:
                 tries = 0
@@ -568,8 +632,12 @@ class Evidence:
     @cached_property
     def members(self) -> frozenset[str]:
         """The nodes that the cluster has."""
-        seen = [self.present.nodes, *(run.nodes for run in reversed(self.runs))]
-        return next(filter(None, seen), frozenset(self.inventory.model.nodes))
+        if self.present.nodes:
+            return self.present.nodes
+        for run in reversed(self.runs):
+            if run.nodes:
+                return run.nodes
+        return frozenset(self.inventory.model.nodes)
 
     @cached_property
     def nodes(self) -> frozenset[str]:
@@ -595,18 +663,27 @@ class Evidence:
     @cached_property
     def undescribed(self) -> dict[str, str]:
         """Id of a classic test → why it wasn't made, if the cluster has its part and the inventory leaves that out."""
-        seen = [self.present.configuration, *(run.state.configuration for run in reversed(self.runs))]
-        files: Mapping[str, Mapping[str, str]] = next(filter(None, seen), {})
-        model, found = self.inventory.model, {}
+        model = self.inventory.model
         if model.standby is not None:
             return {}
+        files = self._last_configuration()
+        reasons = {}
         if "ceph.conf" in files and model.ceph is None:
-            found["osd-failure"] = "Ceph wasn't tested, because the inventory has no block “ceph”."
+            reasons["osd-failure"] = "Ceph wasn't tested, because the inventory has no block “ceph”."
         sections = (*files.get("jobs.cfg", ()), *files.get("storage.cfg", ()))
         has_backups = model.backup is not None or any(section.startswith(("vzdump:", "pbs:")) for section in sections)
         if has_backups and (model.backup is None or model.backup.restore is None):
-            found["restore"] = "The backups weren't tested, because the inventory has no block “backup.restore”."
-        return found
+            reasons["restore"] = "The backups weren't tested, because the inventory has no block “backup.restore”."
+        return reasons
+
+    def _last_configuration(self) -> Mapping[str, Mapping[str, str]]:
+        """Return the sections of each configuration file, as they were read last."""
+        if self.present.configuration:
+            return self.present.configuration
+        for run in reversed(self.runs):
+            if run.state.configuration:
+                return run.state.configuration
+        return {}
 
     @cached_property
     def _objectives(self) -> Json:
@@ -646,8 +723,11 @@ class Evidence:
     @cached_property
     def stale(self) -> dict[Result, str]:
         """The newest passes that no longer count, each with the reason."""
-        passed = [result for result in self.tests.counted if result.is_accepted]
-        return {result: why for result in passed if (why := self.why_stale(result))}
+        reasons = {}
+        for result in self.tests.counted:
+            if result.is_accepted and (why := self.why_stale(result)):
+                reasons[result] = why
+        return reasons
 
     @cached_property
     def fresh(self) -> list[Result]:
@@ -673,25 +753,29 @@ class Evidence:
 
     @cached_property
     def classics(self) -> list[ClassicResult]:
+        """Each classic test, judged by its fresh results, or else by its stale ones."""
         fresh = list(dict.fromkeys(map(self._most_complete, self.fresh)))
-        # a target that is waived or doesn't apply is no excuse for the untested ones
-        untested = set(map(without_target, self.tests.never)) - {without_target(result.id) for result in fresh}
-        excused = [result for name, result in self.tests.left_out.items() if without_target(name) not in untested]
+        # the judge takes and returns stored objects, and these lead back to their results
         origin = {id(result.stored): result for result in (*fresh, *self.stale)}
-        of_fresh = classic.results(result.stored for result in (*fresh, *excused))
-        of_stale = classic.results(result.stored for result in self.stale)
-        found = []
-        for new, old in zip(of_fresh, of_stale, strict=True):
+        by_fresh = classic.results(result.stored for result in (*fresh, *self._excused(fresh)))
+        by_stale = classic.results(result.stored for result in self.stale)
+        classics = []
+        for new, old in zip(by_fresh, by_stale, strict=True):
             sources = [origin[id(test)] for test in new.tests or old.tests]
             if new.tests:
                 note = self.tests.counted.get(sources[0]) or sources[0].reason or new.note
-                found.append(ClassicResult(new, sources, Outcome.of(new.verdict), note))
+                classics.append(ClassicResult(new, sources, Outcome.of(new.verdict), note))
             elif old.tests:
-                found.append(ClassicResult(old, sources, Outcome.STALE, self.stale[sources[0]]))
+                classics.append(ClassicResult(old, sources, Outcome.STALE, self.stale[sources[0]]))
             else:
                 note = new.note or self.tests.why_never(new.classic.tests[0])
-                found.append(ClassicResult(new, sources, Outcome.of(new.verdict), note))
-        return found
+                classics.append(ClassicResult(new, sources, Outcome.of(new.verdict), note))
+        return classics
+
+    def _excused(self, fresh: Sequence[Result]) -> list[Result]:
+        """Return the tests that are waived or don't apply. Such a target is no excuse for the untested ones."""
+        untested = set(map(without_target, self.tests.never)) - {without_target(result.id) for result in fresh}
+        return [result for name, result in self.tests.left_out.items() if without_target(name) not in untested]
 
     def _most_complete(self, result: Result) -> Result:
         """Prefer a pass that has shown more, such as a real power cut, to one that could only isolate its node."""
@@ -709,34 +793,21 @@ class Evidence:
 
     def _answer(self, sid: str, runs: Sequence[SourceRun]) -> GuestAnswer:
         """Return the newest forecast, completed by earlier ones. The runs are given newest first."""
-        run, *earlier = runs
-        is_outdated = not run.entry.targets and self.is_repaired_since(sid, run)
+        newest, *earlier = runs
+        is_outdated = not newest.entry.targets and self.is_repaired_since(sid, newest)
         if is_outdated and earlier and sid in earlier[0].forecasts:  # it only saw a defect, and tested nothing
             return self._answer(sid, earlier)
-        answer = GuestAnswer(run.forecasts[sid], run, run)
-        for other in _of_the_same_guest(sid, runs)[1:]:
-            now, then = answer.forecast, other.forecasts.get(sid)
+        answer = GuestAnswer(newest.forecasts[sid], run=newest, since=newest)
+        for run in _of_the_same_guest(sid, runs)[1:]:
+            now, then = answer.forecast, run.forecasts.get(sid)
             if now.outcome is Outcome.REJECTED or now.why or not now.unseen:
                 break
-            if then is None or self.stale_runs[other]:
+            if then is None or self.stale_runs[run]:
                 continue
             if shown_on_nodes.FAILED in then.shown.values():
                 break
-            if _gained(then, now):
-                continue
-            if not answer.run.entry.targets and then.ha and then.latest is not None:
-                # a run that injected nothing takes no proof away
-                answer = replace(answer, run=other)
-                now = replace(now, nodes=then.nodes)
-            seen = [need for need in now.unseen if then.shown.get(need) == shown_on_nodes.PASSED]
-            if "hardware" in seen and changed_settings(then.settings, now.settings):
-                seen.remove("hardware")
-            if seen and {*now.nodes} <= {*then.nodes}:
-                now = replace(now, shown={**now.shown, **dict.fromkeys(seen, shown_on_nodes.PASSED)})
-                answer = replace(answer, since=other)
-            if now.outcome is Outcome.IN_PART and now.in_time is InTime.YES and not now.unseen:
-                now = replace(now, outcome=Outcome.ACCEPTED)
-            answer = replace(answer, forecast=now)
+            if not _gained(then, now):
+                answer = answer.completed_by(then, run)
         return answer
 
 
@@ -756,33 +827,40 @@ class _TestHistory:
         self.healed: list[Result] = []
         """The steps that had found nothing but a dirty site."""
         self._ruled_out: dict[str, str] = {}
-        """By the live site, which only a run that selects the test asks."""
+        """Test → why the live site rules it out. Only a run that selects the test asks that."""
 
     def add(self, run: SourceRun, *, is_healed: bool) -> None:
-        outside = self._add_selection(run)
-        results = [*run.results, *self._implied(run)]
-        for result in self._without_dirt(results) if is_healed else results:
+        not_applicable = self._add_selection(run)
+        results: Iterable[Result] = [*run.results, *self._implied(run)]
+        if is_healed:
+            results = self._without_dirt(results)
+        for result in results:
             if _only_met_rebalancing(result):
                 self.met_rebalancing.append(result)
-                continue
-            name = result.id
-            self.selected.add(name)
-            self._ruled_out.pop(name, None)
-            has_run = result.outcome is not Outcome.NOT_PROVEN and not result.outcome.is_left_out
-            if result.is_accepted and not result.is_pass:
-                self.absent[name] = classic.WITHOUT_ITS_FAULT
-            elif result.has_a_slip:
-                self.absent[name] = result.explanation
-            elif has_run or result.has_found(left_out.UNPROVABLE):
-                self._add_result(result)
-            elif result.outcome is not Outcome.NOT_APPLICABLE:
-                self.absent[name] = result.explanation
-                if any(map(_is_caused_by_cluster, result.findings)):
-                    self.refused[name] = result
-            elif name not in self.results and (name not in outside or result.has_found(left_out.RULED_OUT)):
-                self._ruled_out[name] = result.explanation
+            else:
+                self._add_test(result, applies=result.id not in not_applicable)
+
+    def _add_test(self, result: Result, *, applies: bool) -> None:
+        """Keep the result, or note why the test has none. ``applies`` is what the run's selection had found."""
+        name = result.id
+        self.selected.add(name)
+        self._ruled_out.pop(name, None)
+        has_run = result.outcome is not Outcome.NOT_PROVEN and not result.outcome.is_left_out
+        if result.is_accepted and not result.is_pass:
+            self.absent[name] = classic.WITHOUT_ITS_FAULT
+        elif result.has_a_slip:
+            self.absent[name] = result.explanation
+        elif has_run or result.has_found(left_out.UNPROVABLE):
+            self._add_result(result)
+        elif result.outcome is not Outcome.NOT_APPLICABLE:
+            self.absent[name] = result.explanation
+            if any(map(_is_caused_by_cluster, result.findings)):
+                self.refused[name] = result
+        elif name not in self.results and (applies or result.has_found(left_out.RULED_OUT)):
+            self._ruled_out[name] = result.explanation
 
     def _without_dirt(self, results: Iterable[Result]) -> Iterator[Result]:
+        """Yield the results as they count after a heal, and note those of which nothing is left."""
         for result in results:
             if result.outcome is not Outcome.DIRTY:
                 yield result
@@ -793,7 +871,8 @@ class _TestHistory:
 
     def finish(self, outdated: set[str]) -> None:
         """Drop the reasons for leaving a test out that the present inventory has removed."""
-        excused, self.excused = self._ruled_out | self.excused, {}
+        excused = self._ruled_out | self.excused
+        self.excused = {}
         for name, why in excused.items():
             if why in outdated:
                 self.absent[name] = f"at the last run, {why}"
@@ -803,21 +882,28 @@ class _TestHistory:
     def _add_selection(self, run: SourceRun) -> dict[str, str]:
         """Note why the run left tests out, and return those that didn't apply."""
         for test in run.applicable:
-            only_adds = test.code in (left_out.NOT_CONTINUED.name, left_out.NOT_DUE.name)
-            if not (only_adds and test.id in self.absent):
+            keeps_earlier_reason = test.code in (left_out.NOT_CONTINUED.name, left_out.NOT_DUE.name)
+            if test.id not in self.absent or not keeps_earlier_reason:
                 self.absent[test.id] = test.reason
-        outside = {test.id: test.reason for test in run.not_applicable}
-        # a test for which the inventory has no target is listed with a placeholder
-        whole = {without_target(name): why for name, why in outside.items() if target_of(name) in ("", "NOTSET")}
-        for name in (*self.results, *self.absent):
-            if without_target(name) in whole:
-                outside[name] = whole[without_target(name)]
+        not_applicable = self._not_applicable_in(run)
         applying = {without_target(test.id) for test in run.applicable}
         self.excused = {name: why for name, why in self.excused.items() if without_target(name) not in applying}
-        for name, why in outside.items():
+        for name, why in not_applicable.items():
             if not (run.spared and name in self.results):
                 self.excused[name] = why
-        return outside
+        return not_applicable
+
+    def _not_applicable_in(self, run: SourceRun) -> dict[str, str]:
+        """Return test → why it didn't apply. A reason without a target holds for all known targets of its test."""
+        reasons = {test.id: test.reason for test in run.not_applicable}
+        for_all_targets = {}
+        for name, why in reasons.items():
+            if target_of(name) in ("", "NOTSET"):  # pytest's placeholder, if the inventory has no target
+                for_all_targets[without_target(name)] = why
+        for name in (*self.results, *self.absent):
+            if without_target(name) in for_all_targets:
+                reasons[name] = for_all_targets[without_target(name)]
+        return reasons
 
     def _add_result(self, result: Result) -> None:
         if result.id not in self.results:
@@ -869,8 +955,16 @@ class _TestHistory:
 
 
 def is_loss(result: Result, node: str) -> bool:
-    """Return whether it is a pass whose fault took that node down without warning."""
+    """Return whether the result is a pass whose fault took that node down without warning."""
     return result.is_accepted and node in result.targets and not result.faults.isdisjoint(LOSSES)
+
+
+def _not_taken_over_since(failure: Result, drills: Sequence[Result]) -> set[str]:
+    """Return the guests that failed in a drill, are still part of the newest one, and came back in none of these."""
+    guests = failure.failed_subjects & {turn.guest for turn in drills[-1].takeovers}
+    for drill in drills:
+        guests -= {turn.guest for turn in drill.takeovers if turn.back is not None}
+    return guests
 
 
 def _found_no_victim(run: SourceRun) -> bool:
@@ -894,8 +988,12 @@ def _of_the_same_guest(sid: str, runs: Sequence[SourceRun]) -> Sequence[SourceRu
 
 def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:
     """Return the networks, storages and possible nodes that are new. What a run didn't record isn't compared."""
-    gained = [used for used in now.uses if then.uses and used not in then.uses]
-    return gained + [f"node {node}" for node in now.hosts if then.hosts and node not in then.hosts]
+    gained = []
+    if then.uses:
+        gained += [used for used in now.uses if used not in then.uses]
+    if then.hosts:
+        gained += [f"node {node}" for node in now.hosts if node not in then.hosts]
+    return gained
 
 
 def lasting_answer(answer: CheckAnswer) -> CheckAnswer:
@@ -927,7 +1025,7 @@ def _only_met_rebalancing(result: Result) -> bool:
 
 
 def _is_caused_by_cluster(finding: Finding) -> bool:
-    """Return whether it is a refusal for a lasting defect. A missing consent or a running backup is none."""
+    """Return whether the finding is a refusal for a lasting defect. A missing consent or a running backup is none."""
     if finding.level != "unsafe" or finding.code in _PRECAUTIONS:
         return False
     return finding.code in _BROKEN_PARTS or CAUSES.get(finding.code) is ObjectionKind.SITE
