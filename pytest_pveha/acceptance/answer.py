@@ -14,7 +14,7 @@ from pytest_pveha.terms.completeness import Kind
 
 
 def owners_answer(status: Status) -> Answer | None:
-    """Return None for a standby, which has no failover, and for a dirty site, which must be repaired first."""
+    """Return what all runs mean for the site's owner. A standby has no such answer, and neither has a dirty site."""
     site = status.evidence
     if site.inventory.model.standby is not None or Outcome.of(status.verdict) is Outcome.DIRTY:
         return None

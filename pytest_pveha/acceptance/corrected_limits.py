@@ -60,6 +60,7 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
 
 
 def _met_limits(run: SourceRun, objectives: Json) -> _Limits:
+    """Return the present limits that the run's unaccepted claims would meet."""
     limits = {}
     for result in run.results:
         if not result.id.startswith("suites/"):  # nobody knows where an own test takes its limit from
@@ -84,7 +85,8 @@ def _present_limit(run: SourceRun, objectives: Json, claim: Claim, scenario: str
         return inf if objectives[key] is None else float(objectives[key])
     if claim.measure not in _OF_A_TIER:
         return None
-    key, limits = _OF_A_TIER[claim.measure], []
+    key = _OF_A_TIER[claim.measure]
+    limits = []
     for then, now in zip(_tiers(run, run.objectives, claim), _tiers(run, objectives, claim), strict=False):
         if _of_tier(run.objectives, then, scenario, key) == claim.objective:
             limits.append(_of_tier(objectives, now, scenario, key) or 0.0)
@@ -100,9 +102,8 @@ def _tiers(run: SourceRun, objectives: Json, claim: Claim) -> list[str]:
 
 
 def _of_tier(objectives: Json, tier: str, scenario: str, key: str) -> float | None:
-    limits: dict[str, float | None] = objectives["tiers"][tier] | objectives["scenarios"].get(scenario, {}).get(
-        tier, {}
-    )
+    of_scenario = objectives["scenarios"].get(scenario, {}).get(tier, {})
+    limits: dict[str, float | None] = objectives["tiers"][tier] | of_scenario
     return limits.get(key)
 
 
@@ -117,6 +118,7 @@ def _raised_rtos(run: SourceRun, objectives: Json) -> dict[str, float]:
 
 
 def _corrected(line: Line, limits: _Limits, rtos: Mapping[str, float]) -> Line:
+    """Return the journal's line as it would have been written with the present limits."""
     data: dict[str, Any] = dict(line.data)
     if line.kind == OutlookLine.KIND:
         data["guests"] = dict(data["guests"])
@@ -129,4 +131,6 @@ def _corrected(line: Line, limits: _Limits, rtos: Mapping[str, float]) -> Line:
     limit = limits.get((line.test or "", claim.measure, claim.subject, claim.objective))
     if limit is None or claim.limit_in_test:
         return line
-    return replace(line, data=data | ({"objective": None, "reported": True} if limit == inf else {"objective": limit}))
+    if limit == inf:
+        return replace(line, data=data | {"objective": None, "reported": True})
+    return replace(line, data=data | {"objective": limit})

@@ -190,11 +190,9 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield _node_times(record)
     yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
     passed = [row for row in record.results if row.verdict is Outcome.ACCEPTED]
-    for title, kind in (("Tests", "Test"), ("Steps around the tests", "Step")):
-        of_kind = [row for row in passed if is_test(row.id) == (kind == "Test")]
-        groups = sorted(_groups(of_kind, grouped or kind == "Step", _remark), key=lambda rows: not rows[0].targets)
-        cells = [[_tests(record, rows), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)] for rows in groups]
-        yield RecordTable(title, {kind: 59, RESULT: 22, "Date and run": 19}, cells, True)
+    yield _passed(record, "Tests", "Test", [row for row in passed if is_test(row.id)], grouped=grouped)
+    steps = [row for row in passed if not is_test(row.id)]
+    yield _passed(record, "Steps around the tests", "Step", steps, grouped=True)
     longest_first = sorted(stalls.notable(Stall.each(record.stalls)), key=lambda stall: -stall.low)
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
     yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], True)
@@ -204,6 +202,13 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, cells, True)
     columns = {"Folder": 27, "Verdict": 25, "Signed": 12, "pytest-pveha": 36}
     yield RecordTable("Runs", columns, [_run(record, run) for run in reversed(record.runs)], True)
+
+
+def _passed(record: Record, title: str, heading: str, passed: list[ResultRow], *, grouped: bool) -> RecordTable:
+    """Return a table of passed tests or steps. Those with a fault come first."""
+    groups = sorted(_groups(passed, grouped, _remark), key=lambda rows: not rows[0].targets)
+    cells = [[_tests(record, rows), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)] for rows in groups]
+    return RecordTable(title, {heading: 59, RESULT: 22, "Date and run": 19}, cells, True)
 
 
 def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:

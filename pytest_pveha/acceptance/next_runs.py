@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from itertools import chain
 from pathlib import Path
 from typing import Final
@@ -20,6 +20,7 @@ from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING
 from pytest_pveha.acceptance.what_counts import TRIES, Evidence
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
+from pytest_pveha.inventory.people import Consent
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.preset import RESTORE_ALL
@@ -46,8 +47,9 @@ class NextCommands:
         return self._line("run", *options, *self._evidence())
 
     def plan(self, *options: str) -> str:
-        reports = ["--", f"--pveha-reports={folder}"] if (folder := self._folder()) else []
-        return self._line("plan", *options, *reports)
+        if folder := self._folder():
+            return self._line("plan", *options, "--", f"--pveha-reports={folder}")
+        return self._line("plan", *options)
 
     def acceptance(self, *options: str) -> str:
         return self._line("acceptance", *self._evidence(), *options)
@@ -65,8 +67,12 @@ class NextCommands:
         return "" if _short(self.reports) == "reports" else _short(self.reports)
 
     def _evidence(self) -> list[str]:
-        values = {"--reports": self._folder(), "--signing-key": _short(self.signing_key) if self.signing_key else ""}
-        return [word for name, value in values.items() if value for word in (name, value)]
+        options = []
+        if folder := self._folder():
+            options += ["--reports", folder]
+        if self.signing_key:
+            options += ["--signing-key", _short(self.signing_key)]
+        return options
 
 
 def _short(path: Path) -> str:
@@ -95,10 +101,7 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     if site.runs and site.runs[-1].outcome is Outcome.DIRTY and not site.runs[-1].is_healed:
         yield NextStep("The last run left something broken. Repair that first:", (commands.heal(),))
     yield from _waivers_of_deleted_tests(site)
-    waiting = [needed for needed in due if needed.way is None and needed.remedy]
-    if any(needed.retry for needed in status.unprovable):  # another look wouldn't see what only those runs can
-        waiting = [needed for needed in waiting if needed.id != ANYTHING]
-    if waiting:
+    if waiting := _waiting_for_a_person(status):
         yield _repair(waiting, commands)
     if any(needed.way == READINESS for needed in due):
         text = "Correct what the readiness checks found, and repeat them. They only read:"
@@ -109,6 +112,14 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
         yield _decision(status, commands)
     if all(needed.way is None for needed in due):
         yield from _retries(status, commands)
+
+
+def _waiting_for_a_person(status: Status) -> list[Requirement]:
+    """Return the due requirements that need a repair and another look, and no run."""
+    waiting = [needed for needed in status.due if needed.way is None and needed.remedy]
+    if any(needed.retry for needed in status.unprovable):  # another look wouldn't see what only those runs can
+        return [needed for needed in waiting if needed.id != ANYTHING]
+    return waiting
 
 
 def _waivers_of_deleted_tests(site: Evidence) -> Iterator[NextStep]:
@@ -188,24 +199,35 @@ def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_Run]:
 
 
 def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]:
-    by_way: dict[ProvingRun, list[Requirement]] = {}
+    """Yield a command for each way, those for failures first. The quick preset is repeated once for each node."""
+    by_way = _by_way(due)
+    preset_runs = 0
+    if any(needed.way == QUICK for needed in due):
+        preset_runs = max(1, len(_ids(by_way[QUICK], Kind.NODE)))
+    restores = {}
+    for way in list(by_way):
+        if way.restore:
+            restores[way.restore] = by_way.pop(way)
+    restored = list(chain(*restores.values()))
+    if 0 < len(restores) <= preset_runs and all(map(_only_lacks_a_run, restored)):
+        by_way[QUICK] += restored  # each run of the preset restores one of them
+        restores = {}
+    for way, requirements in by_way.items():
+        yield _run(site, way, requirements, preset_runs if way == QUICK else 1)
+    if restores:
+        yield _restores(restores)
+
+
+def _by_way(due: Sequence[Requirement]) -> dict[ProvingRun, list[Requirement]]:
+    """Group the requirements by the run that proves them, the failed ones first."""
     has_preset = any(needed.way == QUICK for needed in due)
+    by_way: dict[ProvingRun, list[Requirement]] = {}
     for needed in sorted(due, key=lambda needed: needed.state is not State.FAILED):
         way = needed.way or QUICK
         if way.restore and has_preset and needed.kind is Kind.TEST and _only_lacks_a_run(needed):
-            way = QUICK
+            way = QUICK  # the preset has a restore
         by_way.setdefault(way, []).append(needed)
-    rotating = [needed for needed in by_way.get(QUICK, ()) if needed.kind is Kind.NODE]
-    times = max(1, len(rotating)) if has_preset else 0
-    restores = {way.restore: by_way.pop(way) for way in list(by_way) if way.restore}
-    restored = list(chain(*restores.values()))
-    if len(restores) <= times and all(map(_only_lacks_a_run, restored)):
-        by_way.get(QUICK, []).extend(restored)  # each run of the preset restores one of them
-        restores = {}
-    for way, requirements in by_way.items():
-        yield _run(site, way, requirements, times if way == QUICK else 1)
-    if restores:
-        yield _restores(restores)
+    return by_way
 
 
 def _wants_one_run(site: Evidence) -> bool:
@@ -252,31 +274,54 @@ def _ids(requirements: Sequence[Requirement], kind: Kind) -> list[str]:
 
 
 def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], times: int) -> _Run:
+    """Return the command for that way, with what its consent must grant."""
+    model = site.inventory.model
+    text, options = _instruction(requirements, times), _options(way)
+    if model.standby is not None:
+        return _Run(text, options, purposes.QUICK, list(model.standby.guests), ["restore"], way)
+    if not never_crashes(way.production or model.production):
+        text += ". It crashes the production guests of the tested node"
+    targets = [way.node] if way.node else _ids(requirements, Kind.NODE)
+    if way.test:
+        return _Run(text, options, purposes.NIGHT, targets, (), way)
+    if not way.node:
+        targets += [sid for sid in _ids(requirements, Kind.GUEST) if model.guest(sid)]
+    return _Run(text, options, purposes.QUICK, targets, _families_of_preset(site, way), way)
+
+
+def _options(way: ProvingRun) -> list[str]:
     options = ["-k", way.test] if way.test else ["--preset", purposes.QUICK]
     for option, value in {"--node": way.node, "--scope": way.scope, "--production": way.production}.items():
         if value:
             options += [option, value]
+    return options
+
+
+def _instruction(requirements: Sequence[Requirement], times: int) -> str:
+    """Return the text above a run's command: what to correct first, and how often to run it."""
     how_often = {1: "once", 2: "twice"}.get(times, f"{times} times")
     failed = [needed for needed in requirements if needed.state is State.FAILED]
     if causes := [needed for needed in failed if needed.kind is not Kind.NODE]:
-        text = words.joined(f"Correct what made {_names(causes)} fail.", causes[0].remedy, f"Then run this {how_often}")
-    elif failed:
-        text = f"Correct what made the test of {failed[0].label} fail. Then run this {how_often}"
-    else:
-        text = f"Run this {how_often} to prove {_covered(requirements)}"
-        if first := next((needed for needed in requirements if needed.is_due and needed.remedy), None):
-            text = f"{first.name}: {first.remedy} {text}"
-    if (standby := site.inventory.model.standby) is not None:
-        return _Run(text, options, purposes.QUICK, list(standby.guests), ["restore"], way)
-    if not never_crashes(way.production or site.inventory.model.production):
-        text += ". It crashes the production guests of the tested node"
-    nodes = [way.node] if way.node else _ids(requirements, Kind.NODE)
-    guests = [sid for sid in _ids(requirements, Kind.GUEST) if site.inventory.model.guest(sid)]
-    applying = [result.taken.classic.id for result in site.classics if not result.outcome.is_left_out]
-    families = [_FAMILIES[name] for name in applying if name in _FAMILIES and not (way.node and name == "restore")]
-    if way.test:
-        return _Run(text, options, purposes.NIGHT, nodes, (), way)
-    return _Run(text, options, purposes.QUICK, nodes if way.node else [*nodes, *guests], families, way)
+        return words.joined(f"Correct what made {_names(causes)} fail.", causes[0].remedy, f"Then run this {how_often}")
+    if failed:
+        return f"Correct what made the test of {failed[0].label} fail. Then run this {how_often}"
+    text = f"Run this {how_often} to prove {_covered(requirements)}"
+    for needed in requirements:
+        if needed.is_due and needed.remedy:
+            return f"{needed.name}: {needed.remedy} {text}"
+    return text
+
+
+def _families_of_preset(site: Evidence, way: ProvingRun) -> list[str]:
+    """Return the kinds of fault that the quick preset needs on this site. A run for one node restores nothing."""
+    families = []
+    for result in site.classics:
+        name = result.taken.classic.id
+        if result.outcome.is_left_out or (way.node and name == "restore"):
+            continue
+        if name in _FAMILIES:
+            families.append(_FAMILIES[name])
+    return families
 
 
 def _restores(by_guest: Mapping[str, Sequence[Requirement]]) -> _Run:
@@ -312,25 +357,30 @@ def _lack_of_consent(site: Evidence, run: _Run) -> str:
     opens, closes = consent.opening(site.now)
     if not inventory.simulated and (opens >= closes or site.now >= consent.not_after):
         return "The consent has expired"
-    nodes = sorted(site.members)
-    refusal = consent_refusal(
-        inventory, now=max(opens, site.now), cluster_name=None, node_names=nodes, fault=None, target=None
-    )
-    is_granted = (
-        not refusal
-        and not purpose_refusal(inventory, run.purpose, run.way.scope or None)
-        and not exceeds(run.way.production or "spare", consent.production or inventory.model.production)
-        and all(grants(inventory, target=name) or name in inventory.never_touch for name in run.targets)
-        and all(grants(inventory, fault=family) for family in run.families)
-        and not (run.way.test and consent.purpose is not None)  # we don't know that test's kinds of fault
-    )
-    return "" if is_granted else "The present consent doesn't grant that"
+    if not _is_granted(site, consent, run, at=max(opens, site.now)):
+        return "The present consent doesn't grant that"
+    return ""
+
+
+def _is_granted(site: Evidence, consent: Consent, run: _Run, at: datetime) -> bool:
+    inventory, nodes = site.inventory, sorted(site.members)
+    if consent_refusal(inventory, now=at, cluster_name=None, node_names=nodes, fault=None, target=None):
+        return False
+    if purpose_refusal(inventory, run.purpose, run.way.scope or None):
+        return False
+    if exceeds(run.way.production or "spare", consent.production or inventory.model.production):
+        return False
+    if run.way.test and consent.purpose is not None:  # we don't know that test's kinds of fault
+        return False
+    if not all(grants(inventory, target=name) or name in inventory.never_touch for name in run.targets):
+        return False
+    return all(grants(inventory, fault=family) for family in run.families)
 
 
 def _decision(status: Status, commands: NextCommands) -> NextStep:
     open_ = status.unprovable
     named = [needed for needed in status.requirements if needed.state in (State.UNPROVABLE, State.EXCEPTED)]
-    names = ",".join(_handle(needed, status.requirements) for needed in named)
+    names = ",".join(_name_to_accept(needed, status.requirements) for needed in named)
     them = "it" if len(open_) == 1 else "them"
     text = f"As things are, no run can prove {_names(open_)}. Whoever signs can accept {them} without proof:"
     return NextStep(text, (commands.acceptance(ACCEPT, names),))
@@ -345,8 +395,8 @@ def _with_wider_consent(node: str, unproven: Sequence[Requirement], commands: Ne
     return NextStep(text, (commands.plan(*options, "--consent", "--shutdowns"), commands.run(*options)))
 
 
-def _handle(requirement: Requirement, every: Sequence[Requirement]) -> str:
-    """Return how the signer names it: a guest by its name, unless that is ambiguous."""
+def _name_to_accept(requirement: Requirement, every: Sequence[Requirement]) -> str:
+    """Return the word for ``--accept``: a guest's name unless that is ambiguous, and else the id."""
     alike = [other for other in every if requirement.name in (other.id, other.name)]
     return requirement.name if requirement.kind is Kind.GUEST and len(alike) == 1 else requirement.id
 
@@ -356,6 +406,7 @@ def _names(requirements: Sequence[Requirement]) -> str:
 
 
 def _covered(requirements: Sequence[Requirement]) -> str:
+    """Return the requirements in words: a few of each kind by name, and more by their number."""
     parts = []
     plurals = {Kind.TEST: "classic tests", Kind.NODE: "nodes", Kind.GUEST: "guests", Kind.OTHER: "other tests"}
     for kind, plural in plurals.items():

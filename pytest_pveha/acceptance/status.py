@@ -32,7 +32,7 @@ LAST_LOOK: Final = ".last-look.json"
 
 @contextlib.contextmanager
 def _without_garbage_collection() -> Iterator[None]:
-    """Parsed runs are millions of objects that all stay. Searching them for garbage took a third of the time."""
+    """Pause the garbage collector. Parsed runs are millions of objects that all stay, and searching them is slow."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:
@@ -82,6 +82,7 @@ def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | 
 def _evidence(
     inventory: InventoryFile, runs: Sequence[SourceRun], gaps: Sequence[MissingRun], present: PresentSite, now: datetime
 ) -> Evidence:
+    """Return the evidence with the newest knowledge of the site, and with the runs judged by the present limits."""
     if later := [run for run in runs if not present.is_newer_than(run.folder)]:
         # those runs know the site better, but they may have asked no checks, and made no forecast
         guests = None if any(run.forecasts for run in later) else present.guests
@@ -94,11 +95,11 @@ def _evidence(
             takeovers=present.takeovers,
         )
     if inventory.lacks_guests:
-        found = present.found
-        if found is None:
-            stored = [run.entry.guests for run in runs if run.entry.guests is not None]
-            found = found_from_json(stored[-1]) if stored else None
-        inventory = inventory.with_found(found)
+        stored = [run.entry.guests for run in runs if run.entry.guests is not None]
+        if present.found is None and stored:
+            inventory = inventory.with_found(found_from_json(stored[-1]))
+        else:
+            inventory = inventory.with_found(present.found)
     objectives = as_json(inventory)
     return Evidence(inventory, [with_present_limits(run, objectives) for run in runs], gaps, present, now)
 
@@ -127,8 +128,8 @@ def _with_open_failures(present: PresentSite, last: PresentSite | None, runs: Se
         return present
     if any(run.checks for run in runs if not last.is_newer_than(run.folder)):
         return present
-    untold = {check.id for check in map(lasting_answer, present.checks) if not check.is_answered}
-    kept = [check for check in last.checks if check.id in untold and _objects(lasting_answer(check))]
+    unanswered = {check.id for check in map(lasting_answer, present.checks) if not check.is_answered}
+    kept = [check for check in last.checks if check.id in unanswered and _objects(lasting_answer(check))]
     return replace(present, checks=[*present.checks, *kept])
 
 
