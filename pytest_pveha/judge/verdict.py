@@ -279,6 +279,14 @@ def judge(lines: Sequence[Line]) -> Verdict:
     )
 
 
+def judge_one_test(lines: Sequence[Line], test_id: str) -> TestVerdict | None:
+    """Return what ``judge`` says about that test, without the work for the whole run; None if no line names it."""
+    facts = gather(lines)
+    levels = Levels.from_json(facts.opened.levels)
+    tests = _judge_tests(facts, judge_gate(facts, levels), levels)
+    return next((test for test in tests if test.id == test_id), None)
+
+
 def _worst_verdict(tests: Sequence[TestVerdict], run_findings: Sequence[Finding]) -> str:
     """Return the worst verdict of the tests that count and of the run's own findings; "not proven" without any."""
     candidates = []

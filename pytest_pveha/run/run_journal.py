@@ -10,7 +10,7 @@ from typing import Any
 
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import Unrecorded, UsageError
-from pytest_pveha.judge.verdict import Verdict, judge
+from pytest_pveha.judge.verdict import Verdict, judge, judge_one_test
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen
 from pytest_pveha.terms.sealed import sealed_around
@@ -94,8 +94,8 @@ class RunJournal:
         parts = {test, *(judges.event for line, judges in of_kind(self._lines, EventLine) if line.test == test)}
         of_the_run = (RunOpen.KIND, ProductionLine.KIND, ChangeLine.KIND)
         lines = [line for line in self._lines if line.kind in of_the_run or line.test in parts]
-        rows: list[dict[str, Any]] = judge(lines).to_json()["tests"]
-        return next((row for row in rows if row["id"] == test), None)
+        verdict = judge_one_test(lines, test)
+        return None if verdict is None else verdict.to_json()
 
     def judged(self) -> Verdict:
         """Judge the run by what is in the file."""

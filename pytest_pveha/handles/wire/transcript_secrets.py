@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from contextlib import suppress
+from functools import lru_cache
 
 from pytest_pveha.errors import printable
 from pytest_pveha.handles.wire.redaction import BLANK, scrub
@@ -68,6 +69,7 @@ def remember(password: str) -> str:
     return password
 
 
+@lru_cache(maxsize=256)  # watchers repeat their requests
 def has_private_reply(request: str) -> bool:
     """Return whether the reply to that command or API request must not be logged at all."""
     return _HAS_PRIVATE_REPLY.search(request) is not None
