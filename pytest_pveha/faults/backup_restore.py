@@ -600,7 +600,8 @@ def newest_backup(site: Site, backups: Backups, sid: str, node: str) -> Backup:
     if sid in seen.newest:
         return seen.newest[sid]
     if numbered:
-        raise refusal(NO_BACKUP, f"{numbered[0].volume} is another guest's, and no backup of this {sid} was found")
+        foreign = f"{numbered[0].volume} is another guest's, and no backup of this {sid} was found"
+        raise refusal(NO_BACKUP, seen.unsure.get(sid, foreign))
     raise refusal(NO_BACKUP, f"there is no backup of {sid} on {backups.block.storage}; nothing can be restored")
 
 

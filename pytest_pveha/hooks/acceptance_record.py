@@ -43,7 +43,7 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
 
 
 def outlook_of(status: Status) -> RecordOutlook:
-    """Return the gaps that no further run can close, and whether runs alone can make the record ready to sign."""
+    """Return the gaps that no further run can close, and whether another run would add to earlier ones."""
     lasting = [*status.unprovable, *(needed for needed in status.due if needed.way is None)]
     gaps = []
     for needed in lasting:

@@ -94,14 +94,18 @@ class Contents:
         return self.settings.get("template") == "1"
 
     def is_of_another(self, guest: Mapping[str, str]) -> bool:
-        """Return whether it is of another guest than the one with this configuration.
+        """Return whether the backup must not count as that of the guest with this configuration.
 
         A backup is named only by a number, which another cluster or an earlier guest may have used too.
-        Clones of one template share their other marks, so those count only if the identity doesn't differ.
+        Clones of one template differ only in their identity.
+        """
+        return is_replaced(identity_of(self.settings), identity_of(guest)) or self.is_surely_of_another(guest)
+
+    def is_surely_of_another(self, guest: Mapping[str, str]) -> bool:
+        """Return whether more than the identity differs, which an administrator may have edited since the backup.
+
         A uid that is younger than the backup proves nothing, because an older node may have dropped the earlier one.
         """
-        if is_replaced(identity_of(self.settings), identity_of(guest)):
-            return True
         (saved, _), (uid, since) = (identity(one.get("meta", "")) for one in (self.settings, guest))
         if saved and uid and (saved == uid or since < self.taken):
             return saved != uid

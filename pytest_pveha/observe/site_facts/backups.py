@@ -124,13 +124,18 @@ def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) ->
         seen.newest[sid] = backup
         try:
             row = site.cluster.guests().get(sid)
-            settings = site.copies.settings(sid, row.node) if row else None
-            if not backups.contents(backup, node).is_of_another(settings or {}):
-                return
+            settings = (site.copies.settings(sid, row.node) if row else None) or {}
+            contents = backups.contents(backup, node)
         except SiteError as error:
             seen.unsure[sid] = f"we can't tell whether {backup.volume} is of this {sid}: {error}"
             return
-        seen.foreign.setdefault(sid, backup)
+        if not contents.is_of_another(settings):
+            return
+        if contents.is_surely_of_another(settings):
+            seen.foreign.setdefault(sid, backup)
+        else:
+            why = f"{backup.volume} has another UUID or MAC address than {sid} has now, so back it up again"
+            seen.unsure.setdefault(sid, why)
     del seen.newest[sid]
     if numbered[SEARCHED:]:
         seen.unsure[sid] = f"the newest {SEARCHED} backups with the number of {sid} are another guest's"

@@ -399,7 +399,6 @@ class Storages:
 
 
 @lru_cache(maxsize=256)  # every write of a guest asks
-@lru_cache(maxsize=64)  # every write of a guest asks
 def _merged(spans: tuple[Stall, ...]) -> tuple[Stall, ...]:
     merged: list[Stall] = []
     for since, until in sorted(spans, key=lambda span: span[0]):

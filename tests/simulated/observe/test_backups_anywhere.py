@@ -116,12 +116,13 @@ def test_backups_of_another_guest_with_the_same_number_do_not_count(foreign: int
     assert [one[0] for one in found(RECENT, observer_of(world, FIRST, THIRD))] == [code, "backup-of-another-guest"]
 
 
-@pytest.mark.parametrize(("kept", "codes"), [("smbios1", []), ("meta", ["no-backup", "backup-of-another-guest"])])
-def test_the_uuid_makes_a_backup_the_guests_own_and_a_templates_creation_time_does_not(kept: str, codes: Any) -> None:
+@pytest.mark.parametrize(("kept", "verdict"), [("smbios1", "yes"), ("meta", "cant_tell")])
+def test_a_backup_with_another_uuid_proves_nothing_and_fails_nothing(kept: str, verdict: str) -> None:
+    """It may be of an earlier clone of the same template, or somebody has edited the UUID."""
     world = split()
     for snapshot in world.pbs.snapshots:
         snapshot.config = snapshot.config | STRANGER | {kept: snapshot.config[kept]}
-    assert [finding[0] for finding in found(RECENT, observer_of(world, FIRST))] == codes
+    assert ask(RECENT.ask, observer_of(world, FIRST)).verdict == verdict
 
 
 def test_a_guest_may_have_a_backup_behind_those_that_were_searched() -> None:
