@@ -99,6 +99,7 @@ class ChangeLog:
             self._append(f"{call.heading} -> sending\n")
 
     def after_call(self, call: Call) -> None:
+        """Follow our tasks in the call's reply, and list the call if it was a change or has failed."""
         self._targets.add(call.target)
         with self._lock:
             self._follow_tasks(call)
@@ -145,9 +146,9 @@ class ChangeLog:
             files, self._files = self._files, {}
             folded = self._folded().encode()
         warnings = []
-        for path, size in files.items():
+        for path, size_before_us in files.items():
             try:
-                earlier = path.read_bytes()[:size] + b"\n" if size else b""
+                earlier = path.read_bytes()[:size_before_us] + b"\n" if size_before_us else b""
                 write_whole(path, earlier + folded, 0o600)
             except OSError as error:
                 warnings.append(f"warning: the list of changes in {path} may be incomplete: {error.strerror}")
@@ -169,6 +170,7 @@ class ChangeLog:
             self._changes.append(_Entry(text, now, now))
 
     def _add_change(self, key: _Key, call: Call) -> None:
+        """Append the finished change to the files. In memory, count it with the same change if that was recent."""
         self._under_way.pop(id(call), None)
         text = _text(call)
         self._append(text)
@@ -181,6 +183,7 @@ class ChangeLog:
             self._changes.append(entry)
 
     def _add_failed_read(self, key: _Key, call: Call) -> None:
+        """List the first failure of each kind of read, and count its repeats."""
         if (entry := self._failed_reads.get(key)) is not None:
             entry.count += 1
             entry.last = call.began
@@ -195,6 +198,7 @@ class ChangeLog:
             append_to(path, text)
 
     def _folded(self) -> str:
+        """Return the text of the final list: BMCs, changes and failed reads, with repeats counted in one entry."""
         parts = [self._title]
         if bmcs := self._bmc_lines():
             parts += ["\n## BMCs\n\n", *bmcs]
@@ -219,7 +223,7 @@ class ChangeLog:
         return lines
 
     def _log_foreign_drivers(self) -> None:
-        """Log the power commands of other packages' drivers, whose requests we don't see."""
+        """Wrap the power methods of other packages' driver classes until ``close``: we can't log their requests."""
         nodes: dict[int, str] = {}
         methods: set[tuple[type, str]] = set()
         for node in self._site.nodes:
@@ -227,12 +231,14 @@ class ChangeLog:
                 if driver is not None and not type(driver).__module__.startswith("pytest_pveha."):
                     nodes[id(driver)] = node.name
                     methods.add((type(driver), name))
-        for kind, name in methods:
-            method = getattr(kind, name)
-            self._restore.callback(setattr, kind, name, method)
-            setattr(kind, name, self._logged(method, nodes))
+        for driver_class, name in methods:
+            method = getattr(driver_class, name)
+            self._restore.callback(setattr, driver_class, name, method)
+            setattr(driver_class, name, self._logged(method, nodes))
 
     def _logged(self, method: Callable[..., None], nodes: Mapping[int, str]) -> Callable[..., None]:
+        """Return the method, wrapped to log each call as a change. ``nodes`` maps ``id(driver)`` to its node."""
+
         @wraps(method)
         def switch_and_log(driver: object, *values: Any, **named: Any) -> None:
             words = [value for value in (*values, *named.values()) if isinstance(value, str)]

@@ -192,20 +192,22 @@ def _endpoints(inventory: InventoryFile) -> list[Endpoint]:
     endpoints: list[Endpoint] = []
     for text in api.endpoints:
         host, port = split(text, API_PORT)
-        left = {name: node for name, node in inventory.model.nodes.items() if name not in {e.name for e in endpoints}}
+        unassigned = {
+            name: node for name, node in inventory.model.nodes.items() if name not in {e.name for e in endpoints}
+        }
         # several nodes at one address, told apart by port (behind a forwarder, or simulated), come in their order
-        by_address = next((name for name, node in left.items() if node.address == host), None)
+        by_address = next((name for name, node in unassigned.items() if node.address == host), None)
         # a host's name is read in lower case, and a node may be called PVE1
-        by_name = next((name for name in left if host.partition(".")[0] == name.lower()), None)
+        by_name = next((name for name in unassigned if host.partition(".")[0] == name.lower()), None)
         endpoints.append(Endpoint(by_address or by_name or text, host, port))
     if api.ca_file is not None:  # with pinned fingerprints only the endpoints named can be trusted
-        there = {endpoint.name for endpoint in endpoints}
+        listed = {endpoint.name for endpoint in endpoints}
         addresses = [node.address for node in inventory.model.nodes.values()]
         endpoints += [
             Endpoint(name, node.address, API_PORT)
             for name, node in inventory.model.nodes.items()
             # behind a forwarder nothing says which port is this node's
-            if name not in there and node.address and addresses.count(node.address) == 1
+            if name not in listed and node.address and addresses.count(node.address) == 1
         ]
     return endpoints
 
@@ -230,6 +232,7 @@ def _node(
     endpoint: Endpoint | None,
     refusals: RefusedLogins,
 ) -> Node:
+    """Return the node's handle, with its SSH connection, BMC, PDU and operator. It contacts none of them."""
     ssh = _ssh(inventory, name, block, clock)
     ports = [(endpoint.host, endpoint.port)] if endpoint else []
     if block.address:
@@ -238,11 +241,11 @@ def _node(
         ports.append((split(block.address, 22)[0], block.ssh.port))
     declared = block.bmc.identity if block.bmc else None
     identity = BmcIdentity(declared.mac, declared.guid, declared.confirmed_by) if declared else None
-    at = (block.bmc.address, block.bmc.effective_port) if block.bmc and block.bmc.address else None
+    bmc_address = (block.bmc.address, block.bmc.effective_port) if block.bmc and block.bmc.address else None
     place = Place(name, inventory.base, clock, refusals)
     bmc = _bmc(inventory, block, place)
     machine = block.bmc.machine if block.bmc else ""
-    node = Node(name, ssh, bmc, clock, tuple(ports), identity, block.room or "", at, machine)
+    node = Node(name, ssh, bmc, clock, tuple(ports), identity, block.room or "", bmc_address, machine)
     if block.pdu is not None:
         _refuse_unusable(inventory, f"nodes.{name}.pdu", block.pdu)
         assert isinstance(block.pdu, PduDriver)
@@ -257,6 +260,7 @@ def _operator(block: OperatorBlock) -> RackOperator:
 
 
 def _ssh(inventory: InventoryFile, name: str, block: NodeBlock, clock: Clock) -> Ssh | None:
+    """Return the node's SSH client, through its jump host if it has one; None if the node has no address."""
     if block.address is None:
         return None
     key: Path | None = inventory.file(block.ssh.key_file) if block.ssh.key_file else None
@@ -321,8 +325,11 @@ def guest_of(inventory: InventoryFile, entry: GuestBlock, cluster: Cluster | Non
 
 
 def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
-    """Return the guest, or the address of a service, that has these probes. Commands run in that folder."""
-    moved: dict[str, str] = {}
+    """Return a guest's handle with these probes of the inventory. A service's address gets such a handle too.
+
+    Commands run in ``folder``. A page without a timeout of its own also gets a fast probe of its port.
+    """
+    moved: dict[str, str] = {}  # all probes share it, and so learn a guest's new address together
     pages = tuple(
         Page(http.url, http.expect, moved, contains=probe.text, timeout=http.timeout, every=http.every)
         for probe in probes
@@ -330,10 +337,16 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
     )
     clients = tuple(
         Client(
-            one.run, folder, moved, expect=one.expect or (0,), contains=probe.text, timeout=one.timeout, every=one.every
+            command.run,
+            folder,
+            moved,
+            expect=command.expect or (0,),
+            contains=probe.text,
+            timeout=command.timeout,
+            every=command.every,
         )
         for probe in probes
-        if (one := probe.command)
+        if (command := probe.command)
     )
     ports = [TcpProbe(tcp.host, tcp.port, moved, tcp.timeout) for probe in probes if (tcp := probe.tcp) and tcp.host]
     ports += [TcpProbe(*page.place, moved) for page in pages if page.timeout is None]

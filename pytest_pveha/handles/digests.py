@@ -67,22 +67,25 @@ def showing(stored: str, lines: Iterable[str], whole: str = "") -> str:
 
 
 def digested(values: Mapping[str, str], file: str = "") -> dict[str, str]:
-    """Return each setting's digest. Without a file, the settings are whole files or a guest's keys."""
-    found = {}
+    """Return each setting's digest. The stored digest leaves out lines that may hold a secret.
+
+    ``file`` is the file that has these settings. Without it, the keys are paths of whole files, or a guest's keys.
+    """
+    digests = {}
     for key, value in sorted(values.items()):
-        public = _PUBLIC_FILES.fullmatch(file or key) or _PUBLIC_KEYS.fullmatch(key.partition(" (")[0])
-        shown, hashed = [], []
+        all_public = _PUBLIC_FILES.fullmatch(file or key) or _PUBLIC_KEYS.fullmatch(key.partition(" (")[0])
+        showable_lines, safe_lines = [], []
         for line in value.split("\n"):
             setting, _, comment = line.partition("#")
             setting = " ".join(setting.split())
-            if is_public := public or _PUBLIC_LINES.match(setting):
-                shown.append(setting.removeprefix(f"{key}: "))
+            if is_public := all_public or _PUBLIC_LINES.match(setting):
+                showable_lines.append(setting.removeprefix(f"{key}: "))
             if not _SECRET.search(_HARMLESS.sub("", comment if is_public else f"{key} {line}")):
-                hashed.append(line)
-        rest = "\n".join(hashed)
-        digest = _hash(rest) if rest == value else _hash(rest) + PARTIAL
-        found[key] = showing(digest, shown, _hash(value))
-    return found
+                safe_lines.append(line)
+        safe_text = "\n".join(safe_lines)
+        digest = _hash(safe_text) if safe_text == value else _hash(safe_text) + PARTIAL
+        digests[key] = showing(digest, showable_lines, _hash(value))
+    return digests
 
 
 def _hash(text: str) -> str:

@@ -87,23 +87,26 @@ class FencePath:
         self.target = target
         self._commands = commands
         self._clock = clock
-        self._spelling = 0
+        self._variant = 0
 
     def power_state(self, seconds: int) -> BmcReply:
-        """Return what the BMC says about the power. The peer gives up after that many seconds."""
+        """Return what the BMC says about the power. The peer gives up after that many seconds.
+
+        It tries the variants of the command while the BMC rejects them, and remembers the last one for later commands.
+        """
         first, *others = self._commands.status
-        reply, self._spelling = self._question(first, seconds), 0
+        reply, self._variant = self._ask_power(first, seconds), 0
         for number, words in enumerate(others, 1):
             if reply.power or reply.silent or reply.missing or reply.refused:
                 break
-            reply, self._spelling = self._question(words, seconds), number
+            reply, self._variant = self._ask_power(words, seconds), number
         return reply
 
     def tells(self, seconds: int) -> dict[str, str]:
         """Return what the BMC tells about itself and our session: guid, uuid, mac, level."""
         facts: dict[str, str] = {}
-        for spellings in self._commands.tells:
-            words = spellings[min(self._spelling, len(spellings) - 1)]
+        for variants in self._commands.tells:
+            words = variants[min(self._variant, len(variants) - 1)]
             result = self._run(_bounded(words, seconds), seconds)
             if result.exit_status != 0:
                 continue
@@ -119,14 +122,14 @@ class FencePath:
         Raises:
             ProtocolError: the BMC was busy or didn't answer, so the command may have been carried out.
         """
-        words = self._commands.off[min(self._spelling, len(self._commands.off) - 1)]
+        words = self._commands.off[min(self._variant, len(self._commands.off) - 1)]
         result = self._run(_bounded(words, seconds), seconds, acts=True)
         if result.exit_status == 0:
             return ""
         err = result.stderr.decode(errors="replace")
-        said = _said(err) or f"status {result.exit_status}"
+        said = _error_text(err) or f"status {result.exit_status}"
         took = (result.answered_at.mono - result.asked_at.mono) / SECOND
-        if result.exit_status in (TIMED_OUT, _KILLED) or _silence(words[0], result.exit_status, err, took):
+        if result.exit_status in (TIMED_OUT, _KILLED) or _is_silent(words[0], result.exit_status, err, took):
             raise ProtocolError(
                 f"node {self.peer.name}: the BMC of {self.target} did not respond to the power command ({said}); "
                 "it may have been carried out"
@@ -135,16 +138,17 @@ class FencePath:
             raise ProtocolError(f"node {self.peer.name}: the BMC of {self.target} is busy ({said})", status=status)
         return said
 
-    def _question(self, words: tuple[str, ...], seconds: int) -> BmcReply:
+    def _ask_power(self, words: tuple[str, ...], seconds: int) -> BmcReply:
+        """Run that status command on the peer, between two ``date`` commands that time it, and interpret its result."""
         now = quote("date", "+%s.%N")
         result = self._run(all_of(now, _bounded(words, seconds), now), seconds)
         out, err = result.stdout.decode(errors="replace"), result.stderr.decode(errors="replace")
         status = TIMED_OUT if result.exit_status == _KILLED else result.exit_status
         power = _power(out) if status == 0 else ""
-        least = _least(out, status, seconds, result.answered_at.mono - result.asked_at.mono)
+        least = _least_seconds(out, status, seconds, result.answered_at.mono - result.asked_at.mono)
         took = (result.answered_at.mono - result.asked_at.mono) / SECOND
         refused = not power and _refused(words[0], status, err)
-        silent = status == TIMED_OUT or (not power and _silence(words[0], status, err, took))
+        silent = status == TIMED_OUT or (not power and _is_silent(words[0], status, err, took))
         missing = {NO_SUCH_TOOL: words[0], NOT_INSTALLED: self._commands.program}.get(status, "")
         if status == TIMED_OUT:
             trouble = f"no response in {seconds} s"
@@ -152,7 +156,7 @@ class FencePath:
             trouble = f"{missing} is not installed there"
         else:
             trouble = (
-                _said(err)
+                _error_text(err)
                 or f"{self._commands.program or words[0]} ended with status {status} and said nothing we know"
             )
         return BmcReply(
@@ -205,7 +209,7 @@ def _document(out: str) -> dict[str, object]:
     return value if isinstance(value, dict) else {}
 
 
-def _silence(tool: str, status: int, err: str, took: float) -> bool:
+def _is_silent(tool: str, status: int, err: str, took: float) -> bool:
     if tool == "curl":
         return status in _CURL_SILENT
     return "Unable to establish" in err and took >= _IN_VAIN
@@ -225,11 +229,11 @@ def _status(err: str) -> int | None:
     return NODE_BUSY if "Node busy" in err else None
 
 
-def _said(err: str) -> str:
+def _error_text(err: str) -> str:
     return " ".join(_NOISE.sub("", redaction.scrub(err)).split())[:200]
 
 
-def _least(out: str, status: int, seconds: int, whole: int) -> float:
+def _least_seconds(out: str, status: int, seconds: int, whole: int) -> float:
     """Return the seconds between the node's two dates, at most those that passed here: its clock may have been set."""
     if status == TIMED_OUT:
         return float(seconds)

@@ -99,16 +99,21 @@ def monitoring_of(inventory: InventoryFile, clock: Clock) -> Monitoring | None:
         source = AlertCommand(block.command, inventory.base, clock)
     else:  # the simulated site isn't up
         return None
-    given = {name for called in block.names.values() for name in called}  # these belong to no other part
+    assigned = {
+        name for called in block.names.values() for name in called
+    }  # a name in alerts.names belongs to no other part
     names = {
-        subject: [*(name for name in called if name not in given), *block.names.get(subject, ())]
+        subject: [*(name for name in called if name not in assigned), *block.names.get(subject, ())]
         for subject, called in _names(inventory.model).items()
     }
     return Monitoring(source, within, block.every, names, block.expect)
 
 
 def _names(model: Inventory) -> dict[str, list[str]]:
-    """Return the names and addresses that the inventory has. prometheus-pve-exporter calls a VM ``qemu/101``."""
+    """Return the names and addresses by which an alert may call each storage, switch, node and guest.
+
+    prometheus-pve-exporter calls a VM ``qemu/101``.
+    """
     names = {name: [name] for name in (*model.storages, *named_switches(model))}
     names |= {name: [name, node.address or name] for name, node in model.nodes.items()}
     if model.quorum_device is not None:

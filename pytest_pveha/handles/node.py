@@ -152,7 +152,8 @@ def _boot_id(node: str, text: str) -> str:
 
 
 def _processes(node: str, result: CommandResult) -> Processes:
-    booted, *rest = _lines(good(node, _PS, result).stdout)
+    """Parse the node's boot id, and the output of ``ps`` that follows it."""
+    boot_line, *rest = _lines(good(node, _PS, result).stdout)
     ages, waiting = dict[str, int](), set[str]()
     for line in rest:
         if (process := _PROCESS.match(line)) is None:
@@ -164,7 +165,7 @@ def _processes(node: str, result: CommandResult) -> Processes:
                 ages[sid] = max(int(process["age"]), ages.get(sid, 0))
                 if _WAITS.search(process["args"]):
                     waiting.add(sid)
-    return Processes(ages, _boot_id(node, booted), result.asked_at, result.answered_at, frozenset(waiting))
+    return Processes(ages, _boot_id(node, boot_line), result.asked_at, result.answered_at, frozenset(waiting))
 
 
 def _way(node: str, result: CommandResult) -> SshAddresses:
@@ -178,7 +179,10 @@ def _way(node: str, result: CommandResult) -> SshAddresses:
 
 
 def _addresses(node: str, result: CommandResult) -> frozenset[str]:
-    """``hostname -I`` won't do: it leaves out the loopback interface, where a routed mesh has its addresses."""
+    """Parse ``ip -j addr show``: the addresses of links that are up, without link-local ones and localhost.
+
+    ``hostname -I`` won't do: it leaves out the loopback interface, where a routed mesh has its addresses.
+    """
     text = _LINKS.read(node, result)
     addresses = []
     try:
@@ -191,13 +195,14 @@ def _addresses(node: str, result: CommandResult) -> frozenset[str]:
 
 
 def _votes(node: str, result: CommandResult) -> Votes:
+    """Parse ``pvecm status``. ProtocolError if a figure is missing, invalid, or given twice with different values."""
     text = result.stdout.decode(errors="replace")
     figures: dict[str, str] = {}
-    clear = True
+    consistent = True
     for line in _QUORUM.finditer(text):
         key, value = line["key"], line["value"].strip()
-        clear &= figures.setdefault(key, value) == value and _FIGURES[key].fullmatch(value) is not None
-    if not clear or not figures.keys() >= _NEEDED:
+        consistent &= figures.setdefault(key, value) == value and _FIGURES[key].fullmatch(value) is not None
+    if not consistent or not figures.keys() >= _NEEDED:
         shown = (text + result.stderr.decode(errors="replace")).strip()[:200]
         raise ProtocolError(f"node {node}: `pvecm status` doesn't list the votes, each once: {shown}")
     return Votes(

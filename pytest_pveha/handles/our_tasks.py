@@ -65,7 +65,12 @@ class OurTasks:
         return news
 
     def _newly_ended(self, call: Call) -> Iterator[RecentTask]:
+        """Yield our tasks that this list of tasks shows as ended for the first time, and stop following them.
+
+        A migration that we expect becomes one of our tasks when it first appears.
+        """
         tasks = map(parse_task, some_rows(call.value, call.request))
+        # within one second, HA's request comes before the migration that it queues
         for task in sorted(tasks, key=lambda task: (task.began, task.type != ASK_TO_MOVE)):
             if self._is_expected(task):
                 self.unended[task.upid] = self._queued.pop(task.id)

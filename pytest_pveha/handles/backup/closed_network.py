@@ -82,7 +82,7 @@ def create(node: Node, name: str, mtu: int, deadline: Deadline, *, vlan_aware: b
     if vlan_aware:
         options += ["vlan_filtering", "1"]
     node.act(deadline, "ip", "link", "add", "name", name, "type", "bridge", *options)
-    node.act(deadline, "sysctl", "-e", "-w", *(f"{key}=1" for key in _switches(name)))
+    node.act(deadline, "sysctl", "-e", "-w", *(f"{key}=1" for key in _sysctls(name)))
     node.act(deadline, "ip", "link", "set", "dev", name, "mtu", str(mtu), "arp", "off", "up")
 
 
@@ -93,19 +93,19 @@ def removal(name: str) -> tuple[str, ...]:
 
 def leaks(node: Node, network: ClosedBridges) -> list[str]:
     """Say why the kernel doesn't show the network as closed; empty if it does."""
-    present, ours = links(node), sorted(network.names.values())
+    node_links, bridges = links(node), sorted(network.names.values())
     numbers = {GuestId.of(sid).number for sid in network.copies}
-    reasons = [f"bridge {name} is missing" for name in ours if name not in present]
-    for name, link in present.items():
+    reasons = [f"bridge {name} is missing" for name in bridges if name not in node_links]
+    for name, link in node_links.items():
         port, master = _PORT.fullmatch(name), link.word("master", "")
         is_of_a_copy = port is not None and port["number"] in numbers
-        if name in ours:
+        if name in bridges:
             reasons += _flaws(name, link)
-        elif master in ours and not is_of_a_copy:
+        elif master in bridges and not is_of_a_copy:
             reasons.append(f"{name} is a port of bridge {master}")
-        elif link.values.get("link") in ours:
+        elif link.values.get("link") in bridges:
             reasons.append(f"{name} is stacked on bridge {link.word('link')}")
-    return reasons or list(_open_switches(node, ours))
+    return reasons or list(_wrong_sysctls(node, bridges))
 
 
 def unplugged(node: Node, sid: str, nics: Collection[str], network: ClosedBridges) -> list[str]:
@@ -120,6 +120,7 @@ def unplugged(node: Node, sid: str, nics: Collection[str], network: ClosedBridge
 
 
 def _flaws(name: str, bridge: JsonObject) -> Iterator[str]:
+    """Yield a sentence for each property of the bridge that connects it to its node."""
     if bridge.part("linkinfo").word("info_kind", "") != "bridge":
         yield f"{name} is no Linux bridge"
     if master := bridge.word("master", ""):
@@ -130,14 +131,17 @@ def _flaws(name: str, bridge: JsonObject) -> Iterator[str]:
         yield f"the node answers ARP on bridge {name}"
 
 
-def _switches(name: str) -> tuple[str, str]:
+def _sysctls(name: str) -> tuple[str, str]:
     return f"net.ipv4.conf.{name}.rp_filter", f"net.ipv6.conf.{name}.disable_ipv6"
 
 
-def _open_switches(node: Node, names: Collection[str]) -> Iterator[str]:
-    """The loose filter (2) is as good on a link without an address. A kernel without IPv6 has no switch for it."""
+def _wrong_sysctls(node: Node, names: Collection[str]) -> Iterator[str]:
+    """Yield a sentence for each sysctl that lets the node accept packets from one of these bridges.
+
+    The loose filter (2) is as good on a link without an address. A kernel without IPv6 has no sysctl for it.
+    """
     for name in names:
-        path_filter, no_ipv6 = _switches(name)
+        path_filter, no_ipv6 = _sysctls(name)
         lines = node.command(None, "sysctl", "-e", path_filter, no_ipv6).splitlines()
         values = dict(line.partition(" = ")[::2] for line in lines)
         if values.get(path_filter) not in ("1", "2"):

@@ -48,13 +48,14 @@ def isolated(settings: Mapping[str, str], tag: str) -> dict[str, str]:
 
 
 def _linkless(card: str) -> str:
+    """Return the NIC's setting with its link down, and without its MAC address and the options in ``_DROPPED``."""
     parts = []
     for part in card.split(","):
         address = _ADDRESS.match(part)
         if address is None:
             if part.partition("=")[0] not in _DROPPED:
                 parts.append(part)
-        elif address["model"]:
+        elif address["model"]:  # a VM has MODEL=MAC
             parts.append(address["model"])
     return ",".join([*parts, "link_down=1"])
 
@@ -120,7 +121,7 @@ def configured_memory(settings: Mapping[str, str]) -> int:
 
 
 def _drives(settings: Mapping[str, str]) -> dict[str, tuple[str, dict[str, str]]]:
-    """Return volume and options of each drive, without CDs that belong to no guest: those are only read."""
+    """Return the volume and options of each drive. Leave out CDs that no guest owns, because a copy only reads them."""
     drives = {}
     for key in sorted(filter(_DRIVE.fullmatch, settings)):
         options = options_of(settings[key])

@@ -30,9 +30,12 @@ def set_excluded(node: Node, job: str, numbers: Sequence[str], deadline: Deadlin
 
 
 def dead_man(job: str, before: Sequence[str], number: str, earlier: Sequence[str] = ()) -> ShellLine:
-    """Return the line by which a node takes the number out of the job's list, unless somebody else has changed that.
+    """Return the undo timer's command that takes ``number`` out of the job's excluded guests again.
+
+    The command does nothing if somebody else has changed the list.
 
     Args:
+        before: the excluded numbers before we added this one.
         earlier: numbers that we have excluded for other copies. Their lines no longer match, so this one removes them.
     """
     shown = quote("pvesh", "get", api_path("cluster", "backup", job), "--output-format", "json")

@@ -37,7 +37,9 @@ def rights(settings: Mapping[str, str], copy: str, storage: str) -> frozenset[Ri
     """
     here = f"/vms/{copy.partition(':')[2]}"
     always = {(here, "VM.Allocate"), (here, "VM.Config.Options"), (f"/storage/{storage}", "Datastore.AllocateSpace")}
-    return frozenset({*always, *_seen(storage, here), *_of_cards(settings, here), *_of_devices(settings)})
+    return frozenset(
+        {*always, *_rights_to_see_disks(storage, here), *_nic_rights(settings, here), *_device_rights(settings)}
+    )
 
 
 def asks_for_sys_modify(version: str) -> bool:
@@ -45,7 +47,7 @@ def asks_for_sys_modify(version: str) -> bool:
     return version_numbers(version)[:1] != (8,)
 
 
-def _seen(storage: str, copy: str) -> set[Right]:
+def _rights_to_see_disks(storage: str, copy: str) -> set[Right]:
     """Return the rights to check that the copy's disks are gone.
 
     PVE removes the roles on the copy's path together with the copy, so roles on /vms must suffice (pve-access-control,
@@ -54,7 +56,8 @@ def _seen(storage: str, copy: str) -> set[Right]:
     return {(f"/storage/{storage}", "Datastore.Audit"), (copy, "VM.Config.Disk"), ("/vms", "VM.Config.Disk")}
 
 
-def _of_cards(settings: Mapping[str, str], copy: str) -> Iterator[Right]:
+def _nic_rights(settings: Mapping[str, str], copy: str) -> Iterator[Right]:
+    """Yield the rights to configure the copy's NICs, and to use each of their bridges or each VLAN on it."""
     yield copy, "VM.Config.Network"  # required to set a container's name, too
     for key, value in settings.items():
         if not _CARD.fullmatch(key):
@@ -63,12 +66,12 @@ def _of_cards(settings: Mapping[str, str], copy: str) -> Iterator[Right]:
         bridge = options.get("bridge", "")
         if not _BRIDGE.fullmatch(bridge):
             continue
-        vlans = [*_single(options.get("trunks", "")), *([options["tag"]] if options.get("tag") else [])]
-        for below in [f"/{vlan}" for vlan in vlans] or [""]:
-            yield f"/sdn/zones/localnetwork/{bridge}{below}", "SDN.Use"
+        vlans = [*_vlans_in(options.get("trunks", "")), *([options["tag"]] if options.get("tag") else [])]
+        for vlan_suffix in [f"/{vlan}" for vlan in vlans] or [""]:
+            yield f"/sdn/zones/localnetwork/{bridge}{vlan_suffix}", "SDN.Use"
 
 
-def _single(trunks: str) -> Iterator[str]:
+def _vlans_in(trunks: str) -> Iterator[str]:
     """Yield each VLAN of ``2;10-12``."""
     for part in filter(None, trunks.split(";")):
         first, _, last = part.partition("-")
@@ -76,7 +79,8 @@ def _single(trunks: str) -> Iterator[str]:
             yield from (str(vlan) for vlan in range(int(first), int(last or first) + 1))
 
 
-def _of_devices(settings: Mapping[str, str]) -> Iterator[Right]:
+def _device_rights(settings: Mapping[str, str]) -> Iterator[Right]:
+    """Yield the right that a privileged container needs, or the rights for a VM's mapped devices."""
     if "rootfs" in settings:
         if settings.get("unprivileged") != "1":
             yield PRIVILEGED

@@ -98,7 +98,7 @@ class RestoredGuests:
             free_id = self._api.get("/cluster/nextid", deadline=deadline, vmid=number).value
         except ProtocolError as error:
             if error.status == HTTPStatus.BAD_REQUEST:
-                return "was used before" in str(error)  # in case that next-id applies here too
+                return "was used before" in str(error)  # no guest has it, but next-id forbids its reuse
             raise
         return str(free_id) == str(number)
 
@@ -138,8 +138,10 @@ class RestoredGuests:
     def created(self, upid: str, node: str, deadline: Deadline | None = None) -> CreatedVolumes:
         """Return the volumes that this restore created, by its log. A reset of the node may have lost the log."""
         log = self.log(upid, node, deadline)
-        new, gone = ({named["volume"] for named in map(line.match, log) if named} for line in (_CREATED, _REMOVED))
-        return CreatedVolumes(frozenset(new - gone), _RESCAN in log)
+        new, removed = (
+            {match["volume"] for match in map(pattern.match, log) if match} for pattern in (_CREATED, _REMOVED)
+        )
+        return CreatedVolumes(frozenset(new - removed), _RESCAN in log)
 
     # --- acting ------------------------------------------------------------------------------------------------------
 
@@ -147,7 +149,7 @@ class RestoredGuests:
         self, sid: str, node: str, backup: Backup, storage: str, settings: Mapping[str, str], deadline: Deadline,
         *, live: bool = False,
     ) -> str:  # fmt: skip
-        """Start a restore to that number; return the task. Without ``force``, so it can't overwrite a guest."""
+        """Start a restore to that number, and return the task's id. Without ``force`` it can't overwrite a guest."""
         number, vm = GuestId.of(sid).number, GuestId.of(sid).is_vm
         path = api_path("nodes", node, "qemu" if vm else "lxc")
         params: dict[str, Any] = {"vmid": number, "storage": storage, "start": live, **settings}
@@ -211,18 +213,18 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
     """
     number, tool = GuestId.of(sid).number, _tool(sid)
     conf = config_file(sid, node)
-    listed = quote(
+    list_restores = quote(
         "pvenode", "task", "list", "--source", "all", "--vmid", number, "--typefilter", _restore(sid),
         "--since", str(since), "--output-format", "json",
     )  # fmt: skip
-    ours = piped(listed, quote("grep", "-qF", _end_of_upid(sid, user)))
-    gone = (quote(*_forgetting(UNUSED, conf)), quote(tool, "destroy", number))
+    is_our_restore = piped(list_restores, quote("grep", "-qF", _end_of_upid(sid, user)))
+    destroy = (quote(*_forgetting(UNUSED, conf)), quote(tool, "destroy", number))
     stop = ignoring_errors(quote(tool, "stop", number))
-    locked, tagged = (quote("grep", "-qs", text, conf) for text in ("^lock: create", f"^tags:.*{tag}"))
+    is_locked, is_tagged = (quote("grep", "-qs", text, conf) for text in ("^lock: create", f"^tags:.*{tag}"))
     return (
-        all_of(locked, ours, quote(tool, "unlock", number), *gone),
-        all_of(tagged, ours, stop),
-        all_of(tagged, ours, *gone),
+        all_of(is_locked, is_our_restore, quote(tool, "unlock", number), *destroy),
+        all_of(is_tagged, is_our_restore, stop),
+        all_of(is_tagged, is_our_restore, *destroy),
     )
 
 

@@ -68,18 +68,18 @@ class Ceph:
     def status(self, deadline: Deadline | None = None) -> CephStatus:
         """Return ``ceph status``."""
         path = "/cluster/ceph/status"
-        return status_of(an_object(self._told(path, deadline), f"GET {path}"))
+        return status_of(an_object(self._get_from_any_node(path, deadline), f"GET {path}"))
 
     def flags(self, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the flags of the whole cluster: GET /cluster/ceph/flags."""
         path = "/cluster/ceph/flags"
-        rows = some_rows(self._told(path, deadline), f"GET {path}")
+        rows = some_rows(self._get_from_any_node(path, deadline), f"GET {path}")
         flags = once(((row.word("name"), row.truth("value", False)) for row in rows), f"GET {path}")
         return frozenset(name for name, is_set in flags.items() if is_set)
 
     def daemons(self, nodes: Iterable[str], deadline: Deadline | None = None) -> CephDaemons:
         """Return each node's daemons, according to the first of these nodes that has Ceph."""
-        return _of_first(nodes, lambda node: self._daemons(node, deadline))
+        return _ask_first_with_ceph(nodes, lambda node: self._daemons(node, deadline))
 
     def pools(self, nodes: Iterable[str], deadline: Deadline | None = None) -> dict[str, PoolSize]:
         """Return the pools by name, according to the first of these nodes that has Ceph."""
@@ -91,7 +91,7 @@ class Ceph:
                 ((row.word("pool_name"), PoolSize(row.count("size"), row.count("min_size"))) for row in rows), path
             )
 
-        return _of_first(nodes, ask)
+        return _ask_first_with_ceph(nodes, ask)
 
     def metadata_servers(self, nodes: Iterable[str], deadline: Deadline | None = None) -> tuple[Mds, ...]:
         """Return all metadata servers, according to the first of these nodes that has Ceph.
@@ -103,32 +103,34 @@ class Ceph:
             path = api_path("nodes", node, "ceph", "mds")
             return tuple(map(_mds, some_rows(self._api.get(path, deadline=deadline).value, f"GET {path}")))
 
-        return _of_first(nodes, ask)
+        return _ask_first_with_ceph(nodes, ask)
 
     def _daemons(self, node: str, deadline: Deadline | None) -> CephDaemons:
-        """Combine GET /nodes/{n}/ceph/osd (a CRUSH tree), …/mon, and the host name that each OSD reports.
+        """Return the OSDs and mons of each node, as this node reports them.
 
-        A CRUSH bucket may have another name than its node: ``pve1-ssd`` and ``pve1-hdd`` if each class has a root of
-        its own.
+        An OSD belongs to the host that it reports itself, or else to its CRUSH bucket. A bucket may have another name
+        than its node: ``pve1-ssd`` and ``pve1-hdd`` if each class has a root of its own.
         """
-        tree, mons = (api_path("nodes", node, "ceph", kind) for kind in ("osd", "mon"))
-        root = an_object(self._api.get(tree, deadline=deadline).value, f"GET {tree}").part("root", needed=True)
-        placed: dict[str, tuple[str, ...]] = {}
-        for row in some_rows(self._api.get(mons, deadline=deadline).value, f"GET {mons}"):
+        tree_path, mons_path = (api_path("nodes", node, "ceph", kind) for kind in ("osd", "mon"))
+        root = an_object(self._api.get(tree_path, deadline=deadline).value, f"GET {tree_path}").part(
+            "root", needed=True
+        )
+        mons_by_host: dict[str, tuple[str, ...]] = {}
+        for row in some_rows(self._api.get(mons_path, deadline=deadline).value, f"GET {mons_path}"):
             name = row.word("name")
             host = row.word("host", "") or name
-            placed[host] = (*placed.get(host, ()), name)
+            mons_by_host[host] = (*mons_by_host.get(host, ()), name)
         metadata = "/cluster/ceph/metadata"
-        metadata_rows = an_object(self._told(metadata, deadline), f"GET {metadata}").rows("osd")
-        own = {row.count("id"): row.word("hostname", "").partition(".")[0] for row in metadata_rows}
+        metadata_rows = an_object(self._get_from_any_node(metadata, deadline), f"GET {metadata}").rows("osd")
+        reported_hosts = {row.count("id"): row.word("hostname", "").partition(".")[0] for row in metadata_rows}
         osds: dict[str, tuple[int, ...]] = {}
         for bucket, members in _osds(root).items():
             for osd in members:
-                host = own.get(osd) or bucket
+                host = reported_hosts.get(osd) or bucket
                 osds[host] = (*osds.get(host, ()), osd)
-        return CephDaemons(osds, placed)
+        return CephDaemons(osds, mons_by_host)
 
-    def _told(self, path: str, deadline: Deadline | None) -> Any:
+    def _get_from_any_node(self, path: str, deadline: Deadline | None) -> Any:
         """Return the API's answer. If the asked node has no Ceph, ask the others until one has it."""
         try:
             return self._api.get(path, deadline=deadline).value
@@ -153,7 +155,7 @@ def has_none(error: ProtocolError) -> bool:
     return error.status == 500 and any(words in str(error) for words in _HAS_NONE)
 
 
-def _of_first(nodes: Iterable[str], ask: Callable[[str], T]) -> T:
+def _ask_first_with_ceph(nodes: Iterable[str], ask: Callable[[str], T]) -> T:
     """Return the answer of the first node that has Ceph."""
     first, *others = nodes
     try:
@@ -161,7 +163,7 @@ def _of_first(nodes: Iterable[str], ask: Callable[[str], T]) -> T:
     except ProtocolError as error:
         if not (others and has_none(error)):
             raise
-    return _of_first(others, ask)
+    return _ask_first_with_ceph(others, ask)
 
 
 def _mds(row: JsonObject) -> Mds:
@@ -172,12 +174,12 @@ def _mds(row: JsonObject) -> Mds:
 def _osds(root: JsonObject) -> dict[str, tuple[int, ...]]:
     """Return the OSDs below a bucket by host, at any depth."""
     osds: dict[str, tuple[int, ...]] = {}
-    left = [("", root)]
-    while left:
-        host, bucket = left.pop()
+    to_visit = [("", root)]
+    while to_visit:
+        host, bucket = to_visit.pop()
         if bucket.values.get("type") == "osd":
             osds[host] = (*osds.get(host, ()), bucket.count("id"))
             continue
-        below = bucket.word("name") if bucket.values.get("type") == "host" else host
-        left += [(below, child) for child in reversed(bucket.rows("children"))]
+        children_host = bucket.word("name") if bucket.values.get("type") == "host" else host
+        to_visit += [(children_host, child) for child in reversed(bucket.rows("children"))]
     return osds

@@ -107,7 +107,7 @@ class Take:
 
     @property
     def failure_domain(self) -> str:
-        """Return the widest bucket type that holds at most one of the copies."""
+        """Return the widest bucket type that holds at most one copy: the first step after which all choose only one."""
         for at, step in enumerate(self.steps):
             if all(later.count == 1 for later in self.steps[at + 1 :]):
                 return step.type
@@ -245,7 +245,7 @@ def places_of(body: JsonObject) -> dict[int, CrushPlace]:
     """Parse ``ceph osd tree``: the place of every OSD below a bucket."""
     rows = {row.id("id"): row for row in body.rows("nodes")}
     children = {number: row.ids("children") for number, row in rows.items() if "children" in row.values}
-    below = {child for some in children.values() for child in some}
+    has_parent = {child for ids in children.values() for child in ids}
     places: dict[int, CrushPlace] = {}
 
     def walk(number: int, above: Mapping[str, str], depth: int) -> None:
@@ -260,7 +260,7 @@ def places_of(body: JsonObject) -> dict[int, CrushPlace]:
             walk(child, here, depth + 1)
 
     for number in rows:
-        if number not in below:
+        if number not in has_parent:
             walk(number, {}, 0)
     return places
 
@@ -271,6 +271,7 @@ def rules_of(rows: Iterable[JsonObject]) -> dict[int, CrushRule]:
 
 
 def _rule(row: JsonObject) -> CrushRule:
+    """Parse one CRUSH rule. Each ``take`` step begins a part, and the ``choose`` steps after it belong to that part."""
     parts: list[tuple[str, list[CrushStep]]] = []
     for step in row.rows("steps"):
         operation = step.word("op")
@@ -280,6 +281,7 @@ def _rule(row: JsonObject) -> CrushRule:
             parts[-1][1].append(CrushStep(_signed(step, "num"), step.word("type")))
     if not parts or not all(root and steps for root, steps in parts):
         raise ProtocolError(f"{row.where}: rule {row.word('rule_name', '?')[:60]!r} takes or chooses nothing")
+    # Ceph appends a device class to the bucket's name, as in default~ssd
     named = ((*root.partition("~")[::2], tuple(steps)) for root, steps in parts)
     return CrushRule(row.count("rule_id"), row.word("rule_name"), tuple(Take(*part) for part in named))
 

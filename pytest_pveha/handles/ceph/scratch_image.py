@@ -68,8 +68,8 @@ class ScratchImage:
         """Create the image, and leave the writer running on the node.
 
         Args:
-            load: ``size`` and ``block`` in bytes, ``rate``, ``depth``, and the ``seconds`` and ``lease`` after which
-                it ends: in any case, and if nobody reads.
+            load: ``size`` and ``block`` in bytes, ``rate``, ``depth``, and two times in seconds: the writer ends
+                after ``seconds``, or earlier if nobody has read its log for ``lease``.
         """
         node.disk.write(self.lease, "", deadline)
         _run(node, deadline, "start", {"pool": self.pool, "image": self.name, "kept": self._kept, **load})

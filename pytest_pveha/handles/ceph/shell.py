@@ -62,13 +62,13 @@ def places(node: Node, deadline: Deadline) -> dict[int, CrushPlace]:
 def rules(node: Node, deadline: Deadline) -> dict[int, CrushRule]:
     """Return the CRUSH rules by number."""
     command = ("osd", "crush", "rule", "dump")
-    return rules_of(some_rows(_told(node, deadline, *command), _where(node, command)))
+    return rules_of(some_rows(_run_json(node, deadline, *command), _where(node, command)))
 
 
 def pgs(node: Node, deadline: Deadline) -> tuple[Pg, ...]:
     """Return every placement group with its OSDs."""
     command = ("pg", "dump", "pgs_brief")
-    reply = _told(node, deadline, *command)
+    reply = _run_json(node, deadline, *command)
     if isinstance(reply, dict):  # since Nautilus; before, it was the list alone
         reply = reply.get("pg_stats")
     return pgs_of(some_rows(reply, _where(node, command)))
@@ -152,15 +152,15 @@ def reweight(osd: int, weight: float) -> tuple[str, ...]:
 
 
 def _object(node: Node, deadline: Deadline | None, *command: str) -> JsonObject:
-    return an_object(_told(node, deadline, *command), _where(node, command))
+    return an_object(_run_json(node, deadline, *command), _where(node, command))
 
 
 def _where(node: Node, command: tuple[str, ...]) -> str:
     return f"node {node.name}: `ceph {' '.join(command)}`"
 
 
-def _told(node: Node, deadline: Deadline | None, *command: str) -> Any:
-    """Return the command's answer from JSON.
+def _run_json(node: Node, deadline: Deadline | None, *command: str) -> Any:
+    """Run that ``ceph`` command on the node, and return its parsed JSON.
 
     Raises:
         ProtocolError: no answer in time, as without a quorum of mons, or the answer isn't JSON.

@@ -39,8 +39,8 @@ def privileges(api: PveApi, path: str, deadline: Deadline | None = None) -> dict
 def privileges_on(api: PveApi, paths: Iterable[str], listed: Collection[str]) -> dict[str, dict[str, bool]]:
     """Return the token's ``privileges`` on each path, without a request for each guest.
 
-    The whole tree has every path with a role or a pool of its own, unless the token has no privilege there. It has one
-    on each guest that the API lists to it. So such a guest that the tree omits has what /vms passes on.
+    One request returns the whole tree. It omits a path that only inherits, and one on which the token has no privilege.
+    The token has a privilege on each guest that it sees. So if the tree omits such a guest, it inherits from /vms.
 
     Args:
         listed: the guests that the API lists to our token, by service id.
@@ -49,8 +49,8 @@ def privileges_on(api: PveApi, paths: Iterable[str], listed: Collection[str]) ->
     known: dict[str, dict[str, bool]] = {}
     if guests := [path for path in wanted if _is_listed(path, listed)]:
         known = dict(once_per_pass((api, _tree), lambda: _tree(api)))
-        if (above := known.get("/vms")) and all(above.values()):
-            known = dict.fromkeys(guests, above) | known
+        if (on_vms := known.get("/vms")) and all(on_vms.values()):  # all of them propagate
+            known = dict.fromkeys(guests, on_vms) | known
     if len(unknown := [path for path in wanted if path not in known]) > AT_ONCE:  # a few aren't worth threads
         known |= in_parallel(unknown, lambda path: privileges(api, path))
     return {path: known[path] if path in known else privileges(api, path) for path in wanted}
@@ -67,19 +67,19 @@ def _tree(api: PveApi) -> dict[str, dict[str, bool]]:
 
 
 def expiries(api: PveApi) -> dict[str, int]:
-    """Return when the token's user and the token expire, by their ids, in seconds since 1970.
+    """Return the expiry dates of our token and of its user, in seconds since 1970, by their ids.
 
     One that never expires is left out, and so are both if the token lacks Sys.Audit on /access/groups. A token can't
     read its own entry, but only this list (API2/User.pm).
     """
-    user_id, _, name = api.user.partition("!")
-    found = {}
+    user_id, _, token_name = api.user.partition("!")
+    expires_at = {}
     for user in some_rows(api.get("/access/users", full=True).value, "GET /access/users"):
         if user.word("userid") == user_id:
-            found[user_id] = user.count("expire", 0)
+            expires_at[user_id] = user.count("expire", 0)
             tokens = {token.word("tokenid"): token.count("expire", 0) for token in user.rows("tokens")}
-            found[api.user] = tokens.get(name, 0)
-    return {account: seconds for account, seconds in found.items() if seconds}
+            expires_at[api.user] = tokens.get(token_name, 0)
+    return {account: seconds for account, seconds in expires_at.items() if seconds}
 
 
 def _held(rights: JsonObject) -> dict[str, bool]:

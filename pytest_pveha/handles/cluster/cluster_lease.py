@@ -60,7 +60,7 @@ class ClusterLease:
         self._clock = clock
         self._run, self._host, self._pid = run, host, pid
         self._folder = folder
-        self._half = False
+        self._may_be_ours = False
         """Whether the directory may be ours although its creation wasn't confirmed."""
 
     def take(self) -> None:
@@ -76,13 +76,14 @@ class ClusterLease:
             with contextlib.suppress(SiteError), self._clock.shielded():
                 self.give_back()
             raise
-        self._half = False
+        self._may_be_ours = False
 
     def _take(self) -> None:
+        """Try the nodes in turn until one has created the lease."""
         trouble: SiteError | None = None
         for node in self._nodes:
             try:
-                self._make(node)
+                self._take_on(node)
                 return
             except SiteError as error:
                 trouble = error
@@ -91,22 +92,25 @@ class ClusterLease:
             f"this cluster: {trouble}"
         ) from trouble
 
-    def _make(self, node: Node) -> None:
-        """Create the directory with our name in it, by one command. If that is cut short, the lease has no name."""
+    def _take_on(self, node: Node) -> None:
+        """Create the lease's directory and its file ``holder`` on that node. Raises SiteBusy if another run holds it.
+
+        An attempt that is cut short may leave the directory without a holder. The next attempt then replaces it.
+        """
         text = self._text(node)
         try:
             node.disk.found(self._folder, "holder", text, self._clock.deadline(ACT))
         except SiteError as error:
             if not (isinstance(error, ProtocolError) and "File exists" in str(error)):
-                self._half = True
+                self._may_be_ours = True
                 raise
             holder = _read(node, self._clock, self._folder)
-            if holder == UNKNOWN and self._half:
-                self._clock.sleep(HALF_MADE)
+            if holder == UNKNOWN and self._may_be_ours:
+                self._clock.sleep(HALF_MADE)  # another run may be about to write its name
                 holder = _read(node, self._clock, self._folder)
-            if holder is not None and holder.run == self._run:
+            if holder is not None and holder.run == self._run:  # our attempt on an earlier node did succeed
                 return
-            if holder is not None and not (holder == UNKNOWN and self._half):
+            if holder is not None and not (holder == UNKNOWN and self._may_be_ours):
                 raise SiteBusy(
                     f"this cluster is held by {holder}{self._how_long(holder, node)}: wait until that run has ended, "
                     f"or end it with `pveha stop`; if it is dead, `pveha heal`, or as a last resort `pveha lease "
@@ -120,10 +124,11 @@ class ClusterLease:
         return f", for {left} s more" if left > 0 else f", and ran out {-left} s ago" if holder.until else ""
 
     def renew(self, without: frozenset[str] = frozenset(), *, only_look: bool = False) -> None:
-        """Renew the lease for its full length, without asking nodes that may be down or without quorum.
+        """Renew the lease for its full length, on the first node that answers.
 
         Args:
-            only_look: just make sure that it is still ours.
+            without: nodes not to ask, because they may be down or without quorum.
+            only_look: don't renew it, but make sure that it is still ours.
 
         Raises:
             SiteBusy: another run has the lease now, or none has.
@@ -146,12 +151,12 @@ class ClusterLease:
         raise trouble or SiteError("no node responds")
 
     def give_back(self) -> None:
-        """Release the lease if it is ours."""
+        """Remove the lease if it is ours, or has no holder after our own unconfirmed attempt to take it."""
         trouble: SiteError | None = None
         for node in self._nodes:
             try:
                 holder = _read(node, self._clock, self._folder)
-                if holder is not None and (holder.run == self._run or (self._half and holder == UNKNOWN)):
+                if holder is not None and (holder.run == self._run or (self._may_be_ours and holder == UNKNOWN)):
                     node.disk.discard(self._folder, self._clock.deadline(ACT))
             except SiteError as error:
                 trouble = error
@@ -212,6 +217,7 @@ def _now(node: Node, clock: Clock) -> int:
 
 
 def _read(node: Node, clock: Clock, folder: str) -> LeaseHolder | None:
+    """Return the lease's holder; None if there is no lease, and ``UNKNOWN`` if its file is missing or invalid."""
     names = node.disk.names(folder, clock.deadline(ACT))
     if not names and folder.rpartition("/")[2] not in node.disk.names(folder.rpartition("/")[0], clock.deadline(ACT)):
         return None

@@ -109,18 +109,24 @@ def read(
 
 
 def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
-    own = answers.of(_OWN).split()[0]
-    conf = own[:12] if not proxmox else SAME if own == answers.of(_CLUSTERS).split()[0] else OTHER
+    """Return the state of the node's corosync.conf, watched files, mounts, storage mount options and enabled units.
+
+    The keys are paths and unit names. Our own units are left out.
+    """
+    corosync_hash = answers.of(_OWN).split()[0]
+    corosync_state = (
+        corosync_hash[:12] if not proxmox else SAME if corosync_hash == answers.of(_CLUSTERS).split()[0] else OTHER
+    )
     # a timer, path or socket is "running" only while the unit that it started does (systemctl --state=help)
     services = (words for words in _columns(answers.of(_UNITS)) if words[0].endswith(".service"))
     running = {words[0] for words in services if words[3:4] == [_RUNNING]}
     enabled = {words[0] for words in _columns(answers.of(_UNIT_FILES)) if words[1:2] == [ENABLED]}
     mounted = mounts(answers.of(_MOUNTS))
-    there = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}
+    mount_states = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}
     return {
-        COROSYNC: conf,
+        COROSYNC: corosync_state,
         **digested({path: _meaning(answers.of(reading)) for path, reading in _TEXTS.items()}),
-        **{target: there[target] for target in _wanted(answers.of(_FSTAB)) if target in there},
+        **{target: mount_states[target] for target in _mounted_at_boot(answers.of(_FSTAB)) if target in mount_states},
         **{
             f"{mount.target}{OPTIONS}": ", ".join(sorted(_RISKY.intersection(mount.options))) or USUAL
             for mount in mounted
@@ -149,7 +155,7 @@ def _columns(text: str) -> Iterator[list[str]]:
     return (line.split() for line in text.split("\n") if line.strip())
 
 
-def _wanted(fstab: str) -> Iterator[str]:
+def _mounted_at_boot(fstab: str) -> Iterator[str]:
     """Yield the mount points that a boot mounts."""
     for words in _columns(fstab):
         is_path = not words[0].startswith("#") and len(words) > 3 and words[1].startswith("/")
@@ -169,18 +175,18 @@ def digests(text: str) -> dict[str, dict[str, str]]:
             contents.setdefault(path.removeprefix(f"{_ROOT}/"), []).append(rest)
     if not contents:
         raise ProtocolError(f"no file below {_ROOT} could be read")
-    found: dict[str, dict[str, str]] = {}
+    by_file: dict[str, dict[str, str]] = {}
     for name, lines in sorted(contents.items()):
         if guest := _GUEST.fullmatch(name):
-            found[f"{'ct' if guest[1] == 'lxc' else 'vm'}:{guest[2]}"] = digested(_of_guest(lines))
+            by_file[f"{'ct' if guest[1] == 'lxc' else 'vm'}:{guest[2]}"] = digested(_guest_settings(lines))
         elif name.endswith(".cfg") and name not in _PEOPLE:
-            found[name] = digested(_blocks(lines), name)
+            by_file[name] = digested(_blocks(lines), name)
         elif name not in _PEOPLE:
-            found[name] = digested({"": "\n".join(lines)}, name)
-    return found
+            by_file[name] = digested({"": "\n".join(lines)}, name)
+    return by_file
 
 
-def _of_guest(lines: Iterable[str]) -> dict[str, str]:
+def _guest_settings(lines: Iterable[str]) -> dict[str, str]:
     """Return the guest's settings at its next start: changes that wait for it included, snapshots left out."""
     sections: dict[str, dict[str, str]] = {"": {}}
     section = ""
@@ -191,9 +197,10 @@ def _of_guest(lines: Iterable[str]) -> dict[str, str]:
             key, _, value = line.partition(":")
             settings = sections.setdefault(section, {})
             settings[key] = f"{settings[key]}\n{value.strip()}" if key in settings else value.strip()
-    coming = sections.get("[PENDING]", {})
-    gone = {name.strip().lstrip("!") for name in coming.pop("delete", "").split(",")}
-    settings = without_identity({key: value for key, value in sections[""].items() if key not in gone} | coming)
+    pending = sections.get("[PENDING]", {})
+    to_delete = {name.strip().lstrip("!") for name in pending.pop("delete", "").split(",")}
+    settings = without_identity({key: value for key, value in sections[""].items() if key not in to_delete} | pending)
+    # a disk becomes two settings: what describes its volume, and its other options
     for key in list(filter(DISK.fullmatch, settings)):
         volume, *options = settings[key].split(",")
         settings[key] = ",".join([volume, *sorted(filter(_OF_VOLUME.match, options))])
@@ -203,7 +210,10 @@ def _of_guest(lines: Iterable[str]) -> dict[str, str]:
 
 
 def _blocks(lines: Iterable[str]) -> dict[str, str]:
-    """Return the parts of a file of sections, such as ``nfs: vault``, or of one with a setting in each line."""
+    """Split a .cfg file into its sections (``nfs: vault`` → indented lines) or its settings (key → whole line).
+
+    A replication job loses the words ``source`` and ``target``, which swap when its guest moves.
+    """
     blocks: dict[str, str] = {}
     name = ""
     for line in lines:
@@ -222,48 +232,48 @@ def writes(node: Node, since: float, deadline: Deadline) -> list[ChangeRequest]:
     """Return who changed something since then, by the node's access log, its journal and the cluster's log."""
     journal = printed("journalctl", "-o", "short-unix", "--no-pager", "--since", f"@{int(since)}", "-t", "qm")
     answers = node.ask_all(deadline, *_LOGS, journal, _CLUSTER_LOG)
-    found = []
+    requests = []
     for line in (line for log in _LOGS for line in answers.of(log)):
         if request := _REQUEST.match(line):
             with suppress(ValueError):
                 at = datetime.strptime(request[2], "%d/%m/%Y:%H:%M:%S %z").timestamp()
-                found.append(ChangeRequest(request[1], at, request[3]))
+                requests.append(ChangeRequest(request[1], at, request[3]))
     with suppress(SiteError):
-        typed = map(_LOGGED.match, answers.of(journal).split("\n"))
-        found += [_set(line[2], float(line[1]), line[3], line[4]) for line in typed if line]
+        qm_lines = map(_LOGGED.match, answers.of(journal).split("\n"))
+        requests += [_qm_set_request(line[2], float(line[1]), line[3], line[4]) for line in qm_lines if line]
     with suppress(SiteError):
-        found += _logged(answers.of(_CLUSTER_LOG))
-    return [write for write in found if write.at >= since]
+        requests += _cluster_log_requests(answers.of(_CLUSTER_LOG))
+    return [write for write in requests if write.at >= since]
 
 
 def itemised(writes: Sequence[ChangeRequest]) -> list[ChangeRequest]:
-    """Return the writes without requests of which a log line says which settings they changed.
+    """Return the writes, without the access log's entry for a VM's change that another log lists with its settings.
 
     The access log has only a request's path, which would explain any change of that guest.
     """
-    named = [write for write in writes if write.items]
+    detailed = [write for write in writes if write.items]
 
-    def is_named(request: ChangeRequest) -> bool:
+    def has_details(request: ChangeRequest) -> bool:
         vm = re.fullmatch(r"/nodes/[^/]+(/qemu/[0-9]+/config)", request.path)
         return vm is not None and any(
             line.path.endswith(vm[1]) and line.who == request.who and _EARLIEST <= request.at - line.at <= _LATEST
-            for line in named
+            for line in detailed
         )
 
-    return [write for write in writes if write.items or not is_named(write)]
+    return [write for write in writes if write.items or not has_details(write)]
 
 
-def _logged(text: str) -> Iterator[ChangeRequest]:
+def _cluster_log_requests(text: str) -> Iterator[ChangeRequest]:
     """Yield what .clusterlog says of changed VMs; nothing if it isn't as expected."""
     try:
         rows = json.loads(text)["data"]
         for row in rows:
             if changed := _SET.match(row["msg"]):
-                yield _set(str(row["user"]), float(row["time"]), changed[1], changed[2])
+                yield _qm_set_request(str(row["user"]), float(row["time"]), changed[1], changed[2])
     except (ValueError, KeyError, TypeError):
         return
 
 
-def _set(who: str, at: float, vmid: str, options: str) -> ChangeRequest:
+def _qm_set_request(who: str, at: float, vmid: str, options: str) -> ChangeRequest:
     items = frozenset(name for deleted, one in _OPTIONS.findall(options) for name in (deleted or one).split(","))
     return ChangeRequest(who, at, f"/nodes/localhost/qemu/{vmid}/config", items)

@@ -160,6 +160,7 @@ def quorum(node: Node, deadline: Deadline | None = None) -> Quorum:
 
 
 def _quorum(node: str, result: CommandResult) -> Quorum:
+    """Parse the output of ``corosync-quorumtool -s``."""
     text = result.stdout.decode(errors="replace")
     figures = {line["key"]: line["value"] for line in _TOLD.finditer(text)}
     device = _DEVICE.search(text)
@@ -191,19 +192,20 @@ def links(node: Node, deadline: Deadline | None = None) -> dict[int, dict[int, b
 
 
 def _links(node: str, result: CommandResult) -> dict[int, dict[int, bool]]:
+    """Parse ``corosync-cfgtool -s``: link number → id of each other node → whether the link to it is up."""
     text = result.stdout.decode(errors="replace")
     links: dict[int, dict[int, bool]] = {}
-    own = ""
+    own_id = ""
     link = -1
     for line in text.split("\n"):
-        if here := _OWN.match(line):
-            own = here["id"]
-        elif head := _LINK.match(line):
-            link = int(head["link"])
+        if local := _OWN.match(line):
+            own_id = local["id"]
+        elif heading := _LINK.match(line):
+            link = int(heading["link"])
             links[link] = {}
         elif (peer := _PEER.match(line)) and links:
             state = " ".join(peer["state"].split())
-            if state == "localhost" or peer["id"] == own:
+            if state == "localhost" or peer["id"] == own_id:
                 continue
             if state not in _UP:
                 raise ProtocolError(f"node {node}: corosync calls its link {link} to node {peer['id']} {state[:60]!r}")

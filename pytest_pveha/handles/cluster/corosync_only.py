@@ -109,15 +109,15 @@ class BareCluster(Cluster):
     def _first(self, deadline: Deadline | None, ask: Callable[[Node, Deadline], _T]) -> _T:
         """Return the answer of the first node that isn't shunned and answers."""
         shunned = self.shunned
-        turns = [node for node in self._nodes if node.name not in shunned] or list(self._nodes)
+        candidates = [node for node in self._nodes if node.name not in shunned] or list(self._nodes)
         deadline = deadline or self._clock.deadline(READ)
-        gone = []
-        for node in turns:
+        errors = []
+        for node in candidates:
             try:
-                return ask(node, deadline if len(turns) == 1 else deadline.sooner(TRY))
+                return ask(node, deadline if len(candidates) == 1 else deadline.sooner(TRY))
             except SiteError as error:
-                gone.append(str(error))
-        raise Unreachable(f"no node answers: {'; '.join(gone)}")
+                errors.append(str(error))
+        raise Unreachable(f"no node answers: {'; '.join(errors)}")
 
     def _map(self, deadline: Deadline | None) -> JsonObject:
         return self._first(deadline, cmap)
@@ -126,6 +126,7 @@ class BareCluster(Cluster):
         return nodelist(self._map(deadline))
 
     def _seen_by(self, node: Node, deadline: Deadline | None) -> Membership:
+        """Return quorum and members as that node's corosync sees them. ProtocolError if another node answers there."""
         clock = self._clock
         asked, (keys, quorate) = as_of(clock, lambda: (cmap(node, deadline), corosync.quorum(node, deadline).quorate))
         names = [row.name("name") for row in nodelist(keys) if row.word("nodeid") == _own_id(keys)]
@@ -152,7 +153,7 @@ def cmap(node: Node, deadline: Deadline | None = None) -> JsonObject:
 
 
 def nodelist(keys: JsonObject) -> list[JsonObject]:
-    """Return the nodes that the configuration names."""
+    """Return the keys of each node in corosync's node list. ProtocolError if two nodes have the same name."""
     rows: dict[str, dict[str, str]] = {}
     for key, value in keys.values.items():
         if key.startswith("nodelist.node.") and key.count(".") == 3:

@@ -12,27 +12,28 @@ NOWHERE: frozenset[str] = frozenset()
 
 
 def homes(rules: Rules, nodes: Collection[str]) -> dict[str, frozenset[str]]:
-    """Return each service's homes: the nodes with the highest priority in its node affinity or group, if it fails back.
+    """Return the nodes to which HA moves each service back while all nodes are online; none if it stays where it is.
 
-    Services that are kept together share their homes. All nodes are homes of a service that must be away from others.
+    These homes are the nodes of the highest priority in its node affinity or group. Services that are kept together
+    share their homes. A service may be on any node if it must avoid others, or if its bundle can't all fail back.
     Source: PVE Administration Guide, "HA Rules" and "Groups"; failback is on by default (off: ``failback 0``, or
     ``nofailback 1`` of the group before PVE 9).
     """
     homes_of = {sid: _of_group(rules, resource, nodes) for sid, resource in rules.resources.items()}
-    best: dict[str, frozenset[str]] = {}
+    best_by_rule: dict[str, frozenset[str]] = {}
     anywhere: set[str] = set()
     for rule in rules.followed.values():
         named = [sid for sid in _words(rule.get("resources", "")) if sid in rules.resources]
         if rule.get("type") == "node-affinity":
-            best |= dict.fromkeys(named, _best(rule.get("nodes", ""), nodes))
+            best_by_rule |= dict.fromkeys(named, _best(rule.get("nodes", ""), nodes))
         elif rule.get("affinity") != "positive":
             anywhere |= set(named)
-    homes_of |= {sid: home for sid, home in best.items() if _fails_back(rules, sid)}
+    homes_of |= {sid: home for sid, home in best_by_rule.items() if _fails_back(rules, sid)}
     for bundle in together(rules):
-        ruled = [sid for sid in sorted(bundle) if sid in best]
-        if anywhere & bundle or not all(_fails_back(rules, sid) for sid in bundle if ruled):
+        with_rule = [sid for sid in sorted(bundle) if sid in best_by_rule]
+        if anywhere & bundle or not all(_fails_back(rules, sid) for sid in bundle if with_rule):
             anywhere |= bundle
-        homes_of |= dict.fromkeys(bundle, frozenset().union(*(best[sid] for sid in ruled)))
+        homes_of |= dict.fromkeys(bundle, frozenset().union(*(best_by_rule[sid] for sid in with_rule)))
     homes_of |= dict.fromkeys(anywhere, frozenset(nodes))
     return {sid: home & frozenset(nodes) for sid, home in homes_of.items()}
 
@@ -48,7 +49,7 @@ def stays(rules: Rules, nodes: Collection[str], sid: str) -> frozenset[str]:
 
 
 def failback_to_lift(rules: Rules, nodes: Collection[str], sid: str, target: str) -> str:
-    """Return the service's ``failback`` setting if HA leaves the service on the target only without failback.
+    """Return the service's present ``failback`` setting if we must switch it off to keep the service on the target.
 
     The result is ``default`` if the setting is absent, and empty if it makes no difference. Each service has the
     setting since PVE 9; before, a whole group had it. A service with a resource affinity moves with the others. Source:
@@ -75,14 +76,14 @@ def rightful(rules: Rules, online: Iterable[str]) -> dict[str, frozenset[str]]:
     that also has a resource affinity may be on any node of its rule, because it may have made way for others. Source:
     PVE Administration Guide, "Node Affinity Rules", "Resource Affinity Rules" and "Groups".
     """
-    there, allowed = frozenset(online), {}
-    kept = {sid for _, sids in company(rules) for sid in sids}
+    online_nodes, allowed = frozenset(online), {}
+    with_affinity = {sid for _, sids in company(rules) for sid in sids}
     for sid, nodes, strict in _bound(rules):
-        ranked = {name: priority for name, priority in _priorities(nodes).items() if name in there}
+        ranked = {name: priority for name, priority in _priorities(nodes).items() if name in online_nodes}
         if not ranked:
-            allowed[sid] = frozenset[str]() if strict else there
-        elif sid in kept:
-            allowed[sid] = frozenset(ranked) if strict else there
+            allowed[sid] = frozenset[str]() if strict else online_nodes
+        elif sid in with_affinity:
+            allowed[sid] = frozenset(ranked) if strict else online_nodes
         else:
             allowed[sid] = frozenset(name for name, priority in ranked.items() if priority == max(ranked.values()))
     return allowed
@@ -94,19 +95,21 @@ def first_choice(rules: Rules, online: Collection[str]) -> dict[str, frozenset[s
     Services that are kept together share a node affinity. Source: pve-ha-manager 5.2, Rules.pm and NodeAffinity.pm.
     """
     choice: dict[str, frozenset[str]] = {}
-    best: dict[str, frozenset[str]] = {}
-    for sid, nodes, strict in _bound(rules):
-        if nodes not in best:
-            best[nodes] = _best(nodes, online)
-        choice[sid] = best[nodes] or frozenset(() if strict else online)
+    best_of_list: dict[str, frozenset[str]] = {}
+    for sid, node_list, strict in _bound(rules):
+        if node_list not in best_of_list:
+            best_of_list[node_list] = _best(node_list, online)
+        choice[sid] = best_of_list[node_list] or frozenset(() if strict else online)
     for bundle in together(rules):
-        if ruled := sorted(bundle & choice.keys()):
-            choice |= dict.fromkeys(bundle, choice[ruled[0]])
+        if bound_members := sorted(bundle & choice.keys()):
+            choice |= dict.fromkeys(bundle, choice[bound_members[0]])
     return choice
 
 
 def apart(rules: Rules) -> dict[str, frozenset[str]]:
-    """Return the services that each service must not share a node with: its own rivals, and those of its partners.
+    """Return for each service the services that it must not share a node with.
+
+    A negative affinity of one service also applies to all that are kept together with it.
 
     Source: pve-ha-manager 5.2, Rules/ResourceAffinity.pm, create_implicit_negative_resource_affinity_rules.
     """
@@ -131,7 +134,7 @@ def company(rules: Rules) -> list[tuple[bool, frozenset[str]]]:
 
 
 def _bound(rules: Rules) -> list[tuple[str, str, bool]]:
-    """Return each service that a rule or a group binds to nodes: nodes with priorities, and whether it is strict."""
+    """Return (service, node list such as ``n1:2,n2``, is strict) for each service in a node affinity or a group."""
     bound = []
     for rule in rules.followed.values():
         if rule.get("type") == "node-affinity":
@@ -155,25 +158,25 @@ def together(rules: Rules) -> tuple[frozenset[str], ...]:
 
 
 def places_after(rules: Rules, nodes: Collection[str], left: str) -> dict[str, frozenset[str]]:
-    """Return where each service that left that node before its shutdown may be once the node is back.
+    """Return the nodes on which each service may end up after the node ``left`` was emptied and has returned.
 
     HA moves them back to that node, except services without failback and those that are kept together. Of the latter,
     the first finds the others on another node and stays there, and so do the rest. Source: measured with pve-ha-manager
     5.2 and its own tester: maintenance, and reboot under ``migrate``.
     """
     bundled = frozenset().union(*together(rules))
-    own = homes(rules, nodes)
+    homes_of = homes(rules, nodes)
     places = {}
     for sid in rules.resources:
         if sid in bundled:
-            places[sid] = own[sid] or frozenset(nodes)
+            places[sid] = homes_of[sid] or frozenset(nodes)
         else:
             places[sid] = frozenset([left]) if _fails_back(rules, sid) else frozenset(nodes)
     return places
 
 
 def strangers(rules: Rules, nodes: Collection[str]) -> list[tuple[str, frozenset[str]]]:
-    """Return the unknown nodes that a rule in force or a group in use offers to its services."""
+    """Return each rule in force and group in use that names nodes which the cluster lacks, with those names."""
     named = {f"rule {name}": rule for name, rule in rules.followed.items() if not avoids((rules.rules or {})[name])}
     used = {resource.get("group", "") for resource in rules.resources.values()}
     named |= {f"group {name}": group for name, group in (rules.groups or {}).items() if name in used}
@@ -182,16 +185,17 @@ def strangers(rules: Rules, nodes: Collection[str]) -> list[tuple[str, frozenset
 
 
 def kept_away(rules: Rules, nodes: Collection[str], preferred: Mapping[str, str]) -> dict[str, str]:
-    """Return why HA doesn't move services back to their preferred node, for services that a rule or group binds to
-    nodes.
+    """Return for each service that a rule or group binds to nodes why HA won't return it to its preferred node.
 
     Services without such a rule stay where they are, as usual, and are left out.
     """
-    own = homes(rules, nodes)
+    homes_of = homes(rules, nodes)
     reasons = {}
-    for sid in sorted({sid for sid, _, _ in _bound(rules)} & preferred.keys() & own.keys()):
-        if preferred[sid] not in own[sid]:
-            reasons[sid] = f"its rule wants it on {', '.join(sorted(own[sid]))}" if own[sid] else "its failback is off"
+    for sid in sorted({sid for sid, _, _ in _bound(rules)} & preferred.keys() & homes_of.keys()):
+        if preferred[sid] not in homes_of[sid]:
+            reasons[sid] = (
+                f"its rule wants it on {', '.join(sorted(homes_of[sid]))}" if homes_of[sid] else "its failback is off"
+            )
     return reasons
 
 

@@ -105,28 +105,28 @@ def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]
         ways: each other node → its address, and whether it is ``known_by_file``.
     """
     lines = [_login(other, at, by_file=by_file) for other, (at, by_file) in ways.items()]
-    return dict(zip(ways, map(_refused, node.run_each(lines) if lines else ()), strict=True))
+    return dict(zip(ways, map(_why_login_failed, node.run_each(lines) if lines else ()), strict=True))
 
 
 def refusals_and_forwarding(
     node: Node, ways: Mapping[str, tuple[str, bool]], own_address: str
 ) -> tuple[dict[str, str], list[str]]:
-    """Return the ``refusals``, and why this node's sshd forbids those nodes the forwarding of a live migration.
+    """Return the ``refusals``, and a sentence for each setting of this node's sshd that blocks a live migration to it.
 
     Both take one request. An sshd that doesn't print its settings forbids nothing. It is asked about each connection,
     because a Match block may allow the nodes what it forbids others (sshd(8), -C).
     """
-    logins, questions = [], []
-    for other, (at, by_file) in ways.items():
-        logins.append(_login(other, at, by_file=by_file))
-        connection = f"user=root,host={at},addr={at},laddr={own_address},lport=22"
-        questions.append(quote("/usr/sbin/sshd", "-T", "-C", connection))
-    results = node.run_each([*logins, *questions]) if ways else []
+    logins, sshd_queries = [], []
+    for other, (address_there, by_file) in ways.items():
+        logins.append(_login(other, address_there, by_file=by_file))
+        connection = f"user=root,host={address_there},addr={address_there},laddr={own_address},lport=22"
+        sshd_queries.append(quote("/usr/sbin/sshd", "-T", "-C", connection))
+    results = node.run_each([*logins, *sshd_queries]) if ways else []
     forbidden = set()
     for result in results[len(logins) :]:
         if setting := _forbidding_setting(result.stdout.decode(errors="replace")):
             forbidden.add(f"the sshd of {node.name} has `{setting}`, but a live migration needs a forwarded socket")
-    return dict(zip(ways, map(_refused, results[: len(logins)]), strict=True)), sorted(forbidden)
+    return dict(zip(ways, map(_why_login_failed, results[: len(logins)]), strict=True)), sorted(forbidden)
 
 
 def _forbidding_setting(settings: str) -> str | None:
@@ -151,7 +151,8 @@ def _login(other: str, at: str, *, by_file: bool) -> ShellLine:
     return piped(sent, taken)
 
 
-def _refused(result: CommandResult) -> str:
+def _why_login_failed(result: CommandResult) -> str:
+    """Return why the test login of ``_login`` shows that a migration would fail; empty if all bytes arrived."""
     if result.exit_status == 0:
         answer = result.stdout.decode(errors="replace").strip()
         if answer != BULK and answer.endswith(BULK):

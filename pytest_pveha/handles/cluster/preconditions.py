@@ -37,6 +37,7 @@ def parse(reply: JsonObject) -> Preconditions:
 
 
 def _reasons(entry: JsonObject) -> Iterator[str]:
+    """Yield each reason in Proxmox's entry for a node that can't take the guest. An unknown key is a reason itself."""
     for key, value in sorted(entry.values.items()):
         if key in ("unavailable_storages", "unavailable-resources"):
             yield from (f"{name} is unavailable" for name in entry.words(key))

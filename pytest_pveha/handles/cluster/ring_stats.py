@@ -91,9 +91,12 @@ class LinkStats:
         answered = self.pongs - before.pongs
         if answered <= 0 or not 0 < before.samples <= self.samples:
             return None
-        growing = min(answered, self.samples - before.samples)
-        kept = before.samples / (before.samples + growing) * math.pow(1 - 1 / self.samples, answered - growing)
-        low = (self.average - before.average * kept) / (1 - kept)
+        # knet's window of samples grows up to its limit; from then on, each ping dilutes the older ones
+        while_growing = min(answered, self.samples - before.samples)
+        old_weight = (
+            before.samples / (before.samples + while_growing) * math.pow(1 - 1 / self.samples, answered - while_growing)
+        )
+        low = (self.average - before.average * old_weight) / (1 - old_weight)
         return max(0.0, low) / 1000, max(0.0, low + self.samples) / 1000
 
 

@@ -42,21 +42,22 @@ def longest_interval(api: PveApi, schedule: str, deadline: Callable[[], Deadline
     parts = _EVENT.fullmatch(schedule.strip().removesuffix("UTC").strip())
     assert parts is not None
     days, times = parts["days"].strip(), ":".join(parts["times"].split(":")[:2])
-    of_a_day = [0]
+    runs_of_a_day = [0]
     if times:
+        # the node's own midnight, because schedules are in its time zone
         midnight = _page(api, "00:00", deadline(), _PLAIN_DAY)[:1]
         runs = _runs(api, times, deadline, midnight[0] - 1, DAY) if midnight else []
-        of_a_day = [run for run in runs if run < midnight[0] + DAY]
-        if not of_a_day:
+        runs_of_a_day = [run for run in runs if run < midnight[0] + DAY]
+        if not runs_of_a_day:
             raise ProtocolError(f"GET {_PATH}: lists no run of {times!r} in a whole day")
-    apart = 1
+    most_days_apart = 1
     if days:
         midnights = _runs(api, days, deadline, None, HORIZON)
         if not midnights or midnights[-1] - midnights[0] < HORIZON:
             return math.inf
-        apart = max(round((later - earlier) / DAY) for earlier, later in pairwise(midnights))
-    overnight = apart * DAY - (of_a_day[-1] - of_a_day[0])
-    return float(max([overnight, *(later - earlier for earlier, later in pairwise(of_a_day))]))
+        most_days_apart = max(round((later - earlier) / DAY) for earlier, later in pairwise(midnights))
+    overnight = most_days_apart * DAY - (runs_of_a_day[-1] - runs_of_a_day[0])
+    return float(max([overnight, *(later - earlier for earlier, later in pairwise(runs_of_a_day))]))
 
 
 def _runs(api: PveApi, schedule: str, deadline: Callable[[], Deadline], after: int | None, span: int) -> list[int]:

@@ -92,6 +92,7 @@ class CommandPdu:
         return words[-1].lower() if words and words[-1].lower() in ("on", "off") else ""
 
     def _run(self, verb: str) -> str:
+        """Run the command for ``on``, ``off`` or ``status``, and return its output. Raises SiteError if it fails."""
         who = f"the PDU command {verb} of {self._node}"
         login = {name: os.environ[name] for name in self._variables if name in os.environ}
         # arguments and output stay out of the transcript: they may hold a login that we don't know

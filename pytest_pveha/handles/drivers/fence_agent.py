@@ -194,27 +194,33 @@ class AgentPower(PowerOnly):
     fresh_power_state = power_state
 
     def set_power(self, command: PowerCommand, deadline: Deadline) -> None:
-        """Return when the agent has seen the new state. That takes longer than a BMC's answer: ``timeout`` applies."""
+        """Switch each outlet, and return when the agent has seen the new state. Raises the first error at the end.
+
+        That takes longer than a BMC's answer, so each call gets at least ``timeout``.
+        """
         if command not in _ACTIONS:
             raise ProtocolError(f"{self._who} can't press the power button; fence agents only switch power")
         if command != "on":  # nothing may keep us from healing
             self._check_metadata(deadline)
         action, errors = _ACTIONS[command], list[SiteError]()
-        for head in self._calls(action):  # one dead outlet must not keep the others off
-            # a machine boots on one of its outlets, so after a reset nobody would miss the other
-            tries = TRIES if action == "reboot" and head.startswith("action=on\n") else 1
-            for left in reversed(range(tries)):
+        for input_head in self._calls(action):  # one dead outlet must not keep the others off
+            # a machine boots on one of its outlets, so nobody would notice one that stays off after a reset
+            tries = TRIES if action == "reboot" and input_head.startswith("action=on\n") else 1
+            for tries_left in reversed(range(tries)):
                 try:
-                    self._act(action, head, self._clock.deadline(max(self._timeout, deadline.remaining())))
+                    self._act(action, input_head, self._clock.deadline(max(self._timeout, deadline.remaining())))
                     break
                 except SiteError as error:
-                    if left == 0:
+                    if tries_left == 0:
                         errors.append(error)
         if errors:
             raise errors[0]
 
     def from_a_node(self, secret: str, deadline: Deadline) -> NodeCommands:
-        """Return commands that feed the agent from that file. They end with NOT_INSTALLED on a node without it."""
+        """Return the commands by which a node runs this agent, with its options from the file at the path ``secret``.
+
+        Each command calls the agent for every outlet. It ends with NOT_INSTALLED on a node without the agent.
+        """
         agent = quote(self.program)
 
         def command(action: str, also_good: str = "") -> tuple[tuple[str, ...], ...]:
@@ -262,6 +268,7 @@ class AgentPower(PowerOnly):
                     f"the agent of a BMC, PDU or hypervisor in nodes.{self._node}.bmc.agent"
                 )
             known = {_spelled(parameter.get("name", "")) for parameter in metadata.iter("parameter")}
+            # an option's older name counts like its present one
             known |= {name for name, key in _OWN_KEYS.items() if key in map(_OWN_KEYS.get, known)}
             given = (*self._options, *self._secrets, *(["plug"] if self._plugs else []))
             if unknown := [name for name in given if name not in known]:
@@ -281,6 +288,7 @@ class AgentPower(PowerOnly):
         return [f"action={step}\n{plug}" for step in actions for plug in plugs]
 
     def _act(self, action: str, head: str, deadline: Deadline, good: tuple[int, ...] = (0,)) -> int | None:
+        """Run the agent with these first lines and our options. Return its exit status if it is ``good``, or raise."""
         done = self._run(action, redaction.Hidden(head + self._lines()), deadline)
         if done.status in good:
             return done.status
@@ -292,6 +300,7 @@ class AgentPower(PowerOnly):
         )
 
     def _run(self, action: str, lines: str, deadline: Deadline) -> CommandEnd:
+        """Run and log the agent with ``lines`` as its input. Raises SiteError if it doesn't end by itself."""
         request = " ".join(re.findall(r"^(?:action|plug)=.*", lines, re.MULTILINE))  # other options may be secret
         changes = action in _ACTIONS.values()
         try:

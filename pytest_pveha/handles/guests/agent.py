@@ -239,7 +239,7 @@ class Agent:
         return self._send(self._api.post, what, deadline, params)
 
     def _send(self, method: Callable[..., Reply], what: str, deadline: Deadline | None, params: Any) -> Reply:
-        """Send the command. A refusal is final only if the agent repeats it after it was seen thawed."""
+        """Send the command. A frozen guest's agent forbids it too, so after a refusal await a thaw and repeat it."""
         try:
             return self._send_once(method, what, deadline, params)
         except AgentForbids:
@@ -251,7 +251,7 @@ class Agent:
         try:
             return method(self._path(what), deadline=deadline, **params)
         except ProtocolError as error:
-            raise _meant(error) from None
+            raise _specific_error(error) from None
 
     def _await_thaw(self, deadline: Deadline | None) -> None:
         """Raise AgentAway if the file systems stay frozen until the deadline."""
@@ -262,7 +262,8 @@ class Agent:
                 deadline.clock.sleep(THAW_POLL)
 
 
-def _meant(error: ProtocolError) -> ProtocolError:
+def _specific_error(error: ProtocolError) -> ProtocolError:
+    """Return the API's error as AgentAway, AgentForbids or CannotRun if its text says so, or else as it is."""
     if error.status == 500 and any(text in str(error) for text in NOT_RUNNING):
         return AgentAway(str(error), status=error.status)
     if error.status == 500 and _DISABLED in str(error):
@@ -286,6 +287,7 @@ class Container:
         """Whether the last ping may still be on the node. No signal ends one that waits for a hung disk."""
 
     def ping(self, deadline: Deadline | None = None) -> None:
+        """Run ``true`` in the container; raise AgentAway if that fails. Start no second ping while one still hangs."""
         words = self._attached("true")
         if self._unanswered and self._still_runs(words, deadline):
             raise AgentAway(f"{self.sid}: the last `true` still hangs in it")

@@ -145,6 +145,7 @@ class Canary:
             self._run(deadline, "stop")
 
     def _run(self, deadline: Deadline, verb: str, *words: str) -> tuple[WriterStatus, str]:
+        """Run that verb of the ledger's program in the guest; return its status line and the rest of its output."""
         call = ("/bin/sh", "-s", "--", verb, self._folder, self._tag, *words)
         try:
             ran = self._inside.run(deadline, *call, input=PROGRAM, reads=verb in ("tail", "digest"))
@@ -166,7 +167,7 @@ def sweep(inside: Inside, folder: str, deadline: Deadline) -> None:
 
 
 def said(sid: str, ran: ProgramResult) -> tuple[WriterStatus, str]:
-    """Split the program's output into its status line and the rest."""
+    """Split the program's output into its status line and the rest. ProgramFailed if that line is missing."""
     line = _TOLD.match(ran.out)
     if line is None:
         shown = (ran.out or ran.err).strip()[:200]

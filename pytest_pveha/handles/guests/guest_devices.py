@@ -179,14 +179,15 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
 
 @lru_cache(maxsize=3 * MOST_GUESTS)  # a guest's present configuration, its pending one, and that of its backup
 def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], ...]) -> Hardware:
+    """Return the ``hardware`` of these settings. They are tuples so that the result can be cached."""
     config = dict(settings)
     drives, devices, mapped = [], [], set[tuple[str, str]]()
     for key, value in sorted(config.items()):
         first, options = value.partition(",")[0], options_of(value)
-        if by := _MAPPED.fullmatch(key):
-            folder = main_value(value, "dirid") if by["kind"] == "virtiofs" else ""
+        if mappable := _MAPPED.fullmatch(key):
+            folder = main_value(value, "dirid") if mappable["kind"] == "virtiofs" else ""
             if name := options.get("mapping") or folder:
-                mapped.add((_KINDS[by["kind"]], name))
+                mapped.add((_KINDS[mappable["kind"]], name))
         if _DEVICE.fullmatch(key):
             if "mapping" not in options and main_value(value, "host") != "spice":
                 devices.append(f"{key}: {first}")
@@ -201,19 +202,21 @@ def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], .
             storage = "" if volume.startswith("/") else volume.partition(":")[0]
             replicated = options.get("replicate", "1") not in _OFF
             made_anew = medium and _CLOUD_INIT.fullmatch(volume) is not None
-            mounted = key.startswith("mp")
-            backed_up = options.get("backup", "0" if mounted else "1") not in _OFF and bool(storage or not mounted)
+            is_mount_point = key.startswith("mp")
+            backed_up = options.get("backup", "0" if is_mount_point else "1") not in _OFF and bool(
+                storage or not is_mount_point
+            )
             unsafe = options.get("cache") == "unsafe"
             shared = options.get("shared") == "1"
             drives.append(Drive(key, storage, volume, medium, replicated, shared, made_anew, backed_up, unsafe))
     devices += [f"args: {device}" for device in passed_through(config.get("args", ""))]
     files = {config["hookscript"]: "hook script"} if config.get("hookscript") else {}
     if any(drive.made_anew for drive in drives):
-        own = options_of(config.get("cicustom", "")).values()
-        files |= {volume: "cloud-init file" for volume in own if volume}
+        custom_files = options_of(config.get("cicustom", "")).values()
+        files |= {volume: "cloud-init file" for volume in custom_files if volume}
     cores = 0 if "rootfs" in config else _count(config, "sockets") * _count(config, "cores")
     cpu = effective_cpu(config)
-    kind = cpu.partition(",")[0]
+    cpu_type = cpu.partition(",")[0]
     machine = main_value(config.get("machine", ""), "type").removesuffix(".pxe")
     bridged = [nic for nic in nics(config).values() if nic.link.bridge]
     bridges, networks = {nic.link.bridge for nic in bridged}, {str(nic.link) for nic in bridged}
@@ -222,7 +225,7 @@ def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], .
     links = {link: _ETHERNET_MTU if nic.mtu is None else nic.mtu for nic in connected for link in nic.links}
     return Hardware(
         tuple(drives), tuple(devices), frozenset(bridges), frozenset(networks), files, cores,
-        kind, needed_features(cpu), machine if re.search(r"-\d", machine) else "", frozenset(mapped),
+        cpu_type, needed_features(cpu), machine if re.search(r"-\d", machine) else "", frozenset(mapped),
         host_paths(config, raw), inherited_features(cpu), _count(config, "balloon", 0) * 2**20,
         config.get("hugepages", ""), frozenset(mtus),
         _cpu_limit(config) or _count(config, "cores", 0),
@@ -285,20 +288,21 @@ def _container_settings(config: Mapping[str, str]) -> dict[str, str]:
 
 
 def _vm_settings(config: Mapping[str, str]) -> dict[str, str]:
-    found, disk, args = hardware(config), boot_disk(config), config.get("args", "")
+    """Return a VM's share of the ``boot_settings``. A feature that is off is empty or missing."""
+    parsed, disk, args = hardware(config), boot_disk(config), config.get("args", "")
     is_uefi = config.get("bios") == "ovmf"
-    switches = {
+    features = {
         "Secure Boot": is_uefi and option(config, "efidisk0", "pre-enrolled-keys", "0") not in _OFF,
-        "I/O thread": any(option(config, drive.key, "iothread", "0") not in _OFF for drive in found.drives),
+        "I/O thread": any(option(config, drive.key, "iothread", "0") not in _OFF for drive in parsed.drives),
         "multiqueue": any(nic.has_multiqueue for nic in nics(config).values()),
-        "cloud-init drive": any(drive.made_anew for drive in found.drives),
+        "cloud-init drive": any(drive.made_anew for drive in parsed.drives),
         "NUMA": config.get("numa", "0") not in _OFF,
         "emulation": config.get("kvm") in _OFF,
         "frozen start": config.get("freeze", "0") not in _OFF,
     }
     return {
-        **{name: "on" for name, is_on in switches.items() if is_on},
-        CORES: str(found.processors),
+        **{name: "on" for name, is_on in features.items() if is_on},
+        CORES: str(parsed.processors),
         "architecture": config.get("arch", "").removeprefix("x86_64"),
         "CPU type": _sorted_list(effective_cpu(config).split(",")) or "kvm64",
         "machine type": _sorted_list(config.get("machine", "pc").replace("type=", "").split(",")),
@@ -308,8 +312,8 @@ def _vm_settings(config: Mapping[str, str]) -> dict[str, str]:
         "boot order": "without a disk" if _boots_from_no_disk(config) else "",
         "disk controller": _sorted_list(controller_of(config, drive) for drive in disks_of(config).values()),
         "TPM": option(config, "tpmstate0", "version", "v1.2") if "tpmstate0" in config else "",
-        "huge pages": found.huge_pages,
-        "devices": _sorted_list([*(name for _, name in found.mapped), *found.not_live]),
+        "huge pages": parsed.huge_pages,
+        "devices": _sorted_list([*(name for _, name in parsed.mapped), *parsed.not_live]),
         "QEMU arguments": args and hashlib.sha256(args.encode()).hexdigest()[:4],  # they may hold a password
     }
 

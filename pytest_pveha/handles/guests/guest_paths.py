@@ -87,7 +87,7 @@ def passed_through(arguments: str) -> list[str]:
 
 
 def _of_settings(config: Mapping[str, str]) -> Iterator[HostPath]:
-    """Yield what the node's kernel must offer for a setting, by the file that shows it."""
+    """Yield the devices and sysfs files that a node must have for the guest's devices, NUMA nodes and pinned cores."""
     for key in sorted(key for key in config if re.fullmatch(r"dev\d+", key)):  # a container gets it by its path
         for part in config[key].split(","):
             if (path := part.removeprefix("path=")).startswith("/dev/") and path not in _EVERYWHERE:
@@ -124,11 +124,14 @@ def _words(arguments: str) -> list[str]:
 
 
 def _of_arguments(arguments: str, *, hooked: bool) -> Iterator[HostPath]:
-    """Yield the files that QEMU's extra arguments name, without those that QEMU creates."""
+    """Yield the files that QEMU's extra arguments name, without those that QEMU creates.
+
+    ``hooked`` says whether the guest has a hook, which may create sockets and volatile files before the start.
+    """
     words = _words(arguments)
-    for before, word in zip(["", *words], words, strict=False):
+    for previous, word in zip(["", *words], words, strict=False):
         parts = word.split(",")
-        option = before.lstrip("-")
+        option = previous.lstrip("-")
         listens = option == "vnc" and "reverse" not in word
         if option in _NOT_READ or listens or parts[0] in _WRITERS or any(map(_NO_PEER.fullmatch, parts)):
             continue
@@ -145,10 +148,14 @@ def _of_lxc(key: str, value: str, hooks: str) -> Iterator[HostPath]:
     """
     if key == "lxc.mount.entry":  # as in fstab(5): source, target, type, options
         source, _, _, options = [*value.split(), "", "", "", ""][:4]
-        source, words = source.replace(r"\040", " "), set(options.split(","))
-        data = bool(words & {"bind", "rbind"}) and "ro" not in words and not f"{source}/".startswith(_SYSTEM)
-        if source.startswith("/") and (data or "optional" not in words):
-            yield HostPath(source, key, data, "optional" in words, _made_by(hooks, source))
+        source, mount_options = source.replace(r"\040", " "), set(options.split(","))
+        holds_data = (
+            bool(mount_options & {"bind", "rbind"})
+            and "ro" not in mount_options
+            and not f"{source}/".startswith(_SYSTEM)
+        )
+        if source.startswith("/") and (holds_data or "optional" not in mount_options):
+            yield HostPath(source, key, holds_data, "optional" in mount_options, _made_by(hooks, source))
     elif _LXC_FILES.fullmatch(key) and value.startswith("/"):
         yield HostPath(value, key)
     elif _LXC_COMMANDS.fullmatch(key):
@@ -166,6 +173,7 @@ def _made_by(hooks: str, path: str) -> bool:
 
 def _of_command(line: str) -> list[str]:
     """Return the words of a shell command that certainly must exist: its program, a script, the files of ``chown``."""
+    # only the first command of a chain with && is certain to run
     words = _words(line.partition("&&")[0] if "||" not in line and ";" not in line else line) or _words(line)
     if not words:
         return []
@@ -173,7 +181,7 @@ def _of_command(line: str) -> list[str]:
     name = program.rpartition("/")[2]
     if name in _SHELLS and operands[:1] == ["-c"]:
         return _of_command(" ".join(operands[1:2]))
-    if any(map(_SHELL_SYNTAX.search, words)):
+    if any(map(_SHELL_SYNTAX.search, words)):  # we can't tell what the shell makes of the operands
         return [] if _SHELL_SYNTAX.search(program) or re.search(r"[;|]", line) else [program]
     return [program, *(operands if name in _NEED_OPERANDS else operands[:1] if name in _SHELLS else [])]
 

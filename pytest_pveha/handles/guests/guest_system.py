@@ -38,8 +38,8 @@ def run_program(inside: Inside, deadline: Deadline, *words: str, reads: bool = T
     A Linux VM starts it through ``env``, which tells if it is missing. The agent's own error has typographic quotes, on
     which pvedaemon fails, so that the API responds with status 596 after five seconds (seen on PVE 9.2.11).
     """
-    through = ("env",) if isinstance(inside, Agent) and not inside.is_windows(deadline) else ()
-    ran = inside.run(deadline, *through, *words, reads=reads)
+    prefix = ("env",) if isinstance(inside, Agent) and not inside.is_windows(deadline) else ()
+    ran = inside.run(deadline, *prefix, *words, reads=reads)
     is_denied = ran.status == _DENIED and ran.err.startswith("env: ") and "Permission denied" in ran.err
     if is_denied and reads:  # our own programs are executable, so SELinux confines the agent
         raise AgentForbids(f"the agent of {inside.sid} may not execute `{words[0]}`")

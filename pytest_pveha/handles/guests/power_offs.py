@@ -36,21 +36,21 @@ def power_offs(node: Node, since: float, deadline: Deadline | None = None) -> li
     programs = ("-t", "qmeventd", "-t", "systemd", "-t", "kernel")
     fields = "--output-fields=MESSAGE,_CMDLINE,_PID"
     words = ("--no-pager", "-q", "-o", "json", fields, *programs, "--since", f"@{int(since)}")
-    cleanups: dict[tuple[str, int], int] = {}
-    killed: dict[str, int] = {}
-    containers = []
+    vm_ends: dict[tuple[str, int], int] = {}
+    oom_kills: dict[str, int] = {}
+    container_ends = []
     for line in node.command(deadline, "journalctl", *words).split("\n"):
         with suppress(ValueError, TypeError, KeyError):  # a line without these fields proves nothing
             entry = json.loads(line)
             at = int(entry["__REALTIME_TIMESTAMP"]) // 1_000_000
             if match := _NO_MEMORY.fullmatch(entry["MESSAGE"]):
-                killed[match[1]] = at
+                oom_kills[match[1]] = at
             elif match := _UNIT_ENDED.fullmatch(entry["MESSAGE"]):
-                if match[1] not in killed or at > killed[match[1]] + _AFTER_KILL:
-                    containers.append((match[1], at))
+                if match[1] not in oom_kills or at > oom_kills[match[1]] + _AFTER_KILL:
+                    container_ends.append((match[1], at))
             elif match := _BY_THE_GUEST.fullmatch(entry["_CMDLINE"]):
-                cleanups.setdefault((match[1], int(entry["_PID"])), at)
-    return [*((vmid, at) for (vmid, _), at in cleanups.items()), *containers]
+                vm_ends.setdefault((match[1], int(entry["_PID"])), at)  # one cleanup logs several lines
+    return [*((vmid, at) for (vmid, _), at in vm_ends.items()), *container_ends]
 
 
 def powered_off(sid: str, node: Node, since: float, deadline: Deadline) -> bool:

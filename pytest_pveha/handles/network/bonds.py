@@ -130,24 +130,25 @@ def bonds_among(node: str, kinds: Mapping[str, object]) -> list[str]:
 
 def parse_bond(node: str, name: str, text: str) -> Bond:
     """Parse /proc/net/bonding/NAME."""
-    head, *parts = re.split(r"^Slave Interface: ", text, flags=re.MULTILINE)
+    head, *member_parts = re.split(r"^Slave Interface: ", text, flags=re.MULTILINE)
     mode = _MODE.search(head)
     try:
-        if mode is None or not parts:
+        if mode is None or not member_parts:
+            # the handler below turns a KeyError into a message about what is missing
             raise KeyError("Bonding Mode")
         lacp = LACP in mode["mode"]
-        active = head.partition("Active Aggregator Info:")[2]
-        if lacp and not active and "has no active aggregator" not in head:
+        aggregator_part = head.partition("Active Aggregator Info:")[2]
+        if lacp and not aggregator_part and "has no active aggregator" not in head:
             raise KeyError("which links are in use, as it does to root")
         return Bond(
             name,
             lacp,
             _value(head, "MII Status") == "up",
-            tuple(_member(part, lacp=lacp) for part in parts),
+            tuple(_member(part, lacp=lacp) for part in member_parts),
             any(float(_value(head, f"{way} Polling Interval (ms)", "0")) > 0 for way in ("MII", "ARP")),
             _value(head, "LACP rate") if lacp else "",
-            int(_value(active, "Aggregator ID")) if lacp and active else None,
-            not lacp or _value(active, "Partner Mac Address", _NOBODY) != _NOBODY,
+            int(_value(aggregator_part, "Aggregator ID")) if lacp and aggregator_part else None,
+            not lacp or _value(aggregator_part, "Partner Mac Address", _NOBODY) != _NOBODY,
         )
     except (KeyError, ValueError) as error:
         raise ProtocolError(
@@ -156,6 +157,7 @@ def parse_bond(node: str, name: str, text: str) -> Bond:
 
 
 def _member(text: str, *, lacp: bool) -> Member:
+    """Parse one member's part of /proc/net/bonding/NAME. Raises KeyError or ValueError for a missing or bad field."""
     name = text.partition("\n")[0].strip()
     if not _NAME.fullmatch(name):
         raise KeyError("Slave Interface")

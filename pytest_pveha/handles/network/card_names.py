@@ -102,35 +102,39 @@ class NextBoot:
 
 def lost_cards(node: Node, deadline: Deadline) -> NextBoot:
     """Return the NICs that the next boot doesn't find by their names, or may not find."""
-    first = node.ask_all(deadline, _NETWORK, _LINKS, _VIRTUAL, _OWN_FILES, _BOOTED, _TO_BOOT)
-    virtual = first.of(_VIRTUAL).split()
-    interfaces = with_sourced(node, first.of(_NETWORK), deadline)
-    wanted = {card: user for card, user in cards(interfaces).items() if card not in virtual}
-    if not wanted:
+    answers = node.ask_all(deadline, _NETWORK, _LINKS, _VIRTUAL, _OWN_FILES, _BOOTED, _TO_BOOT)
+    virtual = answers.of(_VIRTUAL).split()
+    interfaces = with_sourced(node, answers.of(_NETWORK), deadline)
+    needed_by = {card: user for card, user in cards(interfaces).items() if card not in virtual}
+    if not needed_by:
         return NextBoot()
-    nics = _ask_udev(node, [nic for nic in _nics(first.of(_LINKS)) if nic.name not in virtual], deadline)
-    own = pins(by_file(first.of(_OWN_FILES)))
-    to_boot = re.sub(r"#.*", "", first.of(_TO_BOOT))
-    same_scheme = set(_NAMING.findall(to_boot)) == set(_NAMING.findall(first.of(_BOOTED))) or not to_boot
-    coming = {nic.name: next_name(nic, own, [one.name for one in nics], same_scheme=same_scheme) for nic in nics}
-    known = {*coming.values(), *(name for nic in nics for name in (nic.name, *nic.altnames))}
-    stranded = {*wanted.values()} - {user for card, user in wanted.items() if card in known}
-    certain = all(coming.values()) and not _ADDS_PORT.search(interfaces)
-    found = NextBoot()
-    for card, user in wanted.items():
-        now = next((nic for nic in nics if card in (nic.name, *nic.altnames)), None)
-        if now is None and card in known:
+    nics = _ask_udev(node, [nic for nic in _nics(answers.of(_LINKS)) if nic.name not in virtual], deadline)
+    naming_rules = pins(by_file(answers.of(_OWN_FILES)))
+    to_boot = re.sub(r"#.*", "", answers.of(_TO_BOOT))
+    same_scheme = set(_NAMING.findall(to_boot)) == set(_NAMING.findall(answers.of(_BOOTED))) or not to_boot
+    next_names = {
+        nic.name: next_name(nic, naming_rules, [other.name for other in nics], same_scheme=same_scheme) for nic in nics
+    }
+    known_names = {*next_names.values(), *(name for nic in nics for name in (nic.name, *nic.altnames))}
+    # bridges and bonds that have none of their configured NICs, now or after the boot
+    stranded = {*needed_by.values()} - {user for card, user in needed_by.items() if card in known_names}
+    certain = all(next_names.values()) and not _ADDS_PORT.search(interfaces)
+    report = NextBoot()
+    for card, user in needed_by.items():
+        nic_now = next((nic for nic in nics if card in (nic.name, *nic.altnames)), None)
+        if nic_now is None and card in known_names:  # a NIC will get this name at the boot
             continue
-        name = coming[now.name] if now else ""
+        its_next_name = next_names[nic_now.name] if nic_now else ""
         if certain and user in stranded and (added := [nic.name for nic in nics if nic.master == user]):
-            found.by_hand.append(f"{user} is configured with {card}, which doesn't exist, and works with {added[0]}")
-        elif now is None and any(coming.values()):
-            found.lost.append(f"{user} needs {card}, which no NIC is called")
-        elif now is None or not name:
-            found.uncertain.append(card)
-        elif name != card and not (name == now.name and card in now.names.values()):
-            found.lost.append(f"{user} needs {card}, which will be called {name}")
-    return found
+            report.by_hand.append(f"{user} is configured with {card}, which doesn't exist, and works with {added[0]}")
+        elif nic_now is None and any(next_names.values()):
+            report.lost.append(f"{user} needs {card}, which no NIC is called")
+        elif nic_now is None or not its_next_name:
+            report.uncertain.append(card)
+        # a NIC that keeps its name also keeps the alternative names that udev's policies give it
+        elif its_next_name != card and not (its_next_name == nic_now.name and card in nic_now.names.values()):
+            report.lost.append(f"{user} needs {card}, which will be called {its_next_name}")
+    return report
 
 
 def next_name(nic: NodeNic, own: list[NamingRule], present: Collection[str], *, same_scheme: bool = True) -> str:
@@ -144,6 +148,7 @@ def next_name(nic: NodeNic, own: list[NamingRule], present: Collection[str], *, 
     for pin in own:
         if nic.address in pin.addresses or pin.file == nic.file or (pin.name == nic.name and not pin.addresses):
             return pin.name
+        # a udev rule that we can't match to any NIC may be about this one
         if pin.file.endswith(".rules") and not pin.addresses and pin.name not in present:
             return ""
     if nic.file and posixpath.basename(nic.file) != _DEFAULT:  # of a package, such as Debian's for USB NICs
@@ -168,8 +173,10 @@ def pins(files: Mapping[str, str]) -> list[NamingRule]:
         if path.endswith(".rules"):
             rules += [_pin(path, name[1], line) for line in text.split("\n") if (name := _RULE_NAME.search(line))]
         elif path.endswith(".link"):
-            match, _, link = text.partition("[Link]")
-            links.append(_pin(path, name[1] if (name := _FILE_NAME.search(link)) else "", match.lower()))
+            match_section, _, link_section = text.partition("[Link]")
+            links.append(
+                _pin(path, name[1] if (name := _FILE_NAME.search(link_section)) else "", match_section.lower())
+            )
     return [*reversed(rules), *links]
 
 
@@ -187,7 +194,7 @@ def _nics(text: str) -> Iterator[NodeNic]:
 
 
 def _ask_udev(node: Node, nics: list[NodeNic], deadline: Deadline) -> list[NodeNic]:
-    """Return these NICs with what udev says about them."""
+    """Return these NICs with the names that udev's policies give each, and the .link file that applies to it."""
 
     def ask(*words: str) -> list[dict[str, str]]:
         readings = [whatever_printed(*words, f"/sys/class/net/{nic.name}") for nic in nics]
@@ -196,16 +203,18 @@ def _ask_udev(node: Node, nics: list[NodeNic], deadline: Deadline) -> list[NodeN
 
     if not nics:
         return []
-    fresh = ask("udevadm", "test-builtin", "net_id")
+    net_ids = ask("udevadm", "test-builtin", "net_id")
     # no udev knows a scheme that is newer than itself
-    schemes = [re.fullmatch(r"v(\d+)", said.get("ID_NET_NAMING_SCHEME", "")) for said in fresh]
+    schemes = [re.fullmatch(r"v(\d+)", net_id.get("ID_NET_NAMING_SCHEME", "")) for net_id in net_ids]
     harmless = any(scheme and int(scheme[1]) >= _HARMLESS_SINCE for scheme in schemes)
     links = ask(*(() if harmless else _UNPRIVILEGED), "udevadm", "test-builtin", "net_setup_link")
-    asked = []
-    for nic, said, link in zip(nics, fresh, links, strict=True):
-        names = {key.removeprefix("ID_NET_NAME_").lower(): name for key, name in said.items() if "_NAME_" in key}
-        now = {} if nic.borrowed else link
-        asked.append(
-            replace(nic, names=names, file=now.get("ID_NET_LINK_FILE", ""), file_name=now.get("ID_NET_NAME", ""))
+    completed = []
+    for nic, net_id, link in zip(nics, net_ids, links, strict=True):
+        names = {key.removeprefix("ID_NET_NAME_").lower(): name for key, name in net_id.items() if "_NAME_" in key}
+        applied = {} if nic.borrowed else link  # udev has matched the bond's address, not the NIC's own
+        completed.append(
+            replace(
+                nic, names=names, file=applied.get("ID_NET_LINK_FILE", ""), file_name=applied.get("ID_NET_NAME", "")
+            )
         )
-    return asked
+    return completed

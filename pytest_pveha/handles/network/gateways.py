@@ -29,6 +29,7 @@ def next_hops(node: Node, addresses: Iterable[str]) -> dict[str, str]:
 
 
 def _next_hop(address: str) -> Reading[str | None]:
+    """Return a reading of the gateway to that address: the address itself if it needs none, None without a route."""
     line = quote("ip", "-j", "route", "get", address)
 
     def read(node: str, result: CommandResult) -> str | None:

@@ -45,16 +45,16 @@ def by_file(output: str) -> dict[str, str]:
 
 def with_sourced(node: Node, interfaces: str, deadline: Deadline) -> str:
     """Return the text of /etc/network/interfaces, followed by the files that it or one of them sources."""
-    files, waiting = {NETWORK: interfaces}, [NETWORK]
-    for path in waiting:
+    files, to_scan = {NETWORK: interfaces}, [NETWORK]
+    for path in to_scan:
         for directory, named in _SOURCE.findall(files[path]):
             pattern = posixpath.normpath(posixpath.join(posixpath.dirname(path), named, "*" if directory else ""))
             folder = posixpath.dirname(re.split(r"[*?\[]", pattern)[0])
             reading = lines_below(f"--include={posixpath.basename(pattern)}", folder)
-            for found, text in sorted(by_file(node.ask_all(deadline, reading).of(reading)).items()):
-                if found not in files and _is_sourced(found, pattern, directory=bool(directory)):
-                    files[found] = text
-                    waiting.append(found)
+            for sourced, text in sorted(by_file(node.ask_all(deadline, reading).of(reading)).items()):
+                if sourced not in files and _is_sourced(sourced, pattern, directory=bool(directory)):
+                    files[sourced] = text
+                    to_scan.append(sourced)
     return "\n".join(files.values())
 
 
@@ -65,21 +65,27 @@ def _is_sourced(path: str, pattern: str, *, directory: bool) -> bool:
 
 
 def cards(interfaces: str) -> dict[str, str]:
-    """Return the links that the network's start needs and doesn't make itself → who needs each."""
+    """Return each NIC that this text of interfaces(5) needs, with the bridge, bond or address that needs it.
+
+    Links that the network's start creates itself, such as bridges and tunnels, aren't NICs.
+    """
     options: dict[str, dict[str, list[str]]] = {}
     started: list[str] = []
-    made = {"lo", "none", "all"}
+    created = {"lo", "none", "all"}
     name = ""
-    for first, *rest in _lines(interfaces):
-        if first == "iface" and rest:
+    for keyword, *rest in _lines(interfaces):
+        if keyword == "iface" and rest:
             name = rest[0]
             options.setdefault(name, {}).setdefault("iface", []).extend(rest[1:])
-        elif first == "auto" or first.startswith("allow-"):
+        elif keyword == "auto" or keyword.startswith("allow-"):
             started += rest
         elif _COMMAND.search(" ".join(rest)):
-            made |= {name if "IFACE" in word else word for word in rest if "IFACE" in word or word in (name, rest[-1])}
+            # a hook such as `pre-up ip link add` creates this interface, or the link that it names last
+            created |= {
+                name if "IFACE" in word else word for word in rest if "IFACE" in word or word in (name, rest[-1])
+            }
         elif name:
-            options[name].setdefault(first.replace("_", "-"), []).extend(rest)
+            options[name].setdefault(keyword.replace("_", "-"), []).extend(rest)
     needed: dict[str, str] = {}
     for user in started:  # whatever one needs is started too, and may need others
         given = options.get(user, {})
@@ -91,8 +97,8 @@ def cards(interfaces: str) -> dict[str, str]:
             ports = [] if _PATTERNS & set(given[option]) else given[option]
             needed |= {_raw(port): user for port in ports}
             started += [link for port in ports for link in (port, _raw(port)) if link not in started]
-    made |= {link for link, given in options.items() if _is_made(given)}
-    return {card: user for card, user in needed.items() if card not in made and _NAME.fullmatch(card)}
+    created |= {link for link, given in options.items() if _is_made(given)}
+    return {card: user for card, user in needed.items() if card not in created and _NAME.fullmatch(card)}
 
 
 def _lines(interfaces: str) -> Iterator[list[str]]:

@@ -118,6 +118,7 @@ class RingWiring:
         return settings if isinstance(settings, dict) else {}
 
     def _below(self, name: str) -> list[str]:
+        """Return the links directly below: a VLAN's parent, an SDN uplink's bridge, or a bond's or bridge's ports."""
         row, kind = self.links.get(name, {}), self.kind(name)
         if kind in _ON_A_LINK or (kind == "ipoib" and row.get("link")):
             return [str(row.get("link") or "")]
@@ -174,6 +175,7 @@ def _links(node: Node, deadline: Deadline | None) -> dict[str, Mapping[str, Any]
     text = node.command(deadline, "ip", "-j", "-d", "addr", "show")
     try:
         links = {str(link["ifname"]): link for link in json.loads(text) if link}
+        # these results are unused: they raise now for a shape that RingWiring would fail on later
         for link in links.values():
             [ip_address(row["local"]) for row in link.get("addr_info", ())]
             (link.get("linkinfo") or {}).get("info_kind")

@@ -94,7 +94,7 @@ def configured(config: Mapping[str, str]) -> frozenset[str]:
 
 def reported(reply: object) -> frozenset[str]:
     """Return every IP address in a guest's own list of its network cards."""
-    return frozenset(_remote(_texts(reply)))
+    return frozenset(_remote(_address_texts(reply)))
 
 
 def cards(reply: object, where: str) -> Cards:
@@ -102,7 +102,7 @@ def cards(reply: object, where: str) -> Cards:
 
     A container's card may have only ``hwaddr``, ``inet`` and ``inet6``.
     """
-    found = {}
+    by_card = {}
     for card in some_rows(reply.get("result") if isinstance(reply, dict) else reply, where):
         texts = [f"{row.word('ip-address', '')}/{row.word('prefix', '')}" for row in card.rows("ip-addresses")]
         addresses = set[IPv4Interface | IPv6Interface]()
@@ -110,8 +110,8 @@ def cards(reply: object, where: str) -> Cards:
             with suppress(ValueError):
                 addresses.add(ip_interface(text))
         if (mac := card.word("hardware-address", "") or card.word("hwaddr", "")) not in ("", _NO_MAC):
-            found[card.word("name", ""), mac.lower()] = frozenset(addresses)
-    return found
+            by_card[card.word("name", ""), mac.lower()] = frozenset(addresses)
+    return by_card
 
 
 def is_mac(address: str) -> bool:
@@ -119,16 +119,17 @@ def is_mac(address: str) -> bool:
     return _MAC.fullmatch(address) is not None
 
 
-def _texts(part: object) -> Iterator[str]:
+def _address_texts(part: object) -> Iterator[str]:
+    """Yield the text under each key for an IP address, at any depth of a reply."""
     if isinstance(part, dict):
         for key, value in part.items():
             if key in _REPORTED and isinstance(value, str):
                 yield value
             else:
-                yield from _texts(value)
+                yield from _address_texts(value)
     elif isinstance(part, list):
         for entry in part:
-            yield from _texts(entry)
+            yield from _address_texts(entry)
 
 
 def _remote(texts: Iterator[str] | list[str]) -> tuple[str, ...]:

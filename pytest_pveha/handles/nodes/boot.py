@@ -59,16 +59,17 @@ def pending(node: Node, deadline: Deadline | None = None) -> tuple[bool, list[st
 
 
 def _lost_disks(fstab: str, mounted: str) -> list[str]:
+    """Return the mount points of disks that a boot waits for according to fstab, and that aren't mounted now."""
     lines = (" ".join(line.split()) for line in fstab.split("\n"))
     # fstab(5) allows a line without options
     wanted = mounts("\n".join(f"{line} defaults" for line in lines if not line.startswith("#")))
-    there = {mount.target for mount in mounts(mounted)}
+    mounted_now = {mount.target for mount in mounts(mounted)}
     return [
         mount.target
         for mount in wanted
         if _DISK.match(mount.source)
         and mount.target.startswith("/")
-        and (mount.target.rstrip("/") or "/") not in there
+        and (mount.target.rstrip("/") or "/") not in mounted_now
         and _NOT_WAITED_FOR.isdisjoint(mount.options)
     ]
 
@@ -91,6 +92,7 @@ def locked_volumes(node: Node, deadline: Deadline | None = None) -> list[str]:
 
 
 def _prompts(key_file: str = "none", options: str = "") -> bool:
+    """Return whether a boot stops to ask for the passphrase of a volume with these fields of crypttab(5)."""
     names = {option.partition("=")[0] for option in options.split(",")}
     if names & {"noauto", "nofail"} and "initramfs" not in names:
         return False
@@ -119,7 +121,7 @@ def ordering_cycles(node: Node, deadline: Deadline) -> list[tuple[str, ...]]:
 
 
 def lost_pools(node: Node, of_storages: Collection[str], deadline: Deadline) -> list[str]:
-    """The ZFS pools that the node has, and that nothing imports when it boots.
+    """Return the ZFS pools that the node has, and that nothing imports when it boots.
 
     Args:
         of_storages: the pools that Proxmox VE itself imports, when it first uses their storage.
@@ -127,30 +129,31 @@ def lost_pools(node: Node, of_storages: Collection[str], deadline: Deadline) -> 
     answers = node.ask_all(deadline, *_NEXT_BOOT)
     if not answers.of(_ZFS_IS_LOADED):
         return []
-    there = node.command(deadline, "zpool", "list", "-H", "-o", "name").split("\n")
+    pools = node.command(deadline, "zpool", "list", "-H", "-o", "name").split("\n")
     roots = {
         mount.source.partition("/")[0]  # the initial RAM disk imports it
         for mount in mounts(answers.of(_MOUNTS))
         if mount.target == "/" and mount.type == "zfs"
     }
-    rest = [name for name in there if name and name not in roots and name not in of_storages]
-    if not rest:
+    other_pools = [name for name in pools if name and name not in roots and name not in of_storages]
+    if not other_pools:
         return []
+    # a boot imports the pools in the cache file; only if that has none, zfs-import-scan imports all
     listed = node.ssh.run(quote("zdb", "-C"), deadline=deadline, reads=True)
-    said = listed.stdout.decode(errors="replace")
-    if listed.exit_status != 0 and "cannot open" not in said:
-        raise ProtocolError(f"node {node.name}: `zdb -C` ended with status {listed.exit_status}: {said[:200]}")
-    cached = set(_POOL.findall(said))
-    if not cached and _starts(node, "zfs-import-scan.service", deadline):
+    output = listed.stdout.decode(errors="replace")
+    if listed.exit_status != 0 and "cannot open" not in output:
+        raise ProtocolError(f"node {node.name}: `zdb -C` ended with status {listed.exit_status}: {output[:200]}")
+    cached = set(_POOL.findall(output))
+    if not cached and _is_enabled(node, "zfs-import-scan.service", deadline):
         return []
     return [
         name
-        for name in rest
-        if name not in cached and not _starts(node, f"zfs-import@{_escaped(name)}.service", deadline)
+        for name in other_pools
+        if name not in cached and not _is_enabled(node, f"zfs-import@{_escaped(name)}.service", deadline)
     ]
 
 
-def _starts(node: Node, unit: str, deadline: Deadline) -> bool:
+def _is_enabled(node: Node, unit: str, deadline: Deadline) -> bool:
     result = node.ssh.run(quote("systemctl", "is-enabled", unit), deadline=deadline, reads=True)
     return result.stdout.decode(errors="replace").strip() == "enabled"
 
@@ -181,15 +184,15 @@ def _by_version(kernel: str) -> list[Any]:
 
 
 def hardware_clock(node: Node, deadline: Deadline) -> int:
-    """Seconds by which the node's hardware clock, from which it has its time when it boots, is ahead of the system's.
+    """Return the seconds by which the node's hardware clock is ahead of its system clock.
 
-    It may keep the local time instead of UTC (hwclock(8), /etc/adjtime).
+    A boot takes its time from that clock. It may keep the local time instead of UTC (hwclock(8), /etc/adjtime).
     """
     replies = node.ask_all(deadline, _SYSTEM_CLOCK, _HARDWARE_CLOCK, _ADJUSTED)
     try:
         seconds, zone = replies.of(_SYSTEM_CLOCK).split()
-        east = int(zone[0] + "1") * (int(zone[1:3]) * 3600 + int(zone[3:5]) * 60)
+        utc_offset = int(zone[0] + "1") * (int(zone[1:3]) * 3600 + int(zone[3:5]) * 60)
         ahead = int(replies.of(_HARDWARE_CLOCK)) - int(seconds)
     except ValueError as error:
         raise ProtocolError(f"node {node.name}: its clocks tell no time: {error}") from error
-    return ahead - (east if "LOCAL" in replies.of(_ADJUSTED) else 0)
+    return ahead - (utc_offset if "LOCAL" in replies.of(_ADJUSTED) else 0)

@@ -46,12 +46,15 @@ class RulesAndUnits:
 
 def read(node: Node, deadline: Deadline | None = None) -> RulesAndUnits:
     """Return the firewall rules and units that are on the node now."""
-    tables, rules, running = _lines(node, deadline, _TABLES, _RULES, _UNITS)
-    named = None if tables is None else [line.removeprefix("table ").strip() for line in tables]
-    units = None if running is None else [line.split()[0] for line in running if f"-{LASTING}" not in line.split()[0]]
+    tables, rules, unit_lines = _lines(node, deadline, _TABLES, _RULES, _UNITS)
+    table_names = None if tables is None else [line.removeprefix("table ").strip() for line in tables]
+    # units that the run keeps between its tests aren't leftovers
+    units = (
+        None if unit_lines is None else [line.split()[0] for line in unit_lines if f"-{LASTING}" not in line.split()[0]]
+    )
     return RulesAndUnits(
-        {kind: _ours(kind, seen) for kind, seen in ((TABLE, named), (RULE, rules), (UNIT, units))},
-        None if named is None else frozenset(name for name in named if not _tagged(name)),
+        {kind: _ours(kind, seen) for kind, seen in ((TABLE, table_names), (RULE, rules), (UNIT, units))},
+        None if table_names is None else frozenset(name for name in table_names if not _tagged(name)),
         None if rules is None else frozenset(rule.removeprefix("-P ") for rule in rules if rule.startswith("-P ")),
     )
 

@@ -44,7 +44,9 @@ def whole_journal(node: Node, since: float, deadline: Deadline, *units: str) -> 
 
     ProtocolError if the journal is empty or hidden from us, because no lines would look like silence.
     """
-    lines = _read(_ask(node, deadline, "--since", f"@{int(since)}", *(word for unit in units for word in ("-u", unit))))
+    lines = _parse(
+        _ask(node, deadline, "--since", f"@{int(since)}", *(word for unit in units for word in ("-u", unit)))
+    )
     if not lines and not any(map(_LINE.match, _ask(node, deadline, "-n", "1"))):
         raise ProtocolError(f"node {node.name}: its journal has no line at all, so it keeps none, or shows us none")
     return [line for line in lines if line.at >= since]
@@ -64,40 +66,40 @@ class Marker:
 
 
 def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Marker) -> tuple[list[JournalLine], Marker]:
-    """Write a line of ours to the journal, sync it, and return the lines before it, oldest first, and where it is.
+    """Write ``text`` to the journal as a marker. Return the lines from ``begin`` up to it, and the new marker.
 
     Args:
-        begin: a line of ours, or how many seconds ago the lines begin.
+        begin: an earlier marker, or how many seconds ago the lines begin.
 
     Raises:
         ProtocolError: the journal has lost the line at which to begin, or does not store the new one. The message says
             why, as far as the node can tell, and what to do.
     """
-    first = ("--cursor", begin.cursor) if isinstance(begin, Marker) else (f"--since=-{math.ceil(begin)}s",)
+    start_option = ("--cursor", begin.cursor) if isinstance(begin, Marker) else (f"--since=-{math.ceil(begin)}s",)
     line = all_of(
         quote("logger", "-t", OURS, text),
         quote("journalctl", "--sync"),
-        quote(*_JOURNALCTL, *first),
+        quote(*_JOURNALCTL, *start_option),
         quote(*_JOURNALCTL, "--show-cursor", "-n", "1", "-t", OURS),
     )
     result = node.ssh.run(line, deadline=deadline, acts=True)
     output = _checked(node, line, result)
-    lines = _read(output)
-    ours = {line.text: at for at, line in reversed(list(enumerate(lines))) if line.unit == OURS}
+    lines = _parse(output)
+    marker_index = {line.text: index for index, line in reversed(list(enumerate(lines))) if line.unit == OURS}
     cursor = next((match[1] for match in map(_CURSOR.match, reversed(output)) if match), None)
-    if cursor is None or text not in ours:
+    if cursor is None or text not in marker_index:
         raise ProtocolError(
             f"the journal of {node.name} no longer stores lines; `systemctl status systemd-journald` and `df /var` "
             f"there say why"
         )
-    if isinstance(begin, Marker) and begin.text not in ours:
-        why = _why(node, begin, deadline)
+    if isinstance(begin, Marker) and begin.text not in marker_index:
+        why = _why_lost(node, begin, deadline)
         raise ProtocolError(f"the journal of {node.name} lost what was written before the fault: {why}")
-    written = lines[ours[text]].at
+    written = lines[marker_index[text]].at
     asked, answered = result.asked_at.utc / SECOND, result.answered_at.utc / SECOND
     ahead = ClockOffset(written - (asked + answered) / 2, (answered - asked) / 2 + 0.001)
-    before = [line for line in lines[: ours[text]] if line.unit != OURS]
-    return before, Marker(text, cursor, written, ahead)
+    earlier_lines = [line for line in lines[: marker_index[text]] if line.unit != OURS]
+    return earlier_lines, Marker(text, cursor, written, ahead)
 
 
 def in_memory(node: Node, deadline: Deadline | None = None) -> bool:
@@ -109,7 +111,7 @@ def in_memory(node: Node, deadline: Deadline | None = None) -> bool:
     return any(map(_MACHINE_ID.fullmatch, result.stdout.decode(errors="replace").split()))
 
 
-def _why(node: Node, lost: Marker, deadline: Deadline) -> str:
+def _why_lost(node: Node, lost: Marker, deadline: Deadline) -> str:
     """Return why a journal no longer has that line, and what to do about it."""
     if journal_begins(node, deadline) < lost.at:
         return "it has older lines, so a file of it is damaged; `journalctl --verify` there names it"
@@ -126,7 +128,7 @@ def journal_begins(node: Node, deadline: Deadline) -> float:
 
     ProtocolError where it keeps none, or shows us none.
     """
-    output = _said(node, piped(quote(*_JOURNALCTL), quote("head", "-n", "1")), deadline)
+    output = _output_lines(node, piped(quote(*_JOURNALCTL), quote("head", "-n", "1")), deadline)
     if (line := _LINE.match(output[0])) is None:
         raise ProtocolError(f"node {node.name}: its journal has no line at all, so it keeps none, or shows us none")
     return float(line["at"])
@@ -135,19 +137,21 @@ def journal_begins(node: Node, deadline: Deadline) -> float:
 def searched_journal(
     node: Node, since: float, until: float, deadline: Deadline, *words: str, most: int
 ) -> list[JournalLine]:
-    """The newest lines between these moments of the node's own clock that journalctl chooses by its options ``words``,
-    ``most`` of them at most, oldest first. The node itself searches, and gives up at the deadline."""
+    """Return the newest ``most`` lines between these moments that journalctl's options ``words`` select, oldest first.
+
+    The moments are by the node's own clock. The node itself searches, and gives up at the deadline.
+    """
     span = ("--since", f"@{int(since)}", "--until", f"@{int(until) + 1}", "-n", str(most))
     patience = max(1, int(seconds_left(deadline)) - 2)  # so that it can still say that the time was up
-    output = _said(node, quote("timeout", str(patience), *_JOURNALCTL, *span, *words), deadline, none=1)
+    output = _output_lines(node, quote("timeout", str(patience), *_JOURNALCTL, *span, *words), deadline, none=1)
     # with a pattern and a number of lines journalctl begins with the newest (systemd 252 and 257)
-    return sorted((line for line in _read(output) if since <= line.at < until), key=lambda line: line.at)
+    return sorted((line for line in _parse(output) if since <= line.at < until), key=lambda line: line.at)
 
 
 def end_of_boot(node: Node, boot_id: str, writers: Iterable[str], deadline: Deadline) -> list[JournalLine]:
     """Return these programs' last lines of that boot, oldest first. ProtocolError if the journal lacks the boot."""
     chosen = (word for writer in writers for word in ("-t", writer))
-    return _read(_ask(node, deadline, "-b", boot_id.replace("-", ""), "-n", "2000", *chosen))
+    return _parse(_ask(node, deadline, "-b", boot_id.replace("-", ""), "-n", "2000", *chosen))
 
 
 def gaps_between_boots(node: Node, deadline: Deadline) -> list[float]:
@@ -158,7 +162,9 @@ def gaps_between_boots(node: Node, deadline: Deadline) -> list[float]:
 def of_boot(node: Node, boot_id: str, deadline: Deadline, *words: str) -> list[JournalLine]:
     """Return the lines of that boot that these options of journalctl choose, in the order in which it prints them."""
     patience = max(1, int(seconds_left(deadline)) - 2)
-    return _read(_said(node, quote("timeout", str(patience), *_JOURNALCTL, "-b", boot_id, *words), deadline, none=1))
+    return _parse(
+        _output_lines(node, quote("timeout", str(patience), *_JOURNALCTL, "-b", boot_id, *words), deadline, none=1)
+    )
 
 
 def boots(node: Node, deadline: Deadline) -> list[tuple[str, float, float]]:
@@ -176,20 +182,20 @@ def boots(node: Node, deadline: Deadline) -> list[tuple[str, float, float]]:
 
 def kinds_of_lines(output: str) -> list[str]:
     """Return each kind of line in journalctl's output once: its writer, and its text without numbers and ids."""
-    lines = [line for line in _read(output.split("\n")) if line.unit not in OF_VISITS]
+    lines = [line for line in _parse(output.split("\n")) if line.unit not in OF_VISITS]
     return sorted({f"{line.unit}: {CHANGING.sub('#', line.text)[:150]}" for line in lines})
 
 
-def _read(output: list[str]) -> list[JournalLine]:
+def _parse(output: list[str]) -> list[JournalLine]:
     return [JournalLine(float(row["at"]), row["unit"], row["text"]) for row in map(_LINE.match, output) if row]
 
 
 def _ask(node: Node, deadline: Deadline, *words: str) -> list[str]:
-    return _said(node, quote(*_JOURNALCTL, *words), deadline)
+    return _output_lines(node, quote(*_JOURNALCTL, *words), deadline)
 
 
-def _said(node: Node, line: ShellLine, deadline: Deadline, *, none: int = 0) -> list[str]:
-    """What journalctl printed; ``none``: its status where a search finds nothing."""
+def _output_lines(node: Node, line: ShellLine, deadline: Deadline, *, none: int = 0) -> list[str]:
+    """Run journalctl and return its lines. ``none`` is its exit status for a search that finds nothing."""
     return _checked(node, line, node.ssh.run(line, deadline=deadline), none=none)
 
 

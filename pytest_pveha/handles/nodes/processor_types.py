@@ -95,7 +95,10 @@ def _flags(cpu: str, sign: str) -> set[str]:
 
 
 def needed_features(cpu: str) -> frozenset[str]:
-    """Return what the setting ``cpu`` of a VM needs (qm.conf(5)); nothing for a type that any node has, or unknown."""
+    """Return the features that a node's processor needs for a VM's setting ``cpu`` (qm.conf(5)).
+
+    These are the flags that it switches on, and those of its type if we know that type.
+    """
     kind, wanted = cpu.partition(",")[0].removeprefix("cputype="), _flags(cpu, "+")
     if kind in LEVELS:
         return LEVELS[kind] | wanted
@@ -105,7 +108,7 @@ def needed_features(cpu: str) -> frozenset[str]:
     name = variant["name"]
     if name in _NO_TSX_SINCE and not variant["no_tsx"] and int(variant["version"] or 1) < _NO_TSX_SINCE[name]:
         wanted |= {"hle", "rtm"}
-    while name:
+    while name:  # each type extends an older one
         name, added = _NAMED[name]
         wanted |= set(added.split())
     return frozenset(wanted)

@@ -121,6 +121,7 @@ class Units:
         result = self._look(deadline, quote("systemctl", verb, *units))
         words = result.stdout.decode(errors="replace").split("\n")[:-1]
         if len(words) < len(units) and _NO_UNIT.search(result.stderr.decode(errors="replace")):
+            # an older systemd stops at a missing unit, so ask again about those after it
             rest = units[len(words) + 1 :]
             words += ["not-found", *(word for _, word in (self._words(verb, rest, known, deadline) if rest else ()))]
         if len(words) != len(units) or not set(words) <= known:
@@ -206,7 +207,7 @@ class Units:
         self._act(deadline, all_of(quote("systemctl", "enable", f"{tag}.service"), quote("sync", _BOOT_WANTS)))
 
     def disarm(self, tag: str, deadline: Deadline) -> None:
-        """Remove that timer of either kind, or that service of ``at_boots``, so that it survives no power cut.
+        """Stop and delete that timer, or that service of ``at_boots``, so that it doesn't return after a power cut.
 
         ProtocolError if the timer is still active.
         """

@@ -51,6 +51,7 @@ def running_and_wanted(node: Node, deadline: Deadline | None = None) -> tuple[st
 
 
 def _identity(node: Node, log: str, deadline: Deadline | None) -> str:
+    """Return the driver that watchdog-mux named last in its log, or else the one that the kernel names."""
     if identities := _OPENED.findall(log):
         return str(identities[-1])
     try:

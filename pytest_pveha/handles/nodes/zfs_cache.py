@@ -26,7 +26,7 @@ _PATIENCE: Final = 3.0
 def without_cache(
     memory: Mapping[str, tuple[int, int]], guests: Collection[GuestRow], nodes: Nodes, cluster: Cluster, clock: Clock
 ) -> dict[str, tuple[int, int]]:
-    """Return each node's total and used bytes, with the cache counted as free. If a node doesn't tell, it is used."""
+    """Return each node's total and used bytes, with ZFS's cache counted as free where the node reports its size."""
     suspects = [name for name, (total, used) in memory.items() if _may_have_cache(name, total, used, guests)]
 
     def reclaimable(node: Node) -> int:

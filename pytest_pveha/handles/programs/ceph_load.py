@@ -32,6 +32,7 @@ def log(**line: object) -> None:
 
 
 def wanted() -> bool:
+    """Return whether to go on: the run has touched the lease file recently, and our time isn't over."""
     try:
         renewed = LEASE.stat().st_mtime_ns
     except OSError:
@@ -42,14 +43,15 @@ def wanted() -> bool:
 
 
 def write(image: Any, number: int) -> None:
+    """Write blocks until the load is over: one to each object first, then timed ones at random offsets and the rate."""
     global due
     data = os.urandom(job["block"])
     try:
         while not over.is_set():
             with lock:
                 offset = fresh.pop() if fresh else None
-                counts = offset is None
-                if counts:
+                is_timed = offset is None
+                if is_timed:
                     offset = random.randrange(job["size"] // job["block"]) * job["block"]
                     due = max(due + SECOND // job["rate"], now())
                 pause = (due - now()) / SECOND
@@ -60,7 +62,7 @@ def write(image: Any, number: int) -> None:
             steps = (now() - begun) // 100000
             with lock:
                 pending[number] = None
-                if counts:
+                if is_timed:
                     took[steps] += 1
     except Exception as error:
         log(error=str(error))
@@ -68,6 +70,7 @@ def write(image: Any, number: int) -> None:
 
 
 def load(image: Any) -> None:
+    """Run the writers while they are wanted. Once all objects exist, log the writes' durations for each window."""
     writers = [threading.Thread(target=write, args=(image, number)) for number in range(job["depth"])]
     for writer in writers:
         writer.start()
@@ -93,6 +96,7 @@ def load(image: Any) -> None:
 
 
 def serve(ready: int) -> None:
+    """Create the image, report that on the pipe ``ready``, run the load, and remove the image."""
     rbd, pool = connect()
     if not wanted():
         raise OSError("its lease is gone")
@@ -107,6 +111,7 @@ def serve(ready: int) -> None:
 
 
 def start() -> None:
+    """Fork a daemon that runs the load. The parent exits when that has started, or with its error."""
     answer, ready = os.pipe()
     if os.fork():
         os.close(ready)

@@ -111,18 +111,22 @@ class _Participant:
 
     @contextmanager
     def guard(self, deadline: int, abort: Callable[[], None], peers: Collection[int], alarm: _Alarm) -> Iterator[None]:
+        """Tell the site that the body waits for the ports ``peers``. Call ``abort`` when it reports the deadline.
+
+        If the body fails after that, or at the deadline, the error becomes TimedOut.
+        """
         self.silence = None
         self.send(op="guard", peers=list(peers), deadline=deadline)
         alarm.set(self.conn.fileno(), abort)
         failure: Exception | None = None
         fired = False
-        outside = CONNECTION_IS_LOST.set(lambda: self._is_lost(abort, alarm))
+        token = CONNECTION_IS_LOST.set(lambda: self._is_lost(abort, alarm))
         try:
             yield
         except Exception as error:
             failure = error
         finally:
-            CONNECTION_IS_LOST.reset(outside)
+            CONNECTION_IS_LOST.reset(token)
             fired = alarm.clear(self.conn.fileno())
             self.send(op="unguard")
             message = self.receive()
@@ -136,7 +140,7 @@ class _Participant:
             raise failure
 
     def _is_lost(self, abort: Callable[[], None], alarm: _Alarm) -> bool:
-        """Ask whether a new connection of the guarded call is lost."""
+        """Ask the site whether a new connection of the guarded call gets lost. Abort the call if it has expired."""
         alarm.clear(self.conn.fileno())  # otherwise the site's reply would set it off
         try:
             # An earlier version may have started this site. An unknown message would end it, but a new key doesn't.
@@ -233,6 +237,7 @@ class SiteClock:
         self.sleep_until(self._me().now + round(seconds * SECOND))
 
     def sleep_until(self, mono: int) -> None:
+        """Give up this thread's turn until that moment. Only the main thread can be interrupted."""
         forget()
         me = self._me()
         main = me is self._main
@@ -264,39 +269,44 @@ class SiteClock:
     def connected(
         self, pending: Mapping[int, int], until: int, known: Collection[int] = frozenset()
     ) -> dict[int, Decided]:
-        """Decide each connection attempt as of its beginning: a peer that is silent then never answers it."""
+        """Wait for the connection attempts until ``until`` at most, and return the result of each that has ended.
+
+        ``pending`` maps descriptors to ports, and ``known`` are those that an earlier call has seen. A port that is
+        silent when an attempt begins never answers it. A delayed answer arrives in the site's time.
+        """
         me = self._me()
-        asked = {descriptor: port for descriptor, port in pending.items() if descriptor not in known}
-        coming = {descriptor: how for descriptor, how in me.coming.items() if descriptor in known}
-        silent, late = me.mute(set(asked.values()))
+        new_attempts = {descriptor: port for descriptor, port in pending.items() if descriptor not in known}
+        outcomes = {descriptor: outcome for descriptor, outcome in me.coming.items() if descriptor in known}
+        silent, delays = me.mute(set(new_attempts.values()))
         waiting = select.poll()
-        hopeful = {descriptor for descriptor, port in asked.items() if port not in silent}
-        for descriptor in hopeful:
+        will_answer = {descriptor for descriptor, port in new_attempts.items() if port not in silent}
+        for descriptor in will_answer:
             waiting.register(descriptor, select.POLLOUT | select.POLLERR | select.POLLHUP)
         begun = me.now
-        while not hopeful <= coming.keys():
+        while not will_answer <= outcomes.keys():
             answers = waiting.poll(LOST)
             if not answers:  # treat those ports as silent
                 break
             for descriptor, events in answers:
-                after = late.get(asked[descriptor], 0)
-                coming[descriptor] = Decided(begun + after, connected=events == select.POLLOUT)
+                delay = delays.get(new_attempts[descriptor], 0)
+                outcomes[descriptor] = Decided(begun + delay, connected=events == select.POLLOUT)
                 waiting.unregister(descriptor)
         decided: dict[int, Decided] = {}
-        for descriptor, how in sorted(coming.items(), key=lambda item: (item[1].mono, item[0])):
-            if how.mono > me.now:
-                if how.mono >= until:
+        for descriptor, outcome in sorted(outcomes.items(), key=lambda item: (item[1].mono, item[0])):
+            if outcome.mono > me.now:
+                if outcome.mono >= until:
                     break
                 with awaiting_answers():
-                    self.sleep_until(how.mono)
-            decided[descriptor] = how
-        me.coming = {descriptor: how for descriptor, how in coming.items() if descriptor not in decided}
+                    self.sleep_until(outcome.mono)
+            decided[descriptor] = outcome
+        me.coming = {descriptor: outcome for descriptor, outcome in outcomes.items() if descriptor not in decided}
         if len(decided) < len(pending):
             with awaiting_answers():
                 self.sleep_until(until)
         return decided
 
     def spawn(self, name: str, body: Callable[[], None]) -> Task:
+        """Run ``body`` in a new thread, which takes turns with the others as a participant of the site's time."""
         parent = self._me()
         self._spawned += 1
         # Connect before announcing the thread. If that failed afterwards, the site would wait for it for ever.

@@ -153,12 +153,13 @@ def start(inventory: InventoryFile, *, speed: float | None = None) -> Embedded:
         SiteError: the site didn't start; its log says why.
     """
     runtime = runtime_directory(inventory)
-    _fresh(runtime)
+    _recreate_runtime(runtime)
     host.launch(inventory, runtime, speed)
     return _completed(inventory, runtime, json.loads((runtime / "site.json").read_text()), found=False)
 
 
-def _fresh(runtime: Path) -> None:
+def _recreate_runtime(runtime: Path) -> None:
+    """Create the runtime directory anew and empty. Its parent must belong to us alone."""
     base = runtime.parent
     try:
         base.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -172,7 +173,7 @@ def _fresh(runtime: Path) -> None:
 
 
 def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any], *, found: bool) -> Embedded:
-    """Fill the site's addresses and credentials into the inventory."""
+    """Return the running site, with the addresses and credentials of its ``site.json`` filled into the inventory."""
     loopback = "127.0.0.1"
     nodes = {
         name: {
@@ -238,15 +239,15 @@ def _probes(
     """
     probes: list[dict[str, Any]] = []
     for port, probe in zip_longest(ports, served_probes(named)):
-        asked = probe and (probe.http or probe.command)
-        given = asked or (probe and probe.tcp)
-        pace = {key: f"{seconds:.3f} s" for key in ("timeout", "every") if (seconds := getattr(given, key, None))}
-        if asked:
+        as_page = probe and (probe.http or probe.command)
+        original = as_page or (probe and probe.tcp)
+        timing = {key: f"{seconds:.3f} s" for key in ("timeout", "every") if (seconds := getattr(original, key, None))}
+        if as_page:
             scheme = "https" if tls and speaks_tls(inventory.model, probe) else "http"
             url = f"{scheme}://127.0.0.1:{port}/"
-            probes.append({"http": {"url": url, **pace, **({"contains": probe.text} if probe.text else {})}})
+            probes.append({"http": {"url": url, **timing, **({"contains": probe.text} if probe.text else {})}})
         else:
-            probes.append({"tcp": {"host": "127.0.0.1", "port": port, **pace}})
+            probes.append({"tcp": {"host": "127.0.0.1", "port": port, **timing}})
     return [*probes, *({probe.kind: True} for probe in named if probe.agent or probe.process)]
 
 

@@ -223,21 +223,23 @@ def _as_used(lun: Lun, disks: _Disks) -> Lun:
 
 
 def _volumes(listed: str, disks: _Disks, luns: list[Lun]) -> Iterator[PhysicalVolume]:
-    """Yield what ``pvs`` lists, but a path in place of its LUN if active volumes are on that path.
+    """Yield the physical volumes that ``pvs`` lists, each with its LUN.
 
+    If a group's active volumes bypass multipath, its physical volume gets the name of the path that they use.
     ``pvs`` hides such a path, or names the multipath device that isn't used (seen with lvm2 2.03.31).
     """
     by_path = {path.device: lun for lun in luns for path in lun.paths}
     by_device = {device: lun for lun in luns for device in disks.maps_on(lun.paths[0].device)} | by_path
     by_device |= {lun.device: lun for lun in luns if lun.subsystem}
-    direct = {(group, by_path[device]): f"/dev/{device}" for group, device in disks.groups if device in by_path}
+    bypassing = {(group, by_path[device]): f"/dev/{device}" for group, device in disks.groups if device in by_path}
     for group, uuid, name in (line.strip().split("|") for line in listed.split("\n") if line.count("|") == 2):
         lun = by_device.get(disks.below(name))
-        yield PhysicalVolume(group, uuid, direct.pop((group, lun), name) if lun else name, lun)
-    yield from (PhysicalVolume(group, "", name, lun) for (group, lun), name in direct.items())
+        yield PhysicalVolume(group, uuid, bypassing.pop((group, lun), name) if lun else name, lun)
+    yield from (PhysicalVolume(group, "", name, lun) for (group, lun), name in bypassing.items())
 
 
 def _mapped(maps: list[dict[str, Any]], polling: str, sessions: Mapping[str, IscsiSession]) -> Iterator[Lun]:
+    """Yield a LUN for each map of ``multipathd show maps json``. Raises ValueError for an invalid device name."""
     for row in maps:
         groups = row.get("path_groups", [])
         # the next request goes to the active group, or else to the first one that has a path
@@ -258,14 +260,17 @@ def _path(row: dict[str, Any], sessions: Mapping[str, IscsiSession], *, in_use: 
 
 
 def _queueing(row: dict[str, Any], polling: str) -> tuple[float, str]:
-    """Return for how many seconds the map queues, and why. The kernel queues only with its feature set."""
+    """Return the seconds for which the map keeps requests when no path works, and the setting that says so.
+
+    ``polling`` is the line ``polling_interval`` of multipathd's configuration.
+    """
     number, _, unit = str(row["queueing"]).partition(" ")
     if "queue_if_no_path" not in row["features"]:
         return 0.0, "no_path_retry isn't set" if number == "-" else "no_path_retry fail"
-    if unit == "chk":
+    if unit == "chk":  # a number of path checks
         interval = int(polling.split()[1].strip('"'))
         return float(int(number) * interval), f"no_path_retry {number} × polling_interval {interval} s"
-    if unit == "sec":
+    if unit == "sec":  # no path works now, and the countdown runs
         return float(number), f"{number} s of no_path_retry are left"
     if number not in ("on", "-", "off"):
         raise ValueError(row["queueing"])
@@ -274,12 +279,14 @@ def _queueing(row: dict[str, Any], polling: str) -> tuple[float, str]:
 
 def _unmapped(disks: _Disks, sessions: Mapping[str, IscsiSession], mapped: set[str]) -> Iterator[Lun]:
     """Yield the LUNs without a multipath device. Disks with the same WWN are paths to one LUN."""
-    found: dict[str, list[Path]] = {}
+    paths_by_wwn: dict[str, list[Path]] = {}
     for device, (wwn, transport) in disks.whole.items():
         session = sessions.get(device)
         if device not in mapped and (session or transport in _FABRICS) and _DEVICE.fullmatch(device):
-            found.setdefault(wwn or device, []).append(Path(device, session is None or session.logged_in, session))
-    for key, paths in found.items():  # scsi_id(8) writes a 3 before a WWN
+            paths_by_wwn.setdefault(wwn or device, []).append(
+                Path(device, session is None or session.logged_in, session)
+            )
+    for key, paths in paths_by_wwn.items():  # scsi_id(8) writes a 3 before a WWN
         yield Lun(f"3{key[2:]}" if key.startswith("0x") else "", tuple(paths))
 
 
@@ -287,6 +294,7 @@ class _Disks:
     """The node's block devices, and which is on which."""
 
     def __init__(self, node: str, listed: str) -> None:
+        """Parse the output of ``lsblk``, which has a line for each device and parent."""
         self.types: dict[str, str] = {}
         self.whole: dict[str, tuple[str, str]] = {}
         """Disk → its WWN and its transport."""
@@ -309,7 +317,7 @@ class _Disks:
                 volumes.append((group[1].replace("--", "-"), f"/dev/{parent}"))
         self.groups = sorted({(group, self.below(parent)) for group, parent in volumes})
         """Volume groups with active volumes, each with a device that these are on."""
-        for name in roots:
+        for name in roots:  # the list grows by every device below the root file system
             roots += self._parents.get(name, set()).difference(roots)
         self.under_root = set(roots)
 
@@ -326,20 +334,20 @@ class _Disks:
 
 def _sessions(node: str, result: CommandResult) -> tuple[IscsiSession, ...]:
     """Parse ``iscsiadm -m session -P 3``. It names a target and a portal only before their first session."""
-    said: dict[str, str] = {}
+    latest_fields: dict[str, str] = {}
     blocks: list[tuple[dict[str, str], list[str]]] = []
     for line in good(node, _SESSIONS.line(0), result).stdout.decode(errors="replace").split("\n"):
         if (match := _FIELD.match(line)) is None:
             continue
         key, value, disk = match.groups()
         if key == "SID":
-            blocks.append(({**said, key: value}, []))
+            blocks.append(({**latest_fields, key: value}, []))
         elif blocks and disk:
             blocks[-1][1].append(disk)
         elif blocks and key in ("iSCSI Session State", "Recovery Timeout"):
             blocks[-1][0][key] = value
         elif key:
-            said[key] = value
+            latest_fields[key] = value
     try:
         return tuple(_session(fields, disks) for fields, disks in blocks)
     except (KeyError, ValueError) as error:

@@ -24,18 +24,18 @@ def storages_on_nodes(storages: Iterable[Defined], nodes: Nodes, addresses: Iter
     """
     hosts = {*_LOCALHOST, *(address.lower() for address in addresses)}
     enabled = {storage.name: storage for storage in storages if not storage.disabled}
-    found = {}
+    reasons = {}
     for storage in enabled.values():
         if not storage.content & HOLDS_GUESTS:
             continue
         server = enabled.get(storage.base, storage).server
         if storage.type in _LINSTOR:
-            found[storage.name] = f"its type is {storage.type}"
+            reasons[storage.name] = f"its type is {storage.type}"
         elif server and _is_node(server, hosts):
-            found[storage.name] = f"its server {server} is a node"
-        elif not server and storage.shared_by_word and (sign := _sign_below(storage, nodes, hosts)):
-            found[storage.name] = sign
-    return found
+            reasons[storage.name] = f"its server {server} is a node"
+        elif not server and storage.shared_by_word and (reason := _why_on_nodes(storage, nodes, hosts)):
+            reasons[storage.name] = reason
+    return reasons
 
 
 def _is_node(server: str, hosts: Collection[str]) -> bool:
@@ -43,8 +43,8 @@ def _is_node(server: str, hosts: Collection[str]) -> bool:
     return host in hosts or host.partition(".")[0] in hosts
 
 
-def _sign_below(storage: Defined, nodes: Nodes, hosts: Collection[str]) -> str:
-    """Only the nodes know what is below a shared volume group or folder."""
+def _why_on_nodes(storage: Defined, nodes: Nodes, hosts: Collection[str]) -> str:
+    """Ask the nodes what is below a shared volume group or folder. Return why it is on a node, or nothing."""
     having = Nodes(node for node in nodes if storage.on(node.name))
     if storage.type == LVM:
         is_on_drbd = any(storage.group in groups for groups in having.each(groups_on_drbd).values())

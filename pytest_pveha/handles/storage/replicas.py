@@ -73,8 +73,8 @@ class Replicas(Guests):
         report = self.reports[sid]
         if home == report.home:
             took = {job.id: job.duration for job in report.jobs}
-            heard = tuple(replace(job, duration=max(job.duration, took.get(job.id, 0.0))) for job in jobs)
-            self.reports = {**self.reports, sid: replace(report, jobs=heard)}
+            updated = tuple(replace(job, duration=max(job.duration, took.get(job.id, 0.0))) for job in jobs)
+            self.reports = {**self.reports, sid: replace(report, jobs=updated)}
 
     def before(self, snapshots: Iterable[ReplicaSnapshot], moment: int) -> tuple[ReplicaSnapshot, ...]:
         """Return the snapshots that may have been made before that moment (mono ns)."""

@@ -129,13 +129,13 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
         if machine or storage.type == NFS
     }
     # a LUN that was removed from the SAN leaves a map without a working path
-    own = {node: tuple(lun for lun in luns_of(storage, san) if lun.working) for node, san in sans.items()}
-    luns = {node: found for node, found in own.items() if found and storage.on(node)}
+    working_luns = {node: tuple(lun for lun in luns_of(storage, san) if lun.working) for node, san in sans.items()}
+    luns = {node: node_luns for node, node_luns in working_luns.items() if node_luns and storage.on(node)}
     servers = _nfs_servers(storage, mounted) | _portals(storage, sans, luns)
     hosts = {address for address, _ in servers}
-    ports = {path.port for found in luns.values() for lun in found for path in lun.paths if path.port}
+    ports = {path.port for node_luns in luns.values() for lun in node_luns for path in lun.paths if path.port}
 
-    def goes(path: Path) -> bool:
+    def fails(path: Path) -> bool:
         if not machine:
             return path.is_cut_with(servers)
         return path.port in ports or (path.session is not None and path.session.portal[0] in hosts)
@@ -143,38 +143,40 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
     neighbours = {
         node: others
         for node, san in sans.items()
-        if (others := tuple(lun for lun in san.luns if lun not in luns.get(node, ()) and any(map(goes, lun.working))))
+        if (others := tuple(lun for lun in san.luns if lun not in luns.get(node, ()) and any(map(fails, lun.working))))
     }
-    lost = [(node, lun) for node, found in luns.items() for lun in found]
-    paused = lost + [(node, lun) for node, found in neighbours.items() for lun in found]
-    # without multipath, nothing changes to a path that is left
-    lost += [(node, lun) for node, lun in paused[len(lost) :] if not lun.device or all(map(goes, lun.working))]
-    silent = [
+    lost = [(node, lun) for node, node_luns in luns.items() for lun in node_luns]
+    paused = lost + [(node, lun) for node, node_luns in neighbours.items() for lun in node_luns]
+    # a neighbour is lost too if it loses all its paths, or has no multipath to switch to another
+    lost += [(node, lun) for node, lun in paused[len(lost) :] if not lun.device or all(map(fails, lun.working))]
+    hung_mounts = [
         (node, mount)
         for node, table in mounted.items()
         for mount in table
         if mount.option("addr") in hosts and (machine or mount.is_nfs)
     ]
-    ways = [(node, storages.nfs_server(node, mount)) for node, mount in silent if mount.is_nfs]
-    limits = [(way.gives_up, node, way.why) for node, way in ways if way.gives_up is not None]
+    nfs_servers = [(node, storages.nfs_server(node, mount)) for node, mount in hung_mounts if mount.is_nfs]
+    limits = [(server.gives_up, node, server.why) for node, server in nfs_servers if server.gives_up is not None]
     limits += [(seconds, node, why) for node, lun in lost for seconds, why in _patience(lun)]
-    first = min(limits, key=lambda limit: limit[0], default=None)
+    first_to_fail = min(limits, key=lambda limit: limit[0], default=None)
     in_qemu = _in_qemu(defined, servers | {(host, SERVED[ISCSI]) for host in hosts if machine})
-    behind = {name, *in_qemu, *_on_luns(defined, sans, paused)}
+    hung_storages = {name, *in_qemu, *_on_luns(defined, sans, paused)}
 
     def hangs(node: str, drive: Drive) -> bool:
         path = defined[drive.storage].path if drive.storage in defined else drive.volume
-        return drive.storage in behind or (node, _mount_of(path, mounted.get(node, ()))) in silent
+        return drive.storage in hung_storages or (node, _mount_of(path, mounted.get(node, ()))) in hung_mounts
 
     drives = [(sid, node, drive) for sid, node, drive in _drives(site, deadline) if hangs(node, drive)]
-    boots = {node for node, lun in lost if lun.holds_root} | {node for node, mount in silent if mount.target == "/"}
+    boots = {node for node, lun in lost if lun.holds_root} | {
+        node for node, mount in hung_mounts if mount.target == "/"
+    }
     return Served(
         name,
         storage.type,
         tuple(sorted(servers)),
         tuple(dict.fromkeys(sid for sid, _, _ in drives)),
-        first[0] if first else None,
-        f"{first[1]} fails requests ({first[2]})" if first else "no node fails requests",
+        first_to_fail[0] if first_to_fail else None,
+        f"{first_to_fail[1]} fails requests ({first_to_fail[2]})" if first_to_fail else "no node fails requests",
         {sid: node for sid, node, _ in drives},
         luns,
         {node: image for _, node, drive in drives if (image := _image(storage, drive))},
@@ -210,14 +212,14 @@ def _on_sans(defined: Mapping[str, Defined]) -> Iterator[Defined]:
 
 def _portals(storage: Defined, sans: Mapping[str, San], luns: Mapping[str, tuple[Lun, ...]]) -> set[Server]:
     """Return the portals of the storage's target, and of other targets that lead to its LUNs."""
-    sessions = [path.session for found in luns.values() for lun in found for path in lun.paths if path.session]
+    sessions = [path.session for node_luns in luns.values() for lun in node_luns for path in lun.paths if path.session]
     for node, san in sans.items():
         if storage.type == ISCSI and storage.on(node):
-            if not (own := [session for session in san.sessions if session.target == storage.target]):
+            if not (to_target := [session for session in san.sessions if session.target == storage.target]):
                 raise ProtocolError(
                     f"node {node} has no iSCSI session to {storage.target}, the target of {storage.name}"
                 )
-            sessions += own
+            sessions += to_target
     return {session.portal for session in sessions if session.filtered}
 
 
