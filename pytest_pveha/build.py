@@ -42,12 +42,12 @@ def commit(package: Path) -> str:
 def checksum(package: Path) -> str:
     """Return a checksum of the package and its suites. A clone and its wheel have the same one."""
     files = {path.relative_to(package): path for path in _code_in(package)}
-    if not (package / "suites").is_dir():
+    if not (package / "suites").is_dir():  # in a clone, the suites lie beside the package
         files |= {path.relative_to(package.parent): path for path in _code_in(package.parent / "suites")}
-    whole = hashlib.sha256()
+    total = hashlib.sha256()
     for name in sorted(files):
-        whole.update(bytes(name) + b"\0" + hashlib.sha256(files[name].read_bytes()).digest())
-    return whole.hexdigest()[:_DIGITS]
+        total.update(bytes(name) + b"\0" + hashlib.sha256(files[name].read_bytes()).digest())
+    return total.hexdigest()[:_DIGITS]
 
 
 def _code_in(top: Path) -> list[Path]:

@@ -192,21 +192,22 @@ class LiveClock:
         self.sleep_until(time.monotonic_ns() + round(seconds * SECOND))
 
     def sleep_until(self, mono: int) -> None:
-        forget()
+        """Wait until that moment, unless a signal interrupts the main thread, or ``wake`` wakes a spawned one."""
+        forget()  # the site changes meanwhile, so the answers that this thread has cached are stale
         thread = threading.current_thread()
         interruptible = thread is self._main
         while True:
             if interruptible and self._shields == 0 and self._stop.is_set():
                 self._stop.clear()
                 raise Interrupted
-            left = (mono - time.monotonic_ns()) / SECOND
-            if left <= 0:
+            remaining = (mono - time.monotonic_ns()) / SECOND
+            if remaining <= 0:
                 return
             if interruptible and self._shields == 0:
-                self._stop.wait(min(left, 3600))
+                self._stop.wait(min(remaining, 3600))
             elif not isinstance(thread, _Thread):
-                time.sleep(min(left, 3600))
-            elif thread.woken.wait(min(left, 3600)):
+                time.sleep(min(remaining, 3600))
+            elif thread.woken.wait(min(remaining, 3600)):
                 thread.woken.clear()
                 return
 
@@ -215,7 +216,8 @@ class LiveClock:
 
     @contextmanager
     def guard(self, deadline: Deadline, abort: Callable[[], None], peers: Collection[int] = ()) -> Iterator[None]:
-        del peers
+        """Call ``abort`` from a timer at the deadline. An exception of the body after that becomes TimedOut."""
+        del peers  # only a simulated clock needs them
         fired = threading.Event()
 
         def expire() -> None:
@@ -237,18 +239,19 @@ class LiveClock:
     def connected(
         self, pending: Mapping[int, int], until: int, known: Collection[int] = frozenset()
     ) -> dict[int, Decided]:
-        waiting = select.poll()
+        """Poll the sockets until each has connected or failed, or until ``until``. Return the decided ones."""
+        poller = select.poll()
         for descriptor in pending:
-            waiting.register(descriptor, select.POLLOUT | select.POLLERR | select.POLLHUP)
+            poller.register(descriptor, select.POLLOUT | select.POLLERR | select.POLLHUP)
         decided: dict[int, Decided] = {}
         while len(decided) < len(pending):
-            left = (until - time.monotonic_ns()) / 1_000_000
-            ready = waiting.poll(max(0.0, left))
+            milliseconds_left = (until - time.monotonic_ns()) / 1_000_000
+            ready = poller.poll(max(0.0, milliseconds_left))
             now = time.monotonic_ns()
             for descriptor, events in ready:
                 decided[descriptor] = Decided(now, connected=events == select.POLLOUT)
-                waiting.unregister(descriptor)
-            if not ready and left <= 0:
+                poller.unregister(descriptor)
+            if not ready and milliseconds_left <= 0:
                 break
         return decided
 

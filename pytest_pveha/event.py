@@ -94,7 +94,7 @@ def _play(run: Run, definition: Event, state: Happening, fixture_values: dict[st
             state.result = _call_steps(run, definition, fixture_values, repeated=repeated)
         except BaseException as error:  # the site must also be healed after a skip or Ctrl-C
             state.error = error
-        state.error = finish(run, state.error)
+        state.error = finish(run, state.error)  # heals; its result is the error that counts
         ending = Ending.of(state.error)
         run.end(state.id, ending.outcome, ending.error, ending.reason, ending.findings)
 

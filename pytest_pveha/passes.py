@@ -71,10 +71,11 @@ class Pass:
 
     @contextmanager
     def open(self) -> Iterator[None]:
-        """While open, this thread's reads are answered from the pass."""
+        """While open, this thread's reads are answered from this pass; inside a plan's pass, from that one instead."""
         if _thread.open is not None and _thread.open.includes_inner:
             yield
             return
+        # the answers stay valid only if this thread has opened no other pass since
         if _thread.latest is not self:
             forget()
             self.answers = {}
@@ -131,7 +132,7 @@ def awaiting_answers() -> Iterator[None]:
 
 
 def once_per_pass(question: Hashable, ask: Callable[[], T]) -> T:
-    """Return what ``ask`` returns, or what it returned for that question in the open pass. Don't modify it.
+    """Call ``ask`` and cache its result under ``question`` in the open pass, if there is one. Don't modify the result.
 
     A refusal is an answer too, and is raised again. Workers that ask the same at the same time each send it: on a
     simulated site a thread may only wait on the clock.
@@ -147,7 +148,7 @@ def once_per_pass(question: Hashable, ask: Callable[[], T]) -> T:
             answer = _Answer(now, refusal=refusal)
         answers[question] = answer
     else:
-        current.reused.append(answer.asked)
+        current.reused.append(answer.asked)  # so that ``as_of`` can report how old the answer is
     if answer.refusal is not None:
         raise answer.refusal
     value: T = answer.value
@@ -160,7 +161,7 @@ def is_planning() -> bool:
 
 
 def once_per_plan(question: Hashable, ask: Callable[[], T]) -> T:
-    """Return what ``ask`` returns. Only a plan's pass repeats that answer, and it never repeats an error."""
+    """Call ``ask``. Cache its result like ``once_per_pass``, but only in a plan's pass, and never cache an error."""
     if (current := _thread.open) is None or not current.includes_inner:
         return ask()
     try:
@@ -176,14 +177,15 @@ def as_of(clock: _Clock, ask: Callable[[], T]) -> tuple[Instant, T]:
 
 
 def _dated(now: Instant, ask: Callable[[], T]) -> tuple[Instant, T]:
+    """Call ``ask``. Return when its oldest cached answer was read from the site, or else ``now``; and its result."""
     reused = [] if _thread.open is None else _thread.open.reused
-    before = len(reused)
+    reused_before = len(reused)
     value = ask()
-    return min([now, *reused[before:]], key=lambda moment: moment.mono), value
+    return min([now, *reused[reused_before:]], key=lambda moment: moment.mono), value
 
 
 def in_parallel(things: Iterable[K], ask: Callable[[K], T], *, at_once: int = AT_ONCE) -> dict[K, T]:
-    """Return the answer about each thing, in their order. Outside of a pass, asks about one after the other.
+    """Call ``ask`` for each thing, in threads if a pass is open. Return thing → result, in the order of ``things``.
 
     ``ask`` only reads, and notes nothing in the observer. After an error no further question begins, and the error
     of the first thing that failed is raised.
@@ -191,15 +193,15 @@ def in_parallel(things: Iterable[K], ask: Callable[[K], T], *, at_once: int = AT
     ordered, current = list(things), _thread.open
     if current is None or len(ordered) < 2:
         return {thing: ask(thing) for thing in ordered}
-    left = ordered[::-1]
+    waiting = ordered[::-1]
     answers: dict[K, T] = {}
     errors: dict[K, Exception] = {}
 
     def work() -> None:
-        _thread.open = _thread.latest = current
+        _thread.open = _thread.latest = current  # the worker shares the caller's cached answers
         while not errors:
             try:
-                thing = left.pop()
+                thing = waiting.pop()
             except IndexError:
                 return
             try:

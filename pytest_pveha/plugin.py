@@ -131,13 +131,13 @@ def pytest_configure(config: pytest.Config) -> None:
     """Register markers, fixtures and hooks if this session is for our suites."""
     inventory = inventory_option(config)
     configured = bool(config.getini("pveha") or config.getoption("--pveha-inventory"))
-    wanted = configured or (config.getini("pveha") is None and _names_site(config))  # false switches us off
+    is_for_us = configured or (config.getini("pveha") is None and _names_site(config))  # false switches us off
     planning = config.getoption("--pveha-plan")
     if planning:
         config.option.collectonly = True  # pytest itself then runs no test, even if our hooks are blocked
-    if planning and (inventory is None or not wanted):
+    if planning and (inventory is None or not is_for_us):
         raise pytest.UsageError("--pveha-plan needs the site to plan for; name it with --pveha-inventory FILE")
-    if wanted:
+    if is_for_us:
         for marker in MARKERS:
             config.addinivalue_line("markers", marker)
         _import_without_rewriting(config)
@@ -146,7 +146,7 @@ def pytest_configure(config: pytest.Config) -> None:
             from pytest_pveha.hooks.head_start import await_turn
             from pytest_pveha.hooks.transcript import Transcript
 
-        await_turn()
+        await_turn()  # `pveha demo` starts pytest early, and holds it back here
         if inventory is not None:
             config.pluginmanager.register(Transcript(config), "pveha-transcript")
         if not configured:
@@ -161,9 +161,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatu
     collected = getattr(getattr(terminalreporter, "_session", None), "testscollected", None)
     if exitstatus != pytest.ExitCode.NO_TESTS_COLLECTED or inventory is None or collected != 0:
         return
+    # the user named paths, or another plugin's inventory
     if config.args != [str(here)] or not _describes_site(here / Path(inventory).expanduser()):
         return
     installed = Path(__file__).parent / "suites"
+    # a wheel has the suites inside the package, and a clone beside it
     suites = ["--pyargs", "pytest_pveha.suites"] if installed.is_dir() else [str(installed.parents[1] / "suites")]
     marks = ["-m", config.option.markexpr or "readiness"]
     command = shlex.join(["pytest", f"--pveha-inventory={inventory}", *suites, *marks])
@@ -197,7 +199,7 @@ def _loading_modules() -> Iterator[None]:
 
 def _names_site(config: pytest.Config) -> bool:
     """Return whether ``--inventory`` is given, and is meant for us."""
-    if shared := _foreign(config):
+    if shared := _other_plugins_inventory(config):
         return _describes_site(config.invocation_params.dir / Path(shared).expanduser())
     return bool(getattr(config.option, "pveha_plain_inventory", None))
 
@@ -214,10 +216,10 @@ def _describes_site(path: Path) -> bool:
 def inventory_option(config: pytest.Config) -> str | None:
     """Return what ``--pveha-inventory``, ``--inventory`` or PVEHA_INVENTORY names, in this order."""
     own: str | None = config.getoption("--pveha-inventory") or getattr(config.option, "pveha_plain_inventory", None)
-    return own or _foreign(config) or os.environ.get("PVEHA_INVENTORY") or None
+    return own or _other_plugins_inventory(config) or os.environ.get("PVEHA_INVENTORY") or None
 
 
-def _foreign(config: pytest.Config) -> str | None:
+def _other_plugins_inventory(config: pytest.Config) -> str | None:
     """Return the value typed after another plugin's ``--inventory``, but not that option's default."""
     if hasattr(config.option, "pveha_plain_inventory"):
         return None
@@ -245,21 +247,22 @@ def _refuse_lost_config(config: pytest.Config) -> None:
     """
     words = [str(word) for word in config.invocation_params.args]
     # with -c the settings are the named ones, and then --inventory may belong to another plugin
-    lost = ("--inventory",) if config.known_args_namespace.inifilename else _TAKE_PATHS
-    apart = [word for word in words if word in lost]
-    if not apart:
+    path_options = ("--inventory",) if config.known_args_namespace.inifilename else _TAKE_PATHS
+    spaced = [word for word in words if word in path_options]  # typed as `--option PATH`, not `--option=PATH`
+    if not spaced:
         return
     directory = config.invocation_params.dir
+    # the nearest configuration that has our ini key must be the one that pytest has read
     for folder in (directory, *directory.parents):
         for settings in (folder / name for name in _SETTINGS):
             if not settings.is_file() or not _OURS.search(settings.read_text(encoding="utf-8", errors="replace")):
                 continue
             if settings != config.inipath:
-                instead = shlex.join(words)
-                for option in apart:
-                    instead = instead.replace(f"{option} ", f"{option}=")
+                corrected = shlex.join(words)
+                for option in spaced:
+                    corrected = corrected.replace(f"{option} ", f"{option}=")
                 raise pytest.UsageError(
-                    f"pytest took the path after {apart[0]} for a test, looked for its settings there and so missed "
-                    f"{settings}; nothing was run. Type instead: pytest {instead}"
+                    f"pytest took the path after {spaced[0]} for a test, looked for its settings there and so missed "
+                    f"{settings}; nothing was run. Type instead: pytest {corrected}"
                 )
             return

@@ -95,7 +95,7 @@ def run_command(
 
 @contextmanager
 def _killer() -> Iterator[Callable[[], object]]:
-    """Yield a function for a new group's leader to call. Its group is killed if we die or are interrupted meanwhile.
+    """Start a shell that kills a process group if we die or are interrupted. Yield the function that names the group.
 
     Otherwise the late power-off of a killed run could follow the supervisor's power-on.
     """
@@ -115,38 +115,41 @@ def _killer() -> Iterator[Callable[[], object]]:
         except OSError:  # the command didn't start, and its id is free for others
             killer.kill()
             raise
-        killer.kill()
+        killer.kill()  # only after a normal end; otherwise its input closes, and it kills the group
 
 
 def _follow(
     process: subprocess.Popen[bytes], text: bytes, deadline: Deadline, children: Children, at_most: int | None
 ) -> tuple[bool, bytes, bytes]:
-    """Feed the process, and return whether it ended within its limits, its output and its errors. Doesn't reap it."""
+    """Send ``text`` to the process, and read its output until it ends, the deadline passes or it has printed too much.
+
+    Returns whether it ended by itself, its standard output and its standard error. The process isn't reaped.
+    """
     assert process.stdin is not None
     assert process.stdout is not None
     assert process.stderr is not None
     output, errors, pipes = bytearray(), bytearray(), select.poll()
-    unfinished = {process.stdout.fileno(): output, process.stderr.fileno(): errors}
-    for descriptor in unfinished:
+    open_outputs = {process.stdout.fileno(): output, process.stderr.fileno(): errors}
+    for descriptor in open_outputs:
         pipes.register(descriptor, select.POLLIN)
     os.set_blocking(process.stdin.fileno(), False)
     pipes.register(process.stdin, select.POLLOUT)
     while True:
         ended = os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
-        at_once = ended and (children == "kill" or not unfinished)
-        for descriptor, _ in pipes.poll(0 if at_once else 1000 * _LOOK):
-            if descriptor not in unfinished:
+        is_last_read = ended and (children == "kill" or not open_outputs)
+        for descriptor, _ in pipes.poll(0 if is_last_read else 1000 * _LOOK):
+            if descriptor not in open_outputs:  # its standard input
                 if not (text := _unsent(descriptor, text)):
                     pipes.unregister(descriptor)
                     process.stdin.close()
             elif block := os.read(descriptor, LARGEST_OUTPUT):
-                unfinished[descriptor] += block[: LARGEST_OUTPUT - len(unfinished[descriptor])]
+                open_outputs[descriptor] += block[: LARGEST_OUTPUT - len(open_outputs[descriptor])]
             else:
                 pipes.unregister(descriptor)
-                del unfinished[descriptor]
-        over = at_once or (ended and not unfinished)
-        if over or deadline.expired() or (at_most is not None and len(output) > at_most):
-            return over, bytes(output), bytes(errors)
+                del open_outputs[descriptor]
+        is_finished = is_last_read or (ended and not open_outputs)
+        if is_finished or deadline.expired() or (at_most is not None and len(output) > at_most):
+            return is_finished, bytes(output), bytes(errors)
 
 
 def _unsent(descriptor: int, text: bytes) -> bytes:

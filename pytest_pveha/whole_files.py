@@ -28,6 +28,12 @@ def write_whole(path: Path, content: bytes, mode: int = 0o666, *, new: bool = Fa
 
 
 def _write_by_draft(path: Path, content: bytes, mode: int, *, new: bool = False, keep_access: bool = False) -> None:
+    """Write a temporary file beside ``path``, sync it, and give it that name.
+
+    Args:
+        new: fail if the path exists.
+        keep_access: copy the owner and the permissions of the existing file.
+    """
     draft = path.with_name(f".{path.name[:100]}-{os.getpid()}.new")
     try:
         draft.unlink(missing_ok=True)
@@ -92,7 +98,7 @@ def _refuse_sealed(path: Path) -> None:
 
 
 def _link(draft: Path, path: Path) -> None:
-    """Give the draft that name, unless the name is taken."""
+    """Give the draft that name. Raises an OSError, usually FileExistsError, if the name is taken."""
     try:
         path.hardlink_to(draft)
     except OSError as error:

@@ -13,11 +13,14 @@ LOG = Path("raw") / "supervisor.log"
 
 
 def waited_for(process: str | None, runs: OpenRuns) -> str | None:
-    """Return what that process heals, with its last log line; None unless it is the supervisor of one of these runs."""
+    """Return a sentence on what the process with this id is healing; None unless it supervises one of these runs.
+
+    A supervisor is recognised by its standard output, which is the log in its run's folder.
+    """
     if process is None:
         return None
     with suppress(OSError, EvidenceError):
-        output = Path(f"/proc/{process}/fd/1").readlink()  # the supervisor logs to its standard output
+        output = Path(f"/proc/{process}/fd/1").readlink()
         for run in runs.list():
             log = run / LOG
             if log.resolve() == output:

@@ -358,7 +358,7 @@ def parse(path: Path, content: bytes, *, tolerant_tail: bool = False, after: Lin
 
 
 def being_written(path: Path) -> bool:
-    """Return whether a process has this journal open for writing."""
+    """Return whether a process holds the writer's lock on this file."""
     try:
         with path.open("rb") as journal:
             fcntl.flock(journal, fcntl.LOCK_SH | fcntl.LOCK_NB)  # closing it releases the lock
@@ -386,8 +386,8 @@ def _parse_chain(path: Path, whole: bytes, last: Line | None) -> list[Line]:
     """Parse complete lines that follow ``last``, and verify their sequence, hash chain and order in time."""
     lines: list[Line] = []
     prev = FIRST if last is None else digest(last.encode())
-    identity = prev, digest(whole)
-    if identity in _verified:
+    cache_key = prev, digest(whole)
+    if cache_key in _verified:  # this process has verified the same bytes before
         return [_verified_line(encoded) for encoded in whole.split(b"\n")[:-1]]
     for number, encoded in enumerate(whole.split(b"\n")[:-1], start=1):
         line = _parse_line(path, number, encoded)
@@ -400,7 +400,7 @@ def _parse_chain(path: Path, whole: bytes, last: Line | None) -> list[Line]:
             _refuse(path, number, "its time is before that of the line above")
         lines.append(line)
         last, prev = line, digest(encoded)
-    _verified.append(identity)
+    _verified.append(cache_key)
     return lines
 
 

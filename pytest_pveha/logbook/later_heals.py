@@ -47,7 +47,7 @@ def was_healed(run_dir: Path) -> bool:
 
 
 def changes_of_heals(run_dir: Path) -> Path:
-    """Return the file that lists what heals of that run change."""
+    """Return where a heal logs its changes: in the run's folder, or beside its later heals once the run has ended."""
     try:
         if not _has_ended(run_dir, read(run_dir / JOURNAL, tolerant_tail=True)):
             return run_dir / CHANGES
@@ -62,7 +62,10 @@ def _has_ended(run_dir: Path, lines: list[Line]) -> bool:
 
 
 def open_for_healing(run_dir: Path, clock: Clock, *, by: str) -> Journal:
-    """Open the file that takes a heal's lines. Raises EvidenceError if it can't be written."""
+    """Open the run's own journal for a heal's lines; if the run has ended, open the file of its later heals instead.
+
+    Raises EvidenceError if it can't be written.
+    """
     lines = read(run_dir / JOURNAL, tolerant_tail=True)
     if not (lines and _has_ended(run_dir, lines)):
         return Journal.reopen(run_dir / JOURNAL, clock, by=by)
@@ -72,5 +75,5 @@ def open_for_healing(run_dir: Path, clock: Clock, *, by: str) -> Journal:
             heals.parent.mkdir(mode=0o700, exist_ok=True)
         except OSError as error:
             raise Unrecorded(f"{heals.parent}: cannot be created: {error.strerror}") from error
-        Journal(heals, clock).close()
+        Journal(heals, clock).close()  # creates the empty file
     return Journal.reopen(heals, clock, by=by, after=lines[-1])

@@ -61,7 +61,7 @@ class Lease:
             self._descriptor = None
 
     def holder(self) -> str | None:
-        """Return the id of the process that holds the lease; None if none does."""
+        """Return the id of the process that holds the lease; None if none does. It briefly tries to take the lock."""
         try:
             descriptor = os.open(self._path, os.O_RDWR | os.O_CLOEXEC)
         except OSError:

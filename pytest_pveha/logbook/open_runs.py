@@ -59,16 +59,16 @@ def open_faults(lines: Iterable[Line]) -> list[OpenFault]:
     for line in lines:
         if line.kind != FaultPlan.KIND and line.kind not in _STATES:
             continue
-        name = FaultLine.from_json(line.data).fault
-        if not name:
+        fault_id = FaultLine.from_json(line.data).fault
+        if not fault_id:
             continue
         if line.kind == FaultPlan.KIND:
-            faults.pop(name, None)
-            faults[name] = _planned(FaultPlan.from_json(line.data), line.test)
+            faults.pop(fault_id, None)  # a fault that is planned again moves to the end
+            faults[fault_id] = _planned(FaultPlan.from_json(line.data), line.test)
         elif line.kind == FaultClose.KIND and FaultClose.from_json(line.data).outcome in ("healed", "not_injected"):
-            faults.pop(name, None)
-        elif name in faults:
-            faults[name] = replace(faults[name], state=_STATES[line.kind])
+            faults.pop(fault_id, None)
+        elif fault_id in faults:
+            faults[fault_id] = replace(faults[fault_id], state=_STATES[line.kind])
     return list(faults.values())
 
 
@@ -76,11 +76,17 @@ def open_changes(lines: Iterable[Line]) -> list[ChangeLine]:
     """Return the changes that aren't undone after these lines. Those that keep a guest down come first."""
     last = {change.change: change for _, change in of_kind(lines, ChangeLine)}
     ended = (ChangeLine.UNDONE, ChangeLine.THEIRS, ChangeLine.ACCEPTED)
-    return sorted((one for one in last.values() if one.state not in ended), key=lambda one: one.down_since is None)
+    return sorted(
+        (latest for latest in last.values() if latest.state not in ended), key=lambda latest: latest.down_since is None
+    )
 
 
 def awaited_node(changes: Sequence[ChangeLine]) -> str:
-    """Return the unproven node if these open changes only keep running guests away from it; otherwise empty."""
+    """Return the node that waits for its proof after an update, if that explains all these open changes; else empty.
+
+    Such changes are moves of its guests to other nodes, its maintenance mode, and settings that keep HA from moving
+    guests back.
+    """
     nodes = set()
     for change in changes:
         params = change.params or {}

@@ -55,7 +55,7 @@ class Question:
     def heard(self) -> bool:
         """Whether the process that asked still lives."""
         try:
-            os.kill(self.pid, 0)
+            os.kill(self.pid, 0)  # signal 0 only checks that the process exists
         except ProcessLookupError:
             return False
         except PermissionError:
@@ -127,7 +127,7 @@ class OperatorInbox:
         return self.answer(step) or OperatorAnswer(word, user)
 
     def recall(self, step: str, text: str, who: str, settled: bool, said: OperatorAnswer | None) -> None:
-        """Write a question and its answer of a run that asked on another machine and has ended.
+        """Copy to this machine a question and its answer, from a run that asked on another machine and has ended.
 
         Raises:
             UsageError: the step's name is invalid.
@@ -157,6 +157,7 @@ class OperatorInbox:
         return self._folder / f"{step}.answer"
 
     def _write(self, question: Question, *, anew: bool = False) -> None:
+        """Write the question's file atomically. With ``anew``, delete an earlier answer to its step first."""
         path = self._folder / f"{question.step}.json"
         draft = path.with_name(f"{path.name}.{os.getpid()}")
         try:

@@ -64,7 +64,7 @@ class Shape:
     __slots__ = ()
 
     def to_json(self) -> dict[str, Any]:
-        """Return the object as the journal has it."""
+        """Return the object as the journal has it, without the ``Omitted`` fields that have their default."""
         model: type = type(self)
         return {
             key.name: _plain(value)
@@ -127,8 +127,12 @@ class _Key:
 
 @cache
 def _keys(cls: Any) -> tuple[_Key, ...]:
+    """Return a model's JSON keys, each with its field, its type, and its mark, such as "later" or "omitted"."""
     hints = get_type_hints(cls, include_extras=True)
-    return tuple(_Key(one.name.removesuffix("_"), one, hints[one.name], _mark(hints[one.name])) for one in fields(cls))
+    return tuple(
+        _Key(declared.name.removesuffix("_"), declared, hints[declared.name], _mark(hints[declared.name]))
+        for declared in fields(cls)
+    )
 
 
 def _mark(hint: Any) -> str:
@@ -160,32 +164,37 @@ def _validator(cls: Any, *, salvage: bool) -> SchemaValidator:
 
 
 def _schema(hint: Any, salvage: bool) -> CoreSchema:
-    origin, parts = get_origin(hint), get_args(hint)
+    """Return pydantic's schema for a type hint. With ``salvage``, it skips or replaces damaged parts."""
+    origin, type_args = get_origin(hint), get_args(hint)
     if origin is Annotated:
-        if parts[-1] == "word":
+        if type_args[-1] == "word":
             return schema.union_schema([_TEXT, schema.no_info_plain_validator_function(_word)], mode="left_to_right")
-        return _schema(parts[0], salvage)
+        return _schema(type_args[0], salvage)
     if origin in (Union, UnionType):
-        (some,) = (part for part in parts if part is not NoneType)
-        return schema.nullable_schema(_schema(some, salvage))
+        (not_none,) = (part for part in type_args if part is not NoneType)
+        return schema.nullable_schema(_schema(not_none, salvage))
     if origin is Sequence:
-        item = _schema(parts[0], salvage)
+        item = _schema(type_args[0], salvage)
         return schema.list_schema(schema.with_default_schema(item, on_error="omit") if salvage else item)
     if origin is Mapping:
-        return schema.dict_schema(_TEXT, _value(parts[1], salvage), strict=True)
+        return schema.dict_schema(_TEXT, _value(type_args[1], salvage), strict=True)
     if origin is tuple:
-        return schema.tuple_schema([_schema(part, salvage) for part in parts])
+        return schema.tuple_schema([_schema(part, salvage) for part in type_args])
     return _SIMPLE.get(hint) or _of_class(hint, salvage)
 
 
 def _value(hint: Any, salvage: bool) -> CoreSchema:
-    """Return the schema of a mapping's values. A damaged one keeps its key, which may name a guest to be judged."""
+    """Return the schema of a mapping's values. A damaged text becomes empty, and with ``salvage`` any damaged value.
+
+    So the mapping keeps that key, which may name a guest to be judged.
+    """
     if hint is Any or not (salvage or hint is str):
         return _schema(hint, salvage)
     return schema.with_default_schema(_schema(hint, salvage), default=hint(), on_error="default")
 
 
 def _of_class(cls: Any, salvage: bool) -> CoreSchema:
+    """Return pydantic's schema for a Finding, a named tuple or a model."""
     if cls is Finding:
         return schema.no_info_after_validator_function(Finding.from_json, schema.dict_schema(strict=True))
     if issubclass(cls, tuple):  # a named tuple, stored as a list that may lack the fields with defaults
@@ -198,6 +207,7 @@ def _of_class(cls: Any, salvage: bool) -> CoreSchema:
 
 
 def _field(key: _Key, salvage: bool) -> schema.DataclassField:
+    """Return the schema of a model's field. A damaged text gets the default, and with ``salvage`` any damaged value."""
     inner, make = _schema(key.hint, salvage), key.field.default_factory
     is_text = inner in (_TEXT, schema.nullable_schema(_TEXT))
     default: dict[str, Any] = {"default": key.field.default} if make is MISSING else {"default_factory": make}

@@ -62,13 +62,13 @@ class UnsealedRuns:
     def add(self, run: UnsealedRun) -> None:
         """Register this process's run, and lock its entry until ``remove`` or the process's end. Raises OSError."""
         private_directory(self.state_dir)
-        for untold in self.state_dir.glob(f"*{_UNTOLD}"):  # somebody has gone on without asking
+        for untold in self.state_dir.glob(f"*{_UNTOLD}"):  # a new run makes the advice on how to go on obsolete
             untold.unlink()
         entry = self._entry(run.folder)
         draft = entry.with_suffix(".new")
         write_whole(draft, json.dumps(asdict(run), default=str).encode(), 0o600)
         self._held = draft.open("rb")
-        fcntl.flock(self._held, fcntl.LOCK_EX)
+        fcntl.flock(self._held, fcntl.LOCK_EX)  # before it gets its name, so that no heal takes it for abandoned
         draft.replace(entry)
 
     def abandoned(self) -> list[UnsealedRun]:

@@ -28,11 +28,13 @@ _RUN_ID: Final = re.compile(r"[0-9a-f]{8}")
 def canonical(lines: Iterable[Line]) -> bytes:
     """Return what the same seed must give again: the journal without chain, volatile keys, ports and the run's id."""
     lines = list(lines)
-    run = next((opened.run for _, opened in of_kind(lines, RunOpen)), "")
-    texts = re.compile(f"{VOLATILE_TEXT.pattern}|{run}" if _RUN_ID.fullmatch(run) else VOLATILE_TEXT.pattern)
+    run_id = next((opened.run for _, opened in of_kind(lines, RunOpen)), "")
+    volatile_texts = re.compile(
+        f"{VOLATILE_TEXT.pattern}|{run_id}" if _RUN_ID.fullmatch(run_id) else VOLATILE_TEXT.pattern
+    )
     kept = (
         {
-            "data": _without(line.data, texts),
+            "data": _without(line.data, volatile_texts),
             "kind": line.kind,
             "mono": line.mono,
             "schema": line.schema,
@@ -46,6 +48,7 @@ def canonical(lines: Iterable[Line]) -> bytes:
 
 
 def _without(value: Any, texts: re.Pattern[str]) -> Any:
+    """Return a copy of the JSON value without volatile keys, and with placeholders for ports and the run's id."""
     if isinstance(value, dict):
         return {key: _without(item, texts) for key, item in value.items() if key not in VOLATILE_KEYS}
     if isinstance(value, list) and len(value) == 2 and value[0] == "127.0.0.1" and isinstance(value[1], int):

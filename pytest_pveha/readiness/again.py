@@ -76,16 +76,16 @@ class RepeatedChecks:
     def _ask_for_baseline(self, gate: Iterable[CheckResult]) -> None:
         """Ask each repeatable check that the gate hasn't just answered, and keep those that are worth repeating."""
         observer = self._observer
-        looking = Pass(observer.site.clock)
-        answered = {result.check.ask: result.answer for result in gate}
+        one_look = Pass(observer.site.clock)
+        gate_answers = {result.check.ask: result.answer for result in gate}
         for check in _repeatable(observer.site):
             question = check.ask_again or check.ask
-            with looking.open():
-                findings = self._levels.of(_found(check, answered.get(question) or ask(question, observer)))
+            with one_look.open():
+                findings = self._levels.of(_findings_of(check, gate_answers.get(question) or ask(question, observer)))
             if not _is_worth_repeating(check, findings):
                 continue
             if check.ask_last:
-                findings += self._levels.of(_found(check, ask(check.ask_last, observer)))
+                findings += self._levels.of(_findings_of(check, ask(check.ask_last, observer)))
             self._keep(check, findings)
 
     def _read_baseline(self, recorded: Mapping[str, Sequence[Finding]]) -> None:
@@ -109,9 +109,10 @@ class RepeatedChecks:
         self._checks = [check for check in self._checks if check.name != name]
 
     def after_test(self) -> Answer:
-        """Say whether the checks pass again. Each gets its time for that, counted from now.
+        """Ask the checks again, and wait for each until its time is over. Return what they find, and remember that.
 
-        A check that failed after an earlier test counts against this one only if it finds something else.
+        A check that failed after an earlier test counts against this one only if it finds something else. A check of
+        nodes asks only those that have booted since the last call.
         """
         site = self._observer.site
         old_boots, self._boots = self._boots, self._boot_ids()
@@ -120,31 +121,35 @@ class RepeatedChecks:
         answers = self._ask(questions)
         self._asked = site.clock.now().mono, booted
 
-        news = {}
+        new_findings = {}
         for check, findings in answers.items():
             earlier = self._failed.get(check, ())
-            news[check] = [finding for finding in findings if finding not in earlier]
+            new_findings[check] = [finding for finding in findings if finding not in earlier]
             if findings:
                 self._failed[check] = findings
             elif check.ask_nodes is None:  # a check of nodes may have failed on another node
                 self._failed.pop(check, None)
-        return _together(news, self._since)
+        return _together(new_findings, self._since)
 
     def at_the_end(self, *, patient: bool) -> tuple[Answer, Answer]:
-        """Say whether all checks pass on all nodes, warnings aside; and what they find that no test has reported.
+        """Ask the checks a last time. Return two answers: all that counts against the site, and all that is unreported.
 
         Args:
             patient: wait for the checks as after a test.
         """
         answers = self._ask(self._last_questions(), hopeless=self._failed if patient else self._checks)
-        failures, news = {}, {}
+        failures, unreported = {}, {}
         for check, findings in answers.items():
             failures[check] = [finding for finding in findings if finding.counts]
-            news[check] = self._unreported(check, findings)
-        return _together(failures, self._since), _together(news, self._since)
+            unreported[check] = self._unreported(check, findings)
+        return _together(failures, self._since), _together(unreported, self._since)
 
     def _last_questions(self) -> dict[Check, Ask]:
-        """Return what to ask when the run ends. What has passed in the last minute isn't asked again."""
+        """Return what to ask each check when the run ends.
+
+        A check that passed in the last minute is left out. If it is a check of nodes, it asks those that it skipped
+        then.
+        """
         site = self._observer.site
         asked_at, asked_nodes = self._asked or (None, Nodes(()))
         is_fresh = asked_at is not None and site.clock.now().mono - asked_at < FRESH
@@ -165,7 +170,10 @@ class RepeatedChecks:
         return [finding for finding in found if (finding.code, finding.subject, finding.counts) not in reported]
 
     def _ask(self, questions: Mapping[Check, Ask], hopeless: Collection[Check] = ()) -> dict[Check, list[Finding]]:
-        """Ask each check, and wait for it until its time is over; not if it is hopeless, or fails as it did before."""
+        """Ask each check again and again until it passes or its time is over. Return each one's last new findings.
+
+        A check is asked only once if it is ``hopeless``, or fails exactly as it did after an earlier test.
+        """
         observer, clock = self._observer, self._observer.site.clock
         deadlines = {check: clock.deadline(check.again) for check in questions}
         deadline_for_warnings = clock.deadline(WARNS_AFTER)
@@ -176,7 +184,7 @@ class RepeatedChecks:
             """Ask the check and note its findings. Return yes if there is nothing left to wait for."""
             looking = looking or Pass(clock)  # the site is still settling, so each repeat looks anew
             with looking.open():
-                findings = self._new(_found(check, ask(questions[check], observer)))
+                findings = self._new(_findings_of(check, ask(questions[check], observer)))
             answers[check] = findings
             has_failure = any(finding.counts for finding in findings)
             if has_failure or (findings and not deadline_for_warnings.expired()):
@@ -193,17 +201,17 @@ class RepeatedChecks:
                 wait_until(condition, deadline.remaining(), observer, every=EVERY)
         return answers
 
-    def _new(self, found: list[Finding]) -> list[Finding]:
-        """Return what the checks didn't find before the first fault, at the site's levels.
+    def _new(self, findings: list[Finding]) -> list[Finding]:
+        """Return the findings that weren't there before the first fault, at the site's levels.
 
-        A site that a test has made unsafe came back broken.
+        The level "unsafe" becomes "fail": a site that a test has made unsafe came back broken.
         """
         new = []
-        for finding in self._levels.of(found):
+        for finding in self._levels.of(findings):
             if _identity(finding) in self._known:
                 continue
             new.append(replace(finding, level="fail", verdict="rejected") if finding.level == "unsafe" else finding)
-        return self._levels.of(new)
+        return self._levels.of(new)  # the site may have lowered one that has just become "fail"
 
     def _boot_ids(self) -> dict[str, str | None]:
         """Return the nodes' boot ids as they were seen last. Every snapshot reads them."""
@@ -236,18 +244,18 @@ def _question(check: Check, nodes: Nodes) -> Ask:
     return lambda observer: ask_nodes(observer, nodes)
 
 
-def _found(check: Check, answer: Answer) -> list[Finding]:
+def _findings_of(check: Check, answer: Answer) -> list[Finding]:
     return [] if answer.verdict == "not_there" else list(answer.found(check.code, check.title))
 
 
 def _together(answers: Mapping[Check, list[Finding]], since: str) -> Answer:
-    """Return one answer with the findings of all these checks, each marked as new."""
+    """Return one answer with the findings of all these checks, each marked as new ``since`` that event."""
     by_title = {}
     findings = []
-    for check, found in answers.items():
-        if any(finding.verdict == "rejected" for finding in found):
-            by_title[f"no longer true: {check.title}"] = no(in_words(found))
-        elif found:
-            by_title[check.title] = cant_tell(in_words(found))
-        findings += [finding.noting(f"new since {since}") for finding in found]
+    for check, of_check in answers.items():
+        if any(finding.verdict == "rejected" for finding in of_check):
+            by_title[f"no longer true: {check.title}"] = no(in_words(of_check))
+        elif of_check:
+            by_title[check.title] = cant_tell(in_words(of_check))
+        findings += [finding.noting(f"new since {since}") for finding in of_check]
     return replace(together(by_title, f"{len(answers)} readiness checks pass again"), findings=tuple(findings))

@@ -47,6 +47,7 @@ def _versions(observer: Observer, nodes: Nodes) -> Answer:
     alike = same_version(compared).ask(observer)
     if alike.verdict != "yes":
         return alike
+    # the run may have read the packages when it began
     if unequal := _unequal_packages(observer.found_software or compared.each(software.installed)):
         return no("; ".join(unequal))
     if not site.expected_version:
@@ -107,10 +108,10 @@ def _processors(observer: Observer) -> Answer:
 
     Source: PVE Administration Guide, "CPU Type": ``host`` is for nodes with the same processors.
     """
-    return wherever_allowed(observer, lambda may: _alike(observer, may))
+    return wherever_allowed(observer, lambda may: _compare_cpus(observer, may))
 
 
-def _alike(observer: Observer, may: Places) -> Answer:
+def _compare_cpus(observer: Observer, may: Places) -> Answer:
     """Compare the CPU features of each guest's node with those of every other node that it ``may`` run on."""
     site = observer.site
     features = site.nodes.each(lambda node: site.cluster.processor(node.name)[1])

@@ -80,8 +80,8 @@ def protected(observer: Observer) -> list[Guest]:
 )
 def _recent(observer: Observer) -> Answer:
     """A backup that is too old only can't tell if the storage may hide newer ones from us."""
-    listed, sids = _of_protected(observer), _protected_sids(observer)
-    now, limit = observer.site.clock.now().utc / SECOND, _own(observer).block.max_age
+    listed, sids = _newest_of_protected(observer), _protected_sids(observer)
+    now, limit = observer.site.clock.now().utc / SECOND, _backups_of_site(observer).block.max_age
     absent, why_hidden = listed.missing(sids)
     findings = [NO_BACKUP(sid) for sid in absent]
     for sid in sids:
@@ -140,21 +140,21 @@ def _whole(observer: Observer) -> Answer:
 )
 def _verified(observer: Observer) -> Answer:
     """Only a backup server verifies backups. A site that has nothing but vzdump files gets a warning."""
-    listed, sids = _of_protected(observer), _protected_sids(observer)
+    listed, sids = _newest_of_protected(observer), _protected_sids(observer)
     newest = [listed.newest[sid] for sid in sids if sid in listed.newest]
-    on_server = [backup for backup in newest if not backup.is_file]
+    on_backup_server = [backup for backup in newest if not backup.is_file]
     findings = []
-    for backup in on_server:
+    for backup in on_backup_server:
         findings += _verification(backup.sid, backup.verification)
     if findings:
         return wrong(*findings)
-    if hidden := _hidden(observer, listed):
+    if hidden := _why_hidden(observer, listed):
         return cant_tell(hidden)
     if not sids:
         return yes("no guest must be backed up")
     if not newest:
         return Answer("not_there", "there is no backup of a protected guest")
-    if not on_server:
+    if not on_backup_server:
         return wrong(UNVERIFIABLE())
     return yes(f"the newest backups of {counted(len(newest), 'guest')} were verified")
 
@@ -175,10 +175,10 @@ def _verification(sid: str, state: str | None) -> list[Finding]:
     about="backups",
 )
 def _key(observer: Observer) -> Answer:
-    site, listed = observer.site, _of_protected(observer)
+    site, listed = observer.site, _newest_of_protected(observer)
     encrypted_storages = {backup.storage for backup in listed.newest.values() if backup.key}
     if not encrypted_storages:
-        hidden = _hidden(observer, listed)
+        hidden = _why_hidden(observer, listed)
         return cant_tell(hidden) if hidden else yes("no backup is encrypted, so none needs a key")
 
     without_key = []
@@ -240,7 +240,7 @@ def outside(observer: Observer) -> Answer:
     guest_by_mac = _guests_by_mac(observer, guests)
     server_macs: set[str] = set()
     for node in site.nodes:
-        server_macs |= _neighbour(observer, node.name, server)
+        server_macs |= _macs_of(observer, node.name, server)
     host_name = server.partition(".")[0]
     inside = {sid for sid, row in guests.items() if row.name and row.name == host_name}
     inside |= {guest_by_mac[mac] for mac in server_macs if mac in guest_by_mac}
@@ -255,6 +255,7 @@ def outside(observer: Observer) -> Answer:
 
 
 def _guests_by_mac(observer: Observer, guests: Mapping[str, GuestRow]) -> Mapping[str, str]:
+    """Return MAC address → the guest that has it, for the guests on online nodes."""
     site = observer.site
     online = site.cluster.membership().online
     # a removed node may have left its guests' files behind (/etc/pve/nodes), and no node answers for them
@@ -262,7 +263,7 @@ def _guests_by_mac(observer: Observer, guests: Mapping[str, GuestRow]) -> Mappin
     return site.cluster.guest_identities(lambda: site.clock.deadline(READ), reachable)
 
 
-def _neighbour(observer: Observer, node: str, server: str) -> set[str]:
+def _macs_of(observer: Observer, node: str, server: str) -> set[str]:
     """Return the MAC addresses that the node's network has for the server (ip-neighbour(8))."""
     try:
         ip_address(server)
@@ -281,17 +282,17 @@ def _protected_sids(observer: Observer) -> list[str]:
     return [guest.sid for guest in protected(observer)]
 
 
-def _of_protected(observer: Observer) -> Listed:
+def _newest_of_protected(observer: Observer) -> Listed:
     return newest_backups(observer.site, _protected_sids(observer))
 
 
-def _own(observer: Observer) -> Backups:
+def _backups_of_site(observer: Observer) -> Backups:
     if observer.site.backups is None:
         raise SiteError("the inventory has no block backup")
     return observer.site.backups
 
 
-def _hidden(observer: Observer, seen: Listed) -> str:
+def _why_hidden(observer: Observer, seen: Listed) -> str:
     """Return why some protected guests may have backups that aren't listed; empty if none can."""
     _, why = seen.missing(_protected_sids(observer))
     return why
@@ -313,11 +314,12 @@ def server_agrees(observer: Observer) -> Answer:
         return cant_tell("the inventory doesn't say how to reach the backup server; add backup.pbs")
     if AUDIT not in site.pbs.rights():
         return cant_tell(f"our token has no {AUDIT} there, so the server lists only the token's own backups")
-    backups, sids = _own(observer), _protected_sids(observer)
+    backups, sids = _backups_of_site(observer), _protected_sids(observer)
+    # PVE's view; ``snapshots`` has the backup server's own
     listed = listed_on(site, backups, sids)
     our_user = backups.storage().get("username", "")
     snapshots = {(snapshot.sid, snapshot.taken): snapshot for snapshot in site.pbs.snapshots()}
-    absent, why_hidden = _of_protected(observer).missing(sids)
+    absent, why_hidden = _newest_of_protected(observer).missing(sids)
 
     findings = [NO_BACKUP(sid) for sid in absent]
     newest = [listed.newest[sid] for sid in sids if sid in listed.newest]

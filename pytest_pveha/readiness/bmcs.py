@@ -51,7 +51,7 @@ def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
             silent.append(bmcs_respond.code.unknown(str(state), name))
         elif isinstance(state, SiteError):
             silent.append(bmcs_respond.code(name, str(state)))
-        elif not isinstance(bmcs[name], PowerOnly):
+        elif not isinstance(bmcs[name], PowerOnly):  # only a BMC's own protocol is timed, not a fence agent
             seconds = (state.answered_at.mono - state.asked_at.mono) / SECOND
             if seconds > USUAL:
                 slow.append(SLOW(name, f"one request took more than {USUAL:.0f} s"))
@@ -59,9 +59,9 @@ def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
 
 
 def without_dead_man(observer: Observer, nodes: Nodes) -> list[Finding]:
-    """Return a warning for each agent that switches one of these nodes, and that none of the other nodes has.
+    """Return a warning for each fence agent that switches one of these nodes, and that no other node has installed.
 
-    Their dead-man timers need the agent to switch the node on.
+    The other nodes' undo timers need the agent to switch the node on again.
     """
     nodes_by_agent: dict[str, list[str]] = {}
     for node in nodes:

@@ -43,10 +43,10 @@ SINGLE = define(
 )
 def _lost_links(observer: Observer) -> Answer:
     """Each bond monitors its links, and all its members have a link."""
-    lost, unmonitored, single, there = [], [], [], []
+    lost, unmonitored, single, seen = [], [], [], []
     for node, node_bonds in observer.site.nodes.each(bonds.bonds).items():
         for bond in node_bonds:
-            there.append(f"{node}: {bond.name} ({', '.join(member.name for member in bond.members)})")
+            seen.append(f"{node}: {bond.name} ({', '.join(member.name for member in bond.members)})")
             if not bond.watched:
                 unmonitored.append((node, f"the MII and ARP intervals of {bond.name} are 0"))
             if not bond.partner:
@@ -56,8 +56,8 @@ def _lost_links(observer: Observer) -> Answer:
                     lost.append((node, f"{member.name} of {bond.name} has {why}"))
             if len(bond.members) < 2:
                 single.append((node, bond.name))
-    found = by_subject(_lost_links.code, lost) + by_subject(UNMONITORED, unmonitored) + by_subject(SINGLE, single)
-    return unless(found, yes("; ".join(there) or "no node has a bond"))
+    findings = by_subject(_lost_links.code, lost) + by_subject(UNMONITORED, unmonitored) + by_subject(SINGLE, single)
+    return unless(findings, yes("; ".join(seen) or "no node has a bond"))
 
 
 @check_of_nodes(
@@ -73,28 +73,28 @@ def _partners(observer: Observer, nodes: Nodes) -> Answer:
     """Each bond with LACP notices a silent partner before corosync forms a membership without the node."""
     ring = corosync.ring(observer.site.cluster)
     limit = ring.token + ring.consensus
-    late, negotiated, others = [], [], []
+    late, in_time, without_lacp = [], [], []
     for node, node_bonds in nodes.each(bonds.bonds).items():
         for bond in node_bonds:
-            noticed = bonds.NOTICED.get(bond.rate)
+            seconds_to_notice = bonds.NOTICED.get(bond.rate)
             if not bond.lacp:
-                others.append(f"{node}: {bond.name}")
-            elif noticed is None:
+                without_lacp.append(f"{node}: {bond.name}")
+            elif seconds_to_notice is None:
                 return cant_tell(f"{node}: {bond.name} asks at rate {bond.rate!r}, which we do not know")
-            elif noticed >= limit:
+            elif seconds_to_notice >= limit:
                 why = (
-                    f"{bond.name} (rate {bond.rate}) needs {noticed:g} s, but corosync drops a node after "
+                    f"{bond.name} (rate {bond.rate}) needs {seconds_to_notice:g} s, but corosync drops a node after "
                     f"{limit:.1f} s, and a node without quorum resets itself after {FENCED:g} s"
                 )
                 late.append((node, why))
             else:
-                negotiated.append(f"{node}: {bond.name}")
+                in_time.append(f"{node}: {bond.name}")
     if late:
         return wrong(*by_subject(_partners.code, late))
-    if not negotiated:
-        return yes(f"no bond negotiates ({bonds.LACP}); others: {', '.join(others) or 'none'}")
+    if not in_time:
+        return yes(f"no bond negotiates ({bonds.LACP}); others: {', '.join(without_lacp) or 'none'}")
     fast = bonds.NOTICED["fast"]
-    return yes(f"{'; '.join(negotiated)}: missed after {fast:g} s, and corosync waits {limit:.1f} s")
+    return yes(f"{'; '.join(in_time)}: missed after {fast:g} s, and corosync waits {limit:.1f} s")
 
 
 # Copies of the first release's suites import this name.

@@ -74,16 +74,16 @@ def comes_back(observer: Observer, nodes: Nodes) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    wrong = []
-    for name, (other_network, lost) in nodes.each(boot.pending).items():
-        if other_network:
-            wrong.append(comes_back.code(name, f"{boot.NETWORK}.new is pending"))
-        if lost:
-            wrong.append(MISSING_DISK(name, mounts=list(lost)))
+    findings = []
+    for name, (has_pending_network, missing_mounts) in nodes.each(boot.pending).items():
+        if has_pending_network:
+            findings.append(comes_back.code(name, f"{boot.NETWORK}.new is pending"))
+        if missing_mounts:
+            findings.append(MISSING_DISK(name, mounts=list(missing_mounts)))
     for name, volumes in nodes.each(boot.locked_volumes).items():
         if volumes:
-            wrong.append(PASSPHRASE(name, volumes=volumes))
-    return unless(wrong, yes("no network change is pending, and no disk is missing"))
+            findings.append(PASSPHRASE(name, volumes=volumes))
+    return unless(findings, yes("no network change is pending, and no disk is missing"))
 
 
 def _of_each_node(
@@ -93,7 +93,7 @@ def _of_each_node(
     otherwise: str,
     patience: float = ASKED,
 ) -> Answer:
-    """Return what ``ask`` finds on the nodes; yes if that is nothing."""
+    """Ask each node, within ``patience`` seconds. Return the findings, or else yes with the text ``otherwise``."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
@@ -143,11 +143,11 @@ def finds_cards(observer: Observer, nodes: Nodes) -> Answer:
     """NICs are named anew at each boot, and a newer systemd, kernel or firmware gives some of them other names."""
 
     def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:
-        coming = lost_cards(node, deadline)
-        yield from by_subject(SET_BY_HAND, [(node.name, nic) for nic in coming.by_hand])
-        yield from by_subject(finds_cards.code, [(node.name, nic) for nic in coming.lost])
-        if coming.uncertain:
-            yield UNKNOWN_NAME(node.name, nics=coming.uncertain)
+        next_boot = lost_cards(node, deadline)
+        yield from by_subject(SET_BY_HAND, [(node.name, nic) for nic in next_boot.by_hand])
+        yield from by_subject(finds_cards.code, [(node.name, nic) for nic in next_boot.lost])
+        if next_boot.uncertain:
+            yield UNKNOWN_NAME(node.name, nics=next_boot.uncertain)
 
     return _of_each_node(observer, nodes, lost, "every NIC that a network needs keeps its name")
 

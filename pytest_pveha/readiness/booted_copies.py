@@ -92,6 +92,7 @@ class _BootWatch:
             Seen(name, None, value, began, self._observer.site.clock.now().mono, "api").write_to(self._observer.write)
 
     def _ask(self, observer: Observer) -> Answer:
+        """Read and keep the system's state. Answer yes once it has booted, no while it may yet, and never otherwise."""
         try:
             self.state = _state(observer, self.inside)
         except (CannotRun, AuthRefused) as error:
@@ -131,7 +132,7 @@ def await_restart(observer: Observer, sid: str, node: str) -> None:
 
 
 def await_boot(observer: Observer, copy: RestoredCopy) -> Boot:
-    """Wait until the copy of another site's guest has booted, and read its failed units. It has no original here."""
+    """Wait for a copy's boot on a standby. Return how it ended, with a finding for failed units or an unseen end."""
     sid, watch = copy.of.sid, _BootWatch(observer, copy.sid, copy.node)
     saw = watch.wait(f"the copy of {sid}", copy.patience)
     if watch.is_forbidden:

@@ -66,6 +66,7 @@ def _without_memory(cluster: ClusterState, nodes: Collection[str]) -> list[str]:
 
 
 def _findings(outcome: GuestOutcome) -> Iterator[Finding]:
+    """Yield what is wrong with a guest's predicted failover: too little memory, tight memory, or no node at all."""
     if outcome.fate == "no-memory":
         yield capacity.code(outcome.sid, outcome.why, node=outcome.home)
     elif outcome.overcommits:
@@ -75,6 +76,7 @@ def _findings(outcome: GuestOutcome) -> Iterator[Finding]:
 
 
 def _no_failover(outcome: GuestOutcome) -> Finding:
+    """Return the warning that HA has no node for the guest. It says "may" if the prediction isn't certain."""
     finding = NO_FAILOVER(outcome.sid, node=outcome.home)
     if outcome.certain:
         return finding

@@ -200,16 +200,17 @@ def _copies(observer: Observer) -> Answer:
 
 def _risk(pool: Pool) -> str:
     """Say what is wrong with a pool that accepts writes without redundancy, and what helps."""
-    safe, spare = pool.needed + 1, pool.size - pool.needed
-    raise_it = f"`ceph osd pool set {pool.name} min_size {safe}`"
+    # ``needed`` copies or chunks suffice to read the data
+    safe_min, spare_copies = pool.needed + 1, pool.size - pool.needed
+    command = f"`ceph osd pool set {pool.name} min_size {safe_min}`"
     if not pool.erasure:
-        more = f"`ceph osd pool set {pool.name} size 3` and " if spare < 2 else ""
-        return f"{pool.name}: size {pool.size}, min_size {pool.min_size}; run {more}{raise_it}"
-    what = f"{pool.name} is erasure-coded {pool.needed}+{spare} with min_size {pool.min_size}"
-    if spare >= 2:
-        return f"{what}, so it accepts writes with no chunk to spare; run {raise_it}"
+        raise_size = f"`ceph osd pool set {pool.name} size 3` and " if spare_copies < 2 else ""
+        return f"{pool.name}: size {pool.size}, min_size {pool.min_size}; run {raise_size}{command}"
+    what = f"{pool.name} is erasure-coded {pool.needed}+{spare_copies} with min_size {pool.min_size}"
+    if spare_copies >= 2:
+        return f"{what}, so it accepts writes with no chunk to spare; run {command}"
     return (
-        f"{what}: after one failure it accepts writes with no chunk to spare, and with min_size {safe} one failure "
+        f"{what}: after one failure it accepts writes with no chunk to spare, and with min_size {safe_min} one failure "
         f"would stop it. A pool's profile can't be changed, so move its data to a pool with at least 2 coding chunks "
         f"({pool.needed}+2 needs {pool.needed + 2} failure domains) or with 3 replicas"
     )
@@ -329,14 +330,14 @@ def _room(observer: Observer) -> Answer:
     if not shares:
         return cant_tell("Ceph doesn't report how full its OSDs are")
     fullest = max(shares)
-    words = f"the fullest OSD is at {fullest:.0%}"
+    summary = f"the fullest OSD is at {fullest:.0%}"
     after_loss = {domain.name: without(maps, domain.osds).fullest for domain in _largest(maps)}
     if after_loss:
         worst = max(after_loss, key=lambda name: after_loss[name])
-        words += f", and at {after_loss[worst]:.0%} without {worst}"
+        summary += f", and at {after_loss[worst]:.0%} without {worst}"
         fullest = max(fullest, after_loss[worst])
     limit = maps.osd_map.nearfull
-    return no(f"{words}: not below {limit:.0%}") if fullest >= limit else yes(words)
+    return no(f"{summary}: not below {limit:.0%}") if fullest >= limit else yes(summary)
 
 
 class _Domain(NamedTuple):
@@ -446,7 +447,7 @@ def failure_domain(inventory: InventoryFile) -> Check:
 
 
 def _survives_loss_of(observer: Observer, kind: str) -> Answer:
-    """Return whether every pool serves on without any one failure domain of that kind, by where its copies are now."""
+    """Return whether every pool keeps serving after the loss of any one host, room or other domain of that ``kind``."""
     maps = ceph_map.read(observer)
     domains = maps.domains(kind)
     if not domains and kind == "room":  # CRUSH may call the inventory's rooms datacenters
@@ -463,6 +464,7 @@ def _survives_loss_of(observer: Observer, kind: str) -> Answer:
         if not fatal_loss:
             continue
         lacks_copies = any(pg.pool == pool.id and "undersized" in pg.state for pg in maps.pgs)
+        # the rule is right, so the present outage alone may explain it
         if rule.failure_domain == kind and lacks_copies and osds_are_down:
             doubt = f"pool {pool.name} has a rule by {kind}, but lacks copies while OSDs are down"
         else:
@@ -485,7 +487,7 @@ def _rooms_by_inventory(observer: Observer, maps: CephMap) -> dict[str, frozense
 
 
 def _fatal_loss(maps: CephMap, pool: Pool, kind: str, domains: Mapping[str, frozenset[int]]) -> str:
-    """Return in words whose loss alone would stop that pool; empty if no single loss would."""
+    """Return a sentence on the first domain whose loss would stop the pool; empty if it survives the loss of each."""
     if not domains:
         return f"no OSD stands in a {kind}"
     for name, osds in domains.items():
@@ -511,6 +513,7 @@ def _networks_apart(observer: Observer, inventory: InventoryFile) -> Answer:
     if not osds:
         return cant_tell("Ceph lists no addresses of OSDs")
     findings = []
+    # ``back`` is its address in the cluster network
     if with_one_address := sorted(f"osd.{osd.id}" for osd in osds if osd.public == osd.back):
         details = f"{', '.join(with_one_address)} use one address for clients and for each other"
         findings.append(ONE_NETWORK("", details))

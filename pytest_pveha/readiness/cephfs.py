@@ -33,9 +33,11 @@ def standby_mds(observer: Observer) -> Answer:
         # A standby can take over any rank; one in standby-replay only the rank that it follows (Ceph's documentation,
         # "CephFS: Terminology" and "Configuring standby-replay").
         elsewhere = [mds for mds in up if mds.host != host]
-        followed = {mds.serves for mds in elsewhere if mds.state == _FOLLOWING}
+        followed_ranks = {mds.serves for mds in elsewhere if mds.state == _FOLLOWING}
         standbys = sum(mds.state == _STANDBY for mds in elsewhere)
-        lost = [mds.name for mds in active if mds.host == host and mds.serves not in followed]
-        if len(lost) > standbys:
-            findings.append(standby_mds.code(host, f"active there: {', '.join(lost)}; standby elsewhere: {standbys}"))
+        need_a_standby = [mds.name for mds in active if mds.host == host and mds.serves not in followed_ranks]
+        if len(need_a_standby) > standbys:
+            findings.append(
+                standby_mds.code(host, f"active there: {', '.join(need_a_standby)}; standby elsewhere: {standbys}")
+            )
     return unless(findings, yes(f"{len(active)} active, {len(up) - len(active)} standby"))

@@ -25,11 +25,11 @@ def checks_about(part: str) -> tuple[Check, ...]:
     checks = REGISTERED[part]
     numbers = {name: number for number, name in enumerate(checks)}
 
-    def place(check: Check) -> list[tuple[str, int]]:
-        before = place(checks[check.after]) if check.after else []
-        return [*before, (check.ask.__module__, numbers[check.name])]
+    def sort_key(check: Check) -> list[tuple[str, int]]:
+        key_of_predecessor = sort_key(checks[check.after]) if check.after else []
+        return [*key_of_predecessor, (check.ask.__module__, numbers[check.name])]
 
-    return tuple(sorted(checks.values(), key=place))
+    return tuple(sorted(checks.values(), key=sort_key))
 
 
 if not TYPE_CHECKING:

@@ -112,12 +112,12 @@ def _cluster_is_named(observer: Observer) -> Answer:
     view = observer.look()
     if view.membership is None:
         return view.unseen()
-    there, named = set(view.membership.online), set(observer.site.nodes.names)
-    if there != named:
-        extra = ", ".join(sorted(there - named)) or "none"
-        lacking = ", ".join(sorted(named - there)) or "none"
+    in_cluster, in_inventory = set(view.membership.online), set(observer.site.nodes.names)
+    if in_cluster != in_inventory:
+        extra = ", ".join(sorted(in_cluster - in_inventory)) or "none"
+        lacking = ", ".join(sorted(in_inventory - in_cluster)) or "none"
         return no(f"nodes only on the site: {extra}; only in the inventory: {lacking}")
-    return yes(f"{view.membership.cluster}: {', '.join(sorted(there))}")
+    return yes(f"{view.membership.cluster}: {', '.join(sorted(in_cluster))}")
 
 
 @check(
@@ -131,16 +131,16 @@ def _cluster_is_named(observer: Observer) -> Answer:
 def _themselves(observer: Observer) -> Answer:
     """An address may lead to another machine by now: reassigned, forwarded elsewhere, or a clone."""
     nodes = observer.site.nodes
-    others = []
+    wrong_machines = []
     for name, host_name in nodes.each(lambda node: node.host_name()).items():
         if host_name.lower() != name.lower():
-            others.append(f"at the SSH address of {name} is a machine that calls itself {host_name[:60]}")
-    if others:  # the intended nodes didn't answer
-        return cant_tell("; ".join(others))
-    machines: dict[str, list[str]] = {}
+            wrong_machines.append(f"at the SSH address of {name} is a machine that calls itself {host_name[:60]}")
+    if wrong_machines:  # the intended nodes didn't answer
+        return cant_tell("; ".join(wrong_machines))
+    nodes_by_machine_id: dict[str, list[str]] = {}
     for name, machine in nodes.each(lambda node: node.machine_id()).items():
-        machines.setdefault(machine, []).append(name)
-    cloned = [CLONED(nodes=names) for names in machines.values() if len(names) > 1]
+        nodes_by_machine_id.setdefault(machine, []).append(name)
+    cloned = [CLONED(nodes=names) for names in nodes_by_machine_id.values() if len(names) > 1]
     return unless(cloned, yes("each has its own name and machine id"))
 
 
@@ -211,8 +211,8 @@ def _master(observer: Observer) -> Answer:
         return no(f"the CRM master is {manager.master or '(none)'}, and HA calls it {state or 'nothing'}")
     if manager.silence <= FRESH:
         return yes(f"master {manager.master}")
-    if clock := wrong_clock(observer, manager, manager.master):
-        return cant_tell(clock)
+    if clock_trouble := wrong_clock(observer, manager, manager.master):
+        return cant_tell(clock_trouble)
     return no(f"the CRM master {manager.master} hasn't written its status for {manager.silence:.0f} s by our clock")
 
 
@@ -261,11 +261,11 @@ def _lrms(observer: Observer) -> Answer:
 
 
 def _lrm_works(observer: Observer, manager: Manager, name: str) -> Answer:
-    """Return whether one node's LRM works. An old timestamp can't tell if the node's clock is wrong."""
+    """Return whether one node's LRM works; "can't tell" if a wrong clock may explain its old timestamp."""
     lrm = manager.lrms.get(name)
     if lrm is None:
         return no(f"{name} unknown")
-    is_active_or_idle = lrm.guarded or lrm.state == "wait_for_agent_lock"
+    is_active_or_idle = lrm.guarded or lrm.state == "wait_for_agent_lock"  # ``guarded``: it holds its lock and watchdog
     if not is_active_or_idle or lrm.mode != "active":
         return no(f"{name} in mode {lrm.mode}, state {lrm.state}")
     has_guests = any(service.node == name and service.state == "started" for service in manager.services.values())
@@ -277,8 +277,8 @@ def _lrm_works(observer: Observer, manager: Manager, name: str) -> Answer:
     if manager.silence > FRESH:
         return yes("")  # timestamps can't be compared with those of a silent master, and the caller says so
     if not manager.fresh(name):
-        if clock := wrong_clock(observer, manager, name):
-            return cant_tell(clock)
+        if clock_trouble := wrong_clock(observer, manager, name):
+            return cant_tell(clock_trouble)
         age = manager.timestamp - lrm.timestamp
         return no(f"{name} silent for {age} s" if age > 0 else f"{name} stamps {-age} s ahead of the master")
     if has_guests and not lrm.guarded:  # after a fence, another node holds its lock for two minutes
@@ -316,10 +316,10 @@ def _unmoved(observer: Observer) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    set_to = site.cluster.options(site.clock.deadline(READ), "crs").get("crs", {})
-    if not isinstance(set_to, dict):
-        return cant_tell(f"the datacenter's option crs is {set_to!r}")
-    if set_to.get("ha-auto-rebalance", "0") != "0" and set_to.get("ha", "basic") != "basic":
+    scheduling = site.cluster.options(site.clock.deadline(READ), "crs").get("crs", {})
+    if not isinstance(scheduling, dict):
+        return cant_tell(f"the datacenter's option crs is {scheduling!r}")
+    if scheduling.get("ha-auto-rebalance", "0") != "0" and scheduling.get("ha", "basic") != "basic":
         return no("ha-auto-rebalance is on")
     return yes("HA only moves guests after a failure or on request")
 
@@ -345,6 +345,7 @@ def _services(observer: Observer) -> Answer:
     states = _troubled_states(observer, view.manager)
     # a lock that outlived its task keeps HA from starting or moving the guest for ever
     locks = {sid: row.lock for sid, row in site.cluster.guests().items()} if states else {}
+    # a resource that the manager hasn't picked up yet isn't protected either
     for sid, wanted_state in wanted.items():
         if wanted_state != "ignored" and sid not in services:
             states[sid] = "queued"
@@ -362,7 +363,7 @@ def _troubled_states(observer: Observer, manager: Manager) -> dict[str, str]:
     states = {sid: service.state for sid, service in sorted(manager.services.items()) if service.state not in _HEALTHY}
     on_their_way = {sid for sid, state in states.items() if state in _ON_ITS_WAY}
     if on_their_way:
-        for sid in on_their_way.intersection(_at_work(observer)):
+        for sid in on_their_way.intersection(_busy_guests(observer)):
             del states[sid]
     return states
 
@@ -380,10 +381,10 @@ def _unmanaged(observer: Observer, wanted: Mapping[str, str]) -> Iterator[Findin
             yield NO_SUCH_GUEST(sid)
 
 
-def _at_work(observer: Observer) -> dict[str, str]:
-    """Return the guests that a task starts, stops or moves, each with the task's type. A migration outranks others.
+def _busy_guests(observer: Observer) -> dict[str, str]:
+    """Return guest → the type of the task that starts, stops or moves it now. A migration outranks other tasks.
 
-    A service that waits for one of its node's few workers counts too, with an empty type.
+    A guest whose service still waits for one of its node's few HA workers has an empty type.
     """
     cluster = observer.site.cluster
     tasks = _current_tasks(observer) if cluster.proxmox else []
@@ -417,7 +418,7 @@ def _current_tasks(observer: Observer) -> list[PveTask]:
 
 
 def _works_on(task: PveTask, guest: GuestRow) -> bool:
-    """A backup of several guests names none, and locks the one that it works on."""
+    """Return whether the task works on the guest. A backup of several names none, but locks the one that it is at."""
     if not task.is_about(GuestId.of(guest.sid).number):
         return False
     return bool(task.id) or (bool(guest.lock) and guest.node == task.node)
@@ -445,7 +446,7 @@ def _processes(observer: Observer) -> Answer:
 
     busy: dict[str, str] = {}
     with suppress(SiteError):  # what was seen stands
-        busy = _at_work(observer)
+        busy = _busy_guests(observer)
     findings = []
     for sid in twice:
         # the target of a live migration has a process that waits for the VM's memory
@@ -539,7 +540,7 @@ def _answering(observer: Observer) -> Answer:
         probed = [guest for guest in (*started, *observer.site.without_ha) if guest.probes or guest.asked_slowly]
         return yes(counted(len(probed), "guest responds", "guests respond"))
 
-    busy = _at_work(observer)
+    busy = _busy_guests(observer)
     findings = []
     for finding in silent:
         sid = finding.subject
@@ -660,19 +661,19 @@ def brought_home(observer: Observer) -> Answer:
 )
 def _clocks(observer: Observer) -> Answer:
     """If the nodes agree with each other, this machine's clock may be the wrong one."""
-    off, unsure = [], []
+    wrong_clocks, too_slow_to_tell = [], []
     offsets = observer.site.nodes.each(lambda node: node.clock_offset())
     for name, offset in offsets.items():
         # a difference beyond the error of measurement is real
         if abs(offset.offset) - offset.error > CLOCK:
-            off.append(f"{name} differs by {abs(offset.offset) - offset.error:.1f} s")
+            wrong_clocks.append(f"{name} differs by {abs(offset.offset) - offset.error:.1f} s")
         elif offset.error > CLOCK:
-            unsure.append(f"{name} took {2 * offset.error:.1f} s to respond")
-    if off:
+            too_slow_to_tell.append(f"{name} took {2 * offset.error:.1f} s to respond")
+    if wrong_clocks:
         most_ahead = max(clock.offset - clock.error for clock in offsets.values())
         most_behind = min(clock.offset + clock.error for clock in offsets.values())
         nodes_disagree = most_ahead - most_behind > CLOCK
-        return no("; ".join(off)) if nodes_disagree else wrong(OUR_CLOCK("", "; ".join(off)))
-    if unsure:
-        return cant_tell("; ".join(unsure))
+        return no("; ".join(wrong_clocks)) if nodes_disagree else wrong(OUR_CLOCK("", "; ".join(wrong_clocks)))
+    if too_slow_to_tell:
+        return cant_tell("; ".join(too_slow_to_tell))
     return yes(f"within {CLOCK:g} s of ours")

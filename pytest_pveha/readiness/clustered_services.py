@@ -60,7 +60,7 @@ def _apart(observer: Observer) -> Answer:
 
 
 def _silent_members(observer: Observer) -> set[str]:
-    """Return the services' members without HA that don't respond. One under HA refuses all faults anyway."""
+    """Return the services' members without HA that don't respond. A silent HA guest has a check of its own."""
     site = observer.site
     members: set[str] = set()
     for service in site.services:
@@ -77,10 +77,10 @@ def _vital_nodes(service: ClusteredService, working: Mapping[str, str]) -> Itera
         working: each guest that works, with its node.
     """
     up = [sid for sid in service.members if sid in working]
-    down = "".join(f"; {sid} is down" for sid in service.members if sid not in working)
+    down_remark = "".join(f"; {sid} is down" for sid in service.members if sid not in working)
     for node in sorted({working[sid] for sid in up}):
-        carried = [sid for sid in up if working[sid] == node]
-        left = len(up) - len(carried)
+        on_node = [sid for sid in up if working[sid] == node]
+        left = len(up) - len(on_node)
         if left < service.needs:
-            saw = f"{left} of {len(service.members)} members would be left, and it needs {service.needs}{down}"
-            yield _apart.code(node, saw, service=service.subject, carried=carried)
+            saw = f"{left} of {len(service.members)} members would be left, and it needs {service.needs}{down_remark}"
+            yield _apart.code(node, saw, service=service.subject, carried=on_node)

@@ -67,12 +67,13 @@ def untouched(copy: RestoredCopy) -> Check:
         now = original(observer, copy.of)
         if (now.node, now.process) == (before.node, before.process):
             return yes(f"{sid} has the same process")
-        first = min(_starts_and_ends(observer, copy), key=lambda task: task.begin, default=None)
-        if first is not None and first.type not in STARTS:
-            return yes(f"{sid} has another process, which its task {first.type} explains")
+        # the first task tells how the old process ended: a start without a stop before it follows a crash
+        first_task = min(_starts_and_ends(observer, copy), key=lambda task: task.begin, default=None)
+        if first_task is not None and first_task.type not in STARTS:
+            return yes(f"{sid} has another process, which its task {first_task.type} explains")
         if _may_have_been_backed_up(observer, copy, before.node):
             return cant_tell(f"{sid} has another process, but a backup in mode `stop` may have caused that")
-        if first is None and now.node == before.node and GuestId.of(sid).is_container:
+        if first_task is None and now.node == before.node and GuestId.of(sid).is_container:
             return yes(f"{sid} has rebooted itself")  # only that needs no task
         return no(f"the process of {sid} ended on {before.node}, and no task asked for that")
 
@@ -80,7 +81,7 @@ def untouched(copy: RestoredCopy) -> Check:
 
 
 def _starts_and_ends(observer: Observer, copy: RestoredCopy) -> list[PveTask]:
-    """Return the tasks and power-offs that have started or ended a process of the original on its former node."""
+    """Return the tasks and power-offs that started or stopped the original on its former node during the restore."""
     site, sid, before = observer.site, copy.of.sid, copy.original
     now, since = site.clock.now().utc / SECOND, int(before.seen) * SECOND
     tasks = []
@@ -126,7 +127,7 @@ def same_content(copy: RestoredCopy) -> Check:
 
 
 def _same_system_files(clock: Clock, guest: Inside, restored: Inside, *, windows: bool) -> Answer:
-    """Return yes if most of the guest's system files are the same in its copy.
+    """Return yes if most of the guest's system files are the same in its copy; else "not_there", which decides nothing.
 
     The site didn't choose these files, and they may have changed since the backup. So a difference proves nothing.
     """

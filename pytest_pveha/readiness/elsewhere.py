@@ -34,7 +34,7 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
     homes = view.manager.homes(site.guests.sids)
     site_needs = Needs(site)
     hardware = site.cluster.hardware_of(homes)
-    nodes.answering(guest_process.links)  # all at once, into the pass
+    nodes.answering(guest_process.links)  # reads all nodes at once; the pass caches that for ``troubles``
     unseen, left_to_hooks = [], []
     for sid in homes:
         for kind, mapping in site_needs.hidden_mappings(hardware[sid]):

@@ -69,7 +69,7 @@ def pages_and_mtu(observer: Observer) -> Answer:
         for guest in guests:
             allowed = allowed_nodes(may, guest.sid, site.nodes.names) | {guest.node}
             nodes = [name for name in site.nodes.names if name in allowed]
-            findings += _pages(guest, hardware[guest.sid].huge_pages, nodes, facts)
+            findings += _huge_page_findings(guest, hardware[guest.sid].huge_pages, nodes, facts)
             for bridge, mtu in sorted(hardware[guest.sid].mtus):
                 mtus = facts.mtus(bridge, nodes)
                 inherits_mtu = not mtu
@@ -106,7 +106,7 @@ class _NodeFacts:
         return {node: mtu for node, mtu in mtus.items() if mtu}
 
 
-def _pages(guest: GuestRow, wanted: str, nodes: Collection[str], facts: _NodeFacts) -> Iterator[Finding]:
+def _huge_page_findings(guest: GuestRow, wanted: str, nodes: Collection[str], facts: _NodeFacts) -> Iterator[Finding]:
     """Yield a finding if nodes lack the guest's size of huge pages, and one if they have too few large ones reserved.
 
     Proxmox VE takes pages that aren't reserved from free memory. A node that has run for a while rarely has whole
@@ -124,7 +124,7 @@ def _pages(guest: GuestRow, wanted: str, nodes: Collection[str], facts: _NodeFac
         yield NO_HUGE_PAGES(guest.sid, nodes=lacking, size=size)
 
     large_pages, remainder = divmod(guest.memory, LARGE * 2**20)
-    if wanted == str(SMALL) or remainder:
+    if wanted == str(SMALL) or remainder:  # the guest uses no large pages
         return
     free = facts.free_pages(LARGE, [name for name in nodes if name != guest.node])
     if too_few := [name for name, count in free.items() if count < large_pages]:

@@ -89,7 +89,7 @@ def command_check(copy: RestoredCopy) -> Check:
             return cant_tell(f"`{program}` was not run, because {copy.sid} isn't isolated: {'; '.join(trouble)}")
         title = f"the application works in the copy of {copy.of.sid}"
         answer = soon(observer, title, succeeds, copy.patience)
-        return forbidden(copy.of.sid) if is_forbidden else _found(COMMAND_FAILED, copy, answer)
+        return forbidden(copy.of.sid) if is_forbidden else _with_finding(COMMAND_FAILED, copy, answer)
 
     return Check.of(COMMAND_FAILED, "Application restored", "The site's command succeeds in the copy", ask)
 
@@ -143,7 +143,10 @@ def _ports(copy: RestoredCopy) -> Check:
 
 
 def _comparing(code: Code, copy: RestoredCopy, compare: Callable[[Observer, Inside, Inside], Answer]) -> Ask:
-    """Return the question that compares original and copy. It decides nothing if the guest lacks the means."""
+    """Return a check's question that calls ``compare`` with the original and the copy.
+
+    If the guest can't run the programs for that, the answer is "not_there", which decides nothing.
+    """
 
     def ask(observer: Observer) -> Answer:
         site = observer.site
@@ -153,13 +156,13 @@ def _comparing(code: Code, copy: RestoredCopy, compare: Callable[[Observer, Insi
             answer = despite_freeze(site, original.sid, original.node, lambda: compare(observer, original, restored))
         except CannotRun as error:
             return Answer("not_there", f"not checked: {error}")
-        return _found(code, copy, answer)
+        return _with_finding(code, copy, answer)
 
     return ask
 
 
 def soon(observer: Observer, name: str, ask: Ask, within: float, every: float = AGAIN) -> Answer:
-    """Return yes as soon as that is the answer; otherwise the last answer within so many seconds."""
+    """Repeat ``ask`` until it says yes, for ``within`` seconds at most. Return its last answer."""
     try:
         return yes(wait_until(Condition(name, ask), within, observer, every=every).saw)
     except NotMet as error:
@@ -168,5 +171,6 @@ def soon(observer: Observer, name: str, ask: Ask, within: float, every: float = 
         return cant_tell(error.last_seen)
 
 
-def _found(code: Code, copy: RestoredCopy, answer: Answer) -> Answer:
+def _with_finding(code: Code, copy: RestoredCopy, answer: Answer) -> Answer:
+    """Return the answer. A plain no becomes a finding of that code about the original guest."""
     return wrong(code(copy.of.sid, answer.saw)) if answer.verdict == "no" else answer

@@ -53,10 +53,10 @@ def _votes(observer: Observer) -> Answer:
             shortfalls.append(f"without {room} {expected} − {of_room} = {expected - of_room} votes are left")
     if of_nodes < needed:
         shortfalls.append(f"without the quorum device {expected} − {of_device} = {of_nodes} votes are left")
-    counted = f"{', '.join(rooms)}, quorum device {of_device}"
+    summary = f"{', '.join(rooms)}, quorum device {of_device}"
     if shortfalls:
-        return no(f"{'; '.join(shortfalls)}, and {needed} of {expected} are needed ({counted})")
-    return yes(f"{counted}: of {expected} votes {needed} are needed, and each may be lost")
+        return no(f"{'; '.join(shortfalls)}, and {needed} of {expected} are needed ({summary})")
+    return yes(f"{summary}: of {expected} votes {needed} are needed, and each may be lost")
 
 
 @check(
@@ -101,18 +101,18 @@ def _arbiters(observer: Observer) -> Answer:
         return yes("the nodes run no Ceph: corosync decides alone")
     if not layout.ceph_tiebreaker:
         return wrong(UNDECLARED(what="which monitor is Ceph's tiebreaker", keys="ceph.stretch_tiebreaker"))
-    here = layout.arbiter_room
-    if not (layout.ceph_room and here):
+    corosync_room = layout.arbiter_room
+    if not (layout.ceph_room and corosync_room):
         return wrong(
             UNDECLARED(what="where the two tiebreakers are", keys="ceph.tiebreaker_room and quorum_device.room")
         )
-    what = "the quorum device" if layout.device else "corosync's tiebreaker node"
-    if layout.ceph_room != here:
+    corosync_tiebreaker = "the quorum device" if layout.device else "corosync's tiebreaker node"
+    if layout.ceph_room != corosync_room:
         return no(
-            f"mon {layout.ceph_tiebreaker} is in {layout.ceph_room}, {what} in {here}: "
+            f"mon {layout.ceph_tiebreaker} is in {layout.ceph_room}, {corosync_tiebreaker} in {corosync_room}: "
             f"if one of the two connections is cut as well, Ceph continues in one room and corosync in the other"
         )
-    return yes(f"mon {layout.ceph_tiebreaker} and {what} are both in {here}")
+    return yes(f"mon {layout.ceph_tiebreaker} and {corosync_tiebreaker} are both in {corosync_room}")
 
 
 @check(
@@ -127,24 +127,24 @@ def _arbiters(observer: Observer) -> Answer:
 def _bmcs(observer: Observer) -> Answer:
     """If the BMCs only use production's switches, fencing fails together with production."""
     layout = observer.site.layout
-    own = layout.switches.get("bmc", ())
-    if not own:
+    of_bmcs = layout.switches.get("bmc", ())
+    if not of_bmcs:
         return wrong(UNDECLARED(what="which switch the BMCs use", keys="networks.bmc.switch"))
-    carries: dict[str, list[str]] = {}
+    networks_on: dict[str, list[str]] = {}
     for network, switches in layout.switches.items():
         if network.startswith(PRODUCTION):
             for switch in switches:
-                carries.setdefault(switch, []).append(network)
-    if not carries:
+                networks_on.setdefault(switch, []).append(network)
+    if not networks_on:
         return wrong(UNDECLARED(what="which switches the production networks use", keys="networks.NAME.switch"))
-    shared = [switch for switch in own if switch in carries]
-    if len(shared) == len(own):
-        shared_networks = "; ".join(f"{switch} carries {', '.join(carries[switch])}" for switch in shared)
+    shared = [switch for switch in of_bmcs if switch in networks_on]
+    if len(shared) == len(of_bmcs):
+        shared_networks = "; ".join(f"{switch} carries {', '.join(networks_on[switch])}" for switch in shared)
         return no(
-            f"the BMCs go over {_list(own)}, {len(shared)} of {len(own)} of which production uses too "
+            f"the BMCs go over {_list(of_bmcs)}, {len(shared)} of {len(of_bmcs)} of which production uses too "
             f"({shared_networks}): if it fails, no node can be fenced by its BMC"
         )
-    return yes(f"the BMCs go over {_list(own)}, production over {_list(carries)}")
+    return yes(f"the BMCs go over {_list(of_bmcs)}, production over {_list(networks_on)}")
 
 
 @check(
@@ -158,16 +158,16 @@ def _bmcs(observer: Observer) -> Answer:
 )
 def _switches(observer: Observer) -> Answer:
     """Whichever switch is lost, corosync has a link over another one."""
-    links = {name: over for name, over in observer.site.layout.switches.items() if name.startswith("corosync")}
-    undeclared = [name for name, over in links.items() if not over] if links else ["corosync0"]
+    links = {name: switches for name, switches in observer.site.layout.switches.items() if name.startswith("corosync")}
+    undeclared = [name for name, switches in links.items() if not switches] if links else ["corosync0"]
     if undeclared:
         return wrong(UNDECLARED(what=f"which switch {_list(undeclared)} uses", keys=f"networks.{undeclared[0]}.switch"))
     switch = next(iter(links.values()))[0]  # if one switch carries all links alone, it is the first link's
-    if all(over == (switch,) for over in links.values()):
+    if all(switches == (switch,) for switches in links.values()):
         return no(
             f"{len(links)} of {len(links)} corosync links go over {switch} alone: without it all nodes lose each other"
         )
-    return yes("; ".join(f"{name} over {_list(over)}" for name, over in links.items()))
+    return yes("; ".join(f"{name} over {_list(switches)}" for name, switches in links.items()))
 
 
 @check(
@@ -189,15 +189,15 @@ def _power(observer: Observer) -> Answer:
         return wrong(UNDECLARED(what=f"which UPS is behind {_list(without_ups)}", keys=f"feeds.{without_ups[0]}.ups"))
 
     problems, seen = [], []
-    depending_on: dict[str, list[str]] = {layout.ups[feed]: [] for feed in feeds}
-    for name, own_feeds in layout.feeds.items():
-        upses = sorted({layout.ups[feed] for feed in own_feeds})
+    only_ups_of: dict[str, list[str]] = {layout.ups[feed]: [] for feed in feeds}
+    for name, node_feeds in layout.feeds.items():
+        upses = sorted({layout.ups[feed] for feed in node_feeds})
         seen.append(f"{name}: {_list(upses)}")
         if len(upses) == 1:
-            depending_on[upses[0]].append(name)
-            if len(own_feeds) > 1:
-                problems.append(f"{name} has {len(own_feeds)} feeds ({_list(own_feeds)}), all behind {upses[0]}")
-    for ups, names in depending_on.items():
+            only_ups_of[upses[0]].append(name)
+            if len(node_feeds) > 1:
+                problems.append(f"{name} has {len(node_feeds)} feeds ({_list(node_feeds)}), all behind {upses[0]}")
+    for ups, names in only_ups_of.items():
         rooms = {layout.room_of(name) for name in names}
         if len(rooms) > 1:
             nodes = _list(f"{name} ({layout.room_of(name)})" for name in names)
@@ -244,9 +244,9 @@ def _lack_of_memory(room: str, guests: Sequence[GuestOutcome]) -> list[Finding]:
 
 
 def _lack_of_cores(room: str, guests: Sequence[GuestOutcome], cores: Mapping[str, int], most: int) -> list[Finding]:
-    """Return a failure if a lost room's guests have more cores than the ``most`` of any other node; 0 is unknown."""
+    """Return a failure if a lost room's guests need more than ``most`` cores, those of the largest other node."""
     too_large = [f"{guest.sid} ({cores[guest.sid]})" for guest in guests if cores.get(guest.sid, 0) > most]
-    if not too_large or most <= 0:
+    if not too_large or most <= 0:  # 0: the nodes' cores are unknown
         return []
     return [_fits.code("", f"no node has the processors of {_list(too_large)}: at most {most}", room=room)]
 

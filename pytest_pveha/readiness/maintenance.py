@@ -38,20 +38,22 @@ def spare_votes(observer: Observer) -> Answer:
     """Corosync's own figures include the votes of a quorum device, and the rule of ``two_node``."""
     site = observer.site
     votes = site.cluster.votes()
-    counted = corosync.quorum(next(iter(site.nodes)))
+    counted = corosync.quorum(next(iter(site.nodes)))  # by the first node's corosync
     if counted.expected < sum(votes.values()):
         return cant_tell(f"corosync expects {counted.expected} votes, and {sum(votes.values())} are configured")
 
     def left(lost: int) -> str:
         return f"{counted.expected - lost} of {counted.expected} votes would be left, and quorum takes {counted.quorum}"
 
-    spare = counted.expected - counted.quorum
-    if vital := [NO_FAILOVER(node, left(own)) for node, own in sorted(votes.items()) if own > spare]:
+    votes_to_spare = counted.expected - counted.quorum
+    if vital := [
+        NO_FAILOVER(node, left(node_votes)) for node, node_votes in sorted(votes.items()) if node_votes > votes_to_spare
+    ]:
         return wrong(*vital)
     if len(votes) <= 2:
         return wrong(spare_votes.code("", "no node would be left", nodes=len(votes)))
     of_largest_two = sum(sorted(votes.values())[-2:])
-    if of_largest_two > spare:
+    if of_largest_two > votes_to_spare:
         return wrong(spare_votes.code("", left(of_largest_two), nodes=len(votes)))
     return yes(f"without any two nodes, {left(of_largest_two)}")
 

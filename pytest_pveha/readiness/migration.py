@@ -37,11 +37,13 @@ def ways(observer: Observer, nodes: Nodes) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    in_cluster = site.cluster.addresses()
+    cluster_addresses = site.cluster.addresses()
     network = migration.network(site.cluster)
-    found = site.nodes.tried(lambda node: migration.address(node, network) if network else in_cluster.get(node.name))
+    address_or_error = site.nodes.tried(
+        lambda node: migration.address(node, network) if network else cluster_addresses.get(node.name)
+    )
     addresses, problems = {}, []
-    for name, address in found.items():
+    for name, address in address_or_error.items():
         if isinstance(address, ProtocolError):  # the node has answered, and has no address in that network
             problems.append(str(address))
         elif address is None or isinstance(address, SiteError):
@@ -57,7 +59,7 @@ def _failed_logins(site: Site, addresses: Mapping[str, str], nodes: Nodes) -> li
 
     Only the ways from and to ``nodes`` are tried. A VM's tunnelled migration also needs sshd's forwarding.
     """
-    by_file = site.nodes.named(addresses).each(migration.known_by_file)
+    has_key_file = site.nodes.named(addresses).each(migration.known_by_file)
     has_vms = any(not GuestId.of(sid).is_container for sid in site.cluster.guests())
     needs_forwarding = has_vms and migration.is_tunnelled(site.cluster)
 
@@ -65,7 +67,7 @@ def _failed_logins(site: Site, addresses: Mapping[str, str], nodes: Nodes) -> li
         targets = {}
         for target, address in addresses.items():
             if target != source.name and (source in nodes or target in nodes):
-                targets[target] = address, by_file[target]
+                targets[target] = address, has_key_file[target]
         if needs_forwarding and source.name in addresses:
             return migration.refusals_and_forwarding(source, targets, addresses[source.name])
         return migration.refusals(source, targets), []

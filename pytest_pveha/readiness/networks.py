@@ -74,14 +74,16 @@ def corosync_redundancy(observer: Observer) -> Answer:
             findings.append(ONE_NIC(name, nic=nic))
 
     def switches_of(node: Node) -> list[lldp.Neighbour]:
-        return _switches(observer, node, [wirings[node.name].cards_at(address) for address in rings[node.name]])
+        return _lldp_switches(observer, node, [wirings[node.name].cards_at(address) for address in rings[node.name]])
 
     by_inventory = _declared_for_corosync(site.layout, links)
     by_lldp = site.nodes.each(switches_of)
     if len(by_inventory) == 1:
         findings.append(ONE_SWITCH(min(by_inventory), "by the inventory"))
     else:
-        findings += [ONE_SWITCH(switch, f"by LLDP on {', '.join(nodes)}") for switch, nodes in _alone(by_lldp).items()]
+        findings += [
+            ONE_SWITCH(switch, f"by LLDP on {', '.join(nodes)}") for switch, nodes in _sole_switches(by_lldp).items()
+        ]
     switches_are_known = by_inventory or all(by_lldp.values())
     if not findings and not switches_are_known:
         findings.append(UNDECLARED(what="which switches the corosync links use", keys="networks.corosyncN.switch"))
@@ -110,7 +112,7 @@ def corosync_dedicated(observer: Observer) -> Answer:
     wirings = site.nodes.each(wiring)
     traffic = site.nodes.each(lambda node: list(heavy_traffic.on(node, wirings[node.name])))
 
-    sharing: dict[tuple[str, ...], dict[str, frozenset[str]]] = {}
+    sharing: dict[tuple[str, ...], dict[str, frozenset[str]]] = {}  # kinds of traffic → node → corosync's NICs
     unknown = []
     for name in site.nodes.names:
         address = rings[name][preferred] if preferred < len(rings[name]) else ""
@@ -218,8 +220,8 @@ def bond_switches(observer: Observer) -> Answer:
             members = wired.cards(bond)
             if len(members) < 2:
                 continue  # the check "bond-members" finds that
-            by_inventory = _declared(site.layout, wired, rings[name], bond)
-            by_lldp = _switches(observer, site.nodes[name], [members])
+            by_inventory = _declared_for_bond(site.layout, wired, rings[name], bond)
+            by_lldp = _lldp_switches(observer, site.nodes[name], [members])
             if len(by_inventory) == 1:
                 on_one_switch.setdefault((bond, min(by_inventory), "the inventory"), []).append(name)
             elif len(by_lldp) == 1:
@@ -247,7 +249,7 @@ def _rings(observer: Observer) -> dict[str, tuple[str, ...]]:
     return {name: rings.get(name, ()) for name in observer.site.nodes.names}
 
 
-def _declared(layout: Layout, wired: RingWiring, rings: Iterable[str], bond: str) -> set[str]:
+def _declared_for_bond(layout: Layout, wired: RingWiring, rings: Iterable[str], bond: str) -> set[str]:
     """Return the switches that the inventory names for the networks over that bond."""
     link_of = {f"corosync{number}": wired.addresses.get(address, "") for number, address in enumerate(rings)}
     for network, cidr in layout.cidrs.items():
@@ -262,10 +264,11 @@ def _declared(layout: Layout, wired: RingWiring, rings: Iterable[str], bond: str
     return switches
 
 
-def _switches(observer: Observer, node: Node, groups: Collection[frozenset[str]]) -> list[lldp.Neighbour]:
-    """Return the different switches behind these NICs by LLDP; nothing unless each NIC shows its neighbour.
+def _lldp_switches(observer: Observer, node: Node, groups: Collection[frozenset[str]]) -> list[lldp.Neighbour]:
+    """Return the different switches that LLDP shows behind all these groups of NICs.
 
-    A direct cable to another node counts as a switch of its own.
+    The list is empty if a group is empty, a NIC shows no neighbour, or there is only one NIC. A direct cable to another
+    node counts as a switch of its own.
     """
     nics = frozenset[str]().union(*groups)
     if not all(groups) or len(nics) < 2:
@@ -281,7 +284,7 @@ def _switches(observer: Observer, node: Node, groups: Collection[frozenset[str]]
     return list(switches.values())
 
 
-def _alone(seen: Mapping[str, list[lldp.Neighbour]]) -> dict[str, list[str]]:
+def _sole_switches(seen: Mapping[str, list[lldp.Neighbour]]) -> dict[str, list[str]]:
     """Return each switch that is the only one of some nodes, with those nodes."""
     alone: dict[str, list[str]] = {}
     for node, switches in seen.items():

@@ -112,7 +112,7 @@ def date_of(clock: Clock) -> date:
 
 
 def known(path: Path, by: str, on: date, every: float, today: date) -> Answer:
-    """Return whether that file exists and was acknowledged recently."""
+    """Return whether the runbook is finished, and was acknowledged ``on`` a day at most ``every`` seconds ago."""
     try:
         content = path.read_bytes()
     except OSError as error:

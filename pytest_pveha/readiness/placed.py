@@ -34,7 +34,11 @@ def allowed_nodes(may: Places, sid: str, nodes: Iterable[str]) -> frozenset[str]
 
 
 def wherever_allowed(observer: Observer, ask: Callable[[Places], Answer]) -> Answer:
-    """Ask about the nodes that HA's rules allow. What a guest meets only after a second failure is a warning."""
+    """Call ``ask`` with the nodes that HA's rules allow each guest, and return its answer.
+
+    If that finds a failure, ask again with only the nodes that HA would choose after one node's loss. A failure that is
+    gone then needs a second loss, and becomes a warning.
+    """
     site = observer.site
     rules = site.cluster.ha_rules()
     allowed = rules.candidates()
@@ -54,7 +58,7 @@ def wherever_allowed(observer: Observer, ask: Callable[[Places], Answer]) -> Ans
 
 
 def _by_known_rules(rules: Rules, may: dict[str, frozenset[str]], ask: Callable[[Places], Answer]) -> Answer:
-    """Ask about these places. A finding that depends on a rule that we don't understand becomes "can't tell".
+    """Call ``ask`` with ``may``. A finding that depends on an HA rule that we don't understand becomes "can't tell".
 
     It depends on the rule if it is gone when we ask again, and allow the rule's guests no other node.
     """

@@ -49,7 +49,7 @@ def quiet(tested: float, began: float) -> Check:
 
 
 def _were_quiet(observer: Observer, since: float, until: float) -> Answer:
-    """Search watchdog-mux's journals for alarms between these moments of our clock, after each node's last test."""
+    """Search each node's watchdog-mux journal for alarms after its last test. The moments are epoch s of our clock."""
     site, deadline = observer.site, observer.site.clock.deadline
     if not site.cluster.proxmox:
         return not_there()
@@ -61,12 +61,13 @@ def _were_quiet(observer: Observer, since: float, until: float) -> Answer:
         """Return when the node's last test ended, by our own lines in its journal: we may lack that run's folder."""
         if not alarms[node.name]:
             return since
-        ahead = offsets[node.name]
-        marks = searched_journal(node, since + ahead, until + ahead, deadline(_PATIENCE), "-t", OURS, most=10)
-        if not marks:
+        ahead = offsets[node.name]  # of our clock
+        our_lines = searched_journal(node, since + ahead, until + ahead, deadline(_PATIENCE), "-t", OURS, most=10)
+        if not our_lines:
             return since
-        marked_at = marks[-1].at - ahead
-        return marked_at + _UNFINISHED if marks[-1].text.startswith(BEFORE_FAULT) else marked_at
+        marked_at = our_lines[-1].at - ahead
+        # a line from before a fault is the last one only if that test was cut off
+        return marked_at + _UNFINISHED if our_lines[-1].text.startswith(BEFORE_FAULT) else marked_at
 
     untested_from = site.nodes.each(end_of_last_test)
     findings = []

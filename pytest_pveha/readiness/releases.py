@@ -58,7 +58,7 @@ def releases(observer: Observer) -> Answer:
         return not_there()
     versions = site.versions()
     refused = _refused_ids(site) if any(map(keeps_identity, versions.values())) else ()
-    return unless([*warnings_of(versions), *refused], _all_told(site, versions))
+    return unless([*warnings_of(versions), *refused], _versions_known(site, versions))
 
 
 @check(
@@ -77,17 +77,18 @@ def both_ways(observer: Observer) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    versions, found = site.versions(), []
+    versions, findings = site.versions(), []
     if len(set(versions.values())) > 1:
         rules = site.cluster.ha_rules()
-        may = rules.candidates()
+        allowed = rules.candidates()
         for sid, home in site.cluster.manager().homes(sorted(rules.recovered())).items():
-            if across := sorted(node for node in may.get(sid, versions) if one_way(versions, home, node)):
-                found.append(both_ways.code(sid, nodes=across))
-    return unless(found, _all_told(site, versions))
+            if one_way_nodes := sorted(node for node in allowed.get(sid, versions) if one_way(versions, home, node)):
+                findings.append(both_ways.code(sid, nodes=one_way_nodes))
+    return unless(findings, _versions_known(site, versions))
 
 
-def _all_told(site: Site, versions: Mapping[str, str]) -> Answer:
+def _versions_known(site: Site, versions: Mapping[str, str]) -> Answer:
+    """Return yes with the versions, or "can't tell" if a node's version is unknown."""
     if silent := [name for name in site.nodes.names if not versions.get(name)]:
         return cant_tell(f"the version of {', '.join(silent)} is unknown")
     return yes(f"pve-manager {', '.join(sorted(set(versions.values())))}")

@@ -30,9 +30,10 @@ PROCESS_ONLY = define(
 
 
 def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> list[Finding]:
-    """Return a finding of that code for each that doesn't respond, and "can't tell" for probes that can't be asked.
+    """Ask each probe of the guests. Return a finding of ``code`` for each silent guest, and one for each doubt.
 
-    A port that responds, but always later than a test waits for it, is "can't tell" too: a test would see it as down.
+    A probe that can't be asked is "can't tell". So is a port that always responds later than a test waits for it.
+    A guest of which only the process is observed gets a warning.
     """
     ports = _ports_of(guests)
     answers = asked_once(observer.site.clock, ports, ANSWERS)

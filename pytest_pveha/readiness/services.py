@@ -30,7 +30,7 @@ class Places:
     """Addresses that no guest has."""
 
     def lost_with_cluster(self, service: NeededService) -> str:
-        """Return which guests are all servers of this service; empty if another machine is one, too."""
+        """Return the guests that serve this service, in words; empty unless all its addresses belong to guests."""
         guests = [self.inside.get(address, "") for address in service.addresses]
         return " and ".join(dict.fromkeys(guests)) if all(guests) else ""
 
@@ -54,8 +54,8 @@ def lifelines(observer: Observer) -> Answer:
         return not_there()
     needed = [*quorum_device(observer.site), *storage_servers(observer.site, holding_guests=True)]
     places = _locate(observer, needed)
-    if wrong := _run_by_guests(needed, places):
-        return no("; ".join(wrong))
+    if problems := _run_by_guests(needed, places):
+        return no("; ".join(problems))
     names = ", ".join(service.name for service in needed)
     return yes(f"no guest has the address of {names}" if names else "no quorum device, and no storage has a server")
 
@@ -75,8 +75,8 @@ def services_outside(observer: Observer) -> Answer:
         return not_there()
     needed = [*quorum_device(observer.site), *storage_servers(observer.site), *of_nodes(observer.site)]
     places = _locate(observer, needed)
-    if wrong := _run_by_guests(needed, places):
-        return no("; ".join(wrong))
+    if problems := _run_by_guests(needed, places):
+        return no("; ".join(problems))
     unknown = [_with_addresses(service) for service in needed if places.outside.isdisjoint(service.addresses)]
     if unknown:
         return cant_tell(
@@ -110,15 +110,15 @@ def _locate(observer: Observer, needed: list[NeededService]) -> Places:
         return places
     online = site.cluster.membership().online
     guests = {sid: guest for sid, guest in site.cluster.guests().items() if online.get(guest.node)}
-    configured = _by_address(in_parallel(guests, lambda sid: site.cluster.guest_addresses(sid, guests[sid].node)))
+    guest_by_address = _by_address(in_parallel(guests, lambda sid: site.cluster.guest_addresses(sid, guests[sid].node)))
     neighbours = site.nodes.each(lambda node: {address: services.neighbours(node, address) for address in addresses})
 
     unlocated = []
     for address in addresses:
         macs = sorted(set(chain.from_iterable(of_node[address] for of_node in neighbours.values())))
-        if owners := [configured[name] for name in (address, *macs) if name in configured]:
+        if owners := [guest_by_address[name] for name in (address, *macs) if name in guest_by_address]:
             places.inside[address] = owners[0]
-        elif macs or services.is_public(address):
+        elif macs or services.is_public(address):  # a machine that is no guest has answered, or it is on the internet
             places.outside.add(address)
         else:
             unlocated.append(address)

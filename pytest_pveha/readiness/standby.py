@@ -155,9 +155,9 @@ class _Tier:
         findings: list[Finding] = []
         for storage in dict.fromkeys(takeover.source(sid) for sid in self._sids):
             on_storage = [sid for sid in takeover.block.guests if takeover.source(sid) == storage]
-            newest = self._age_of_newest(on_storage)
-            if len(on_storage) > 1 and newest is not None and newest > self._rpo:
-                findings.append(SYNC_STOPPED(storage.name, age=round(newest), rpo=self._rpo))
+            age_of_newest = self._age_of_newest(on_storage)
+            if len(on_storage) > 1 and age_of_newest is not None and age_of_newest > self._rpo:
+                findings.append(SYNC_STOPPED(storage.name, age=round(age_of_newest), rpo=self._rpo))
             else:
                 for sid in self._sids:
                     if sid in on_storage:
@@ -183,16 +183,17 @@ class _Tier:
         if saved.damaged:
             yield DAMAGED(sid, saved.damaged[0].volume)
         ages = [self._takeover.age(backup) for backup in saved.usable]
-        newest = ages[0]
-        usual_gap = max((older - newer for newer, older in pairwise(ages) if newer < WEEK), default=0.0)
-        if newest > self._rpo:
-            yield TOO_OLD(sid, age=round(newest), rpo=self._rpo)
-        elif usual_gap and newest > 2 * usual_gap:
-            yield STOPPED(sid, age=round(newest))
+        age_of_newest = ages[0]
+        longest_recent_gap = max((older - newer for newer, older in pairwise(ages) if newer < WEEK), default=0.0)
+        if age_of_newest > self._rpo:
+            yield TOO_OLD(sid, age=round(age_of_newest), rpo=self._rpo)
+        elif longest_recent_gap and age_of_newest > 2 * longest_recent_gap:
+            yield STOPPED(sid, age=round(age_of_newest))
+        # the most time between two regular backups, and the longest gap that pruning can't explain
         interval, gap = self._takeover.gaps(sid)
         if gap > self._rpo:
             yield GAP(sid, gap=round(gap), rpo=self._rpo)
-        elif newest <= self._rpo and (interval is None or interval > self._rpo):
+        elif age_of_newest <= self._rpo and (interval is None or interval > self._rpo):
             yield RPO_UNPROVEN(sid, rpo=self._rpo)
 
     def _unlisted(self, storage: Defined) -> list[Finding]:
@@ -252,7 +253,7 @@ class _Tier:
                 least[sid] = hardware(settings).balloon or configured[sid]
 
         figures = self._figures(configured, sum(free.values()))
-        if without_room := _left_over(least, free, places):
+        if without_room := _surely_without_room(least, free, places):
             sids = ", ".join(guest.sid for guest in without_room)
             return wrong(NO_MEMORY(self._name, f"{figures}; no node has room for {sids}"))
         if unplaced(configured, free_memory(memory), places):
@@ -274,7 +275,8 @@ class _Tier:
             return yes(figures)
         if inactive := [node for node in free if not takeover.usage(node).active]:
             raise SiteError(f"storage {storage.name} isn't active on {', '.join(inactive)}; see `pvesm status` there")
-        if _left_over(self._reserved(storage, needed), free, allowed):
+        # only a lack of the space that the storage reserves is certain
+        if _surely_without_room(self._reserved(storage, needed), free, allowed):
             return wrong(NO_SPACE(self._name, figures, storage=storage.name))
         headline = f"tier {self._name} fits on storage {storage.name} only if thin provisioning saves enough"
         return wrong(NO_SPACE.unknown(headline, self._name, figures).advising(_THIN))
@@ -294,10 +296,14 @@ class _Tier:
         return {}
 
 
-def _left_over(
+def _surely_without_room(
     sizes: Mapping[str, int], room: Mapping[str, int], allowed: Mapping[str, list[str]] | None
 ) -> list[Unplaced]:
-    """Return guests without room if no placement has room for all. A guest can't use the leftovers of two nodes."""
+    """Return the guests that a placement leaves without room, but only if no placement could have room for all.
+
+    ``sizes`` has each guest's bytes, ``room`` each node's free bytes, and ``allowed`` each guest's nodes.
+    """
+    # a guest can't use the leftovers of two nodes, so counting whole slots can already prove a lack
     for size in set(sizes.values()) - {0}:
         guests_this_large = sum(other >= size for other in sizes.values())
         slots_this_large = sum(max(0, free) // size for free in room.values())

@@ -110,8 +110,8 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
         return {job.target for job in own_jobs if not job.removing and not job.disabled}
 
     hindrances: list[tuple[str, str]] = []
-    unseen: dict[tuple[str, str], Finding] = {}
-    shared: list[_Shared] = []
+    hidden_storages: dict[tuple[str, str], Finding] = {}
+    shared_disks: list[_Shared] = []
     for sid, home in homes.items():
         nodes = allowed_nodes(may, sid, site.nodes.names)
         for node in sorted(nodes):
@@ -120,17 +120,19 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
         for drive in _on_storages(hardware[sid]):
             storage = defined.get(drive.storage)
             if storage is None:
-                unseen[sid, drive.storage] = NO_RIGHT(sid, what=f"storage {drive.storage}", privilege="Datastore.Audit")
+                hidden_storages[sid, drive.storage] = NO_RIGHT(
+                    sid, what=f"storage {drive.storage}", privilege="Datastore.Audit"
+                )
                 continue
             if why := _wrong_content(sid, drive, storage):
                 hindrances.append((sid, why))
             if storage.shared or drive.made_anew:
-                shared.append(_Shared(sid, f"{drive.key} is on", drive.volume, storage, nodes))
+                shared_disks.append(_Shared(sid, f"{drive.key} is on", drive.volume, storage, nodes))
 
-    active = _active(site, shared)
-    hindrances += _not_everywhere(observer, shared, active)
-    findings = [*_offline(shared, active), *by_subject(disks.code, hindrances)]
-    findings += [*_unsafe_caches(homes, hardware), *unseen.values()]
+    active = _active(site, shared_disks)
+    hindrances += _not_everywhere(observer, shared_disks, active)
+    findings = [*_offline(shared_disks, active), *by_subject(disks.code, hindrances)]
+    findings += [*_unsafe_caches(homes, hardware), *hidden_storages.values()]
     return unless(findings, yes(f"the disks of {len(site.guests)} HA guests are available wherever they may run"))
 
 
@@ -199,7 +201,7 @@ def _offline(shared: list[_Shared], active: _Active) -> Iterator[Finding]:
 
 
 def _not_everywhere(observer: Observer, disks: list[_Shared], active: _Active) -> Iterator[tuple[str, str]]:
-    """Yield each guest with a volume on shared storage that is missing on a node where HA may start it.
+    """Yield a guest and a sentence for each shared volume that is missing on a node where HA may start the guest.
 
     HA starts a guest on any node that its rules allow, without checking storages (pve-ha-manager 5.2, Manager.pm).
     """
@@ -214,15 +216,15 @@ def _not_everywhere(observer: Observer, disks: list[_Shared], active: _Active) -
         if storage.disabled:
             yield disk.sid, f"{disk.what} {storage.name}, which is switched off"
             continue
-        # a missing image is otherwise only noticed at the guest's next start
+        # only ISO images can be missing, and volumes of a storage that is merely declared as shared
         content = "iso" if _content(disk.volume) == "iso" else ""
         if not content and not storage.shared_by_word:
             continue
-        called = ", which is called shared" if storage.shared_by_word else ""
+        remark = ", which is called shared" if storage.shared_by_word else ""
         for node in sorted(disk.nodes):
             is_active = storage.on(node) and storage.name in active[node]
             if is_active and disk.volume not in volumes_on(node, storage.name, content):
-                yield disk.sid, f"{disk.what} {storage.name}{called}, and {node} has no {disk.volume} there"
+                yield disk.sid, f"{disk.what} {storage.name}{remark}, and {node} has no {disk.volume} there"
 
 
 def _content(volume: str) -> str:
@@ -253,10 +255,14 @@ def replicas(observer: Observer) -> Answer:
 
 
 def _replicas(observer: Observer, failures: int) -> Answer:
-    """A bad replica fails the site if the inventory has promised it. Any other one only keeps its guest from faults."""
+    """Judge the replicas of the guests that the inventory promises them for, and of other replicated HA guests.
+
+    A bad replica fails the site only if it is promised; any other one just keeps its guest from faults. A job may have
+    failed ``failures`` times in a row.
+    """
     site = observer.site
     numbers = {job.vmid for job in site.replication.jobs().values()} if site.cluster.proxmox else set()
-    if site.replica_age is None and not numbers:
+    if site.replica_age is None and not numbers:  # None: the inventory has no block replication
         return yes("no guest is replicated")
     view = observer.look()
     if view.manager is None:
@@ -309,7 +315,11 @@ def _replicated_production(site: Site, manager: Manager, numbers: Collection[int
 def _replica_findings(
     sid: str, jobs: list[Status], now: float, promised_age: float | None, failures: int
 ) -> list[Finding]:
-    """Judge the guest's jobs by the promised age, or by their schedules if that is infinite or None."""
+    """Return a failure if the jobs break the promise, or else a refusal of faults if they are broken or overdue.
+
+    ``promised_age`` is None without a promise, and infinite if the promise names no age. A finite one takes the place
+    of the jobs' schedules.
+    """
     enabled = [job for job in jobs if not job.disabled]
     if promised_age is not None:
         if troubles := list(_troubles(jobs, now, promised_age, failures)):
@@ -328,8 +338,8 @@ def _tests_only_test_guests(site: Site) -> bool:
     return site.test_guests is not None and all(guest.test_guest for guest in site.guests)
 
 
-def _troubles(jobs: list[Status], now: float, oldest: float, failures: int) -> Iterator[str]:
-    """Yield what is wrong with each job. It may have failed ``failures`` times, and succeeded ``oldest`` s ago."""
+def _troubles(jobs: list[Status], now: float, max_age: float, max_failures: int) -> Iterator[str]:
+    """Yield a sentence for each job that is off, has failed too often, or last succeeded over ``max_age`` s ago."""
     if not jobs:
         yield "it has no replication job on its node"
     for job in jobs:
@@ -337,10 +347,10 @@ def _troubles(jobs: list[Status], now: float, oldest: float, failures: int) -> I
             yield f"job {job.id} is switched off"
         elif not job.last_sync:
             yield f"job {job.id} has never succeeded"
-        elif job.fail_count > failures:
+        elif job.fail_count > max_failures:
             yield f"job {job.id} has failed {job.fail_count} times: {job.error[:100] or 'it does not say why'}"
-        elif now - job.last_sync > oldest:
-            yield f"job {job.id} last succeeded {now - job.last_sync:.0f} s ago, and the limit is {oldest:g} s"
+        elif now - job.last_sync > max_age:
+            yield f"job {job.id} last succeeded {now - job.last_sync:.0f} s ago, and the limit is {max_age:g} s"
 
 
 @check(
@@ -372,7 +382,7 @@ def _replicated_with_rpo(site: Site) -> list[str]:
 
 
 def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
-    """Return whether each guest's worst lag, towards the nodes that it ``may`` run on, is within its RPO."""
+    """Return whether each guest's replicas, on the nodes that it ``may`` run on, are never older than its RPO."""
     site = observer.site
     sids = _replicated_with_rpo(site) if site.replica_age is None else site.guests.sids
     homes = {sid: manager.services[sid].node for sid in sids if sid in manager.services}

@@ -98,13 +98,13 @@ class _Seen:
                     yield node, lun, owners
 
     def unread(self) -> Iterator[Finding]:
-        """Yield a finding for each shared storage that is, at least in part, on something else than these LUNs."""
+        """Yield a warning for each shared storage whose paths we can't read, because not all its disks are LUNs."""
         with_luns = self._with_luns()
         for storage in self.candidates:
             if not storage.shared or storage.type in _FOLDERS:
                 continue
             other_disks = self._other_disks(storage)
-            if any(name.startswith("/dev/drbd") for name in other_disks):
+            if any(name.startswith("/dev/drbd") for name in other_disks):  # DRBD has no paths to a SAN
                 continue
             if storage.type == LVM and other_disks:
                 yield UNREAD(storage.name, f"it is on {', '.join(other_disks)}")
@@ -142,7 +142,10 @@ def candidates(site: Site) -> list[Defined]:
 
 
 def _of_sans(ask: Callable[[Observer, _Seen], Answer]) -> Ask:
-    """Make a check that is asked only if a node has a LUN. It also warns of storages whose paths we can't read."""
+    """Decorate a check, so that it gets the nodes' LUNs, and is asked only if there is one.
+
+    The answer also gets a warning for each storage whose paths we can't read.
+    """
 
     @wraps(ask)
     def asking(observer: Observer) -> Answer:
@@ -191,7 +194,7 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
     storages = seen.storages
     if not storages:
         return Answer("not_there", f"{seen.names} doesn't name its LUNs, and may map them only where a guest runs")
-    bases = {storage.base for storage in storages}
+    below_an_lvm = {storage.base for storage in storages}
     lacking, differing = [], []
     for storage in storages:
         sans = {node: san for node, san in seen.sans.items() if storage.on(node)}
@@ -199,7 +202,7 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
             lacking += _lacking_volumes(storage, sans)
             compares_wwids = not any(node in sans for node, _ in lacking)
         else:  # the LVM on top of a storage answers for it
-            compares_wwids = storage.name not in bases and bool(storage.content & HOLDS_GUESTS)
+            compares_wwids = storage.name not in below_an_lvm and bool(storage.content & HOLDS_GUESTS)
         if compares_wwids:
             differing += _differing_wwids(storage, sans)
     findings = by_subject(luns_alike.code, lacking) + by_subject(DIFFERS, differing)
@@ -208,20 +211,20 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
 
 
 def _lacking_volumes(storage: Defined, sans: Mapping[str, San]) -> list[tuple[str, str]]:
-    """Return the nodes that lack one of the storage's physical volumes, and say which node has it.
+    """Return a node and a sentence for each physical volume of the storage that this node lacks and another one has.
 
     A physical volume's UUID says whether it is the same data. Its WWID may differ if the SAN mirrors it.
     """
     seen_on: dict[str, str] = {}
-    present: dict[str, set[str]] = {}
+    uuids_by_node: dict[str, set[str]] = {}
     for node, san in sans.items():
         volumes = [volume for volume in san.volumes if volume.group == storage.group]
         if not all(volume.uuid for volume in volumes):
             continue  # without UUIDs the node can't be compared
         seen_on |= {volume.uuid: f"{volume.lun} on {node}" for volume in volumes if volume.lun}
-        present[node] = {volume.uuid for volume in volumes if volume.name != _MISSING}
+        uuids_by_node[node] = {volume.uuid for volume in volumes if volume.name != _MISSING}
     lacking = []
-    for node, uuids in present.items():
+    for node, uuids in uuids_by_node.items():
         lacking += [(node, f"{storage.name} has {seen_on[uuid]}") for uuid in sorted(seen_on.keys() - uuids)]
     return lacking
 
@@ -269,7 +272,7 @@ def paths_work(observer: Observer, seen: _Seen) -> Answer:
             trouble = node, f"{name}: {', '.join(down)} is down"
             if len(lun.working) != 1:
                 reduced.append(trouble)
-            elif owners[0].may_be_on_san:
+            elif owners[0].may_be_on_san:  # it surely belongs to that storage
                 last_path.append(trouble)
             else:
                 last_path_if_used.append(trouble)

@@ -135,7 +135,7 @@ def early_warnings(observer: Observer) -> Answer:
 
 
 def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[JournalLine]]:
-    """Return each node's lines that are early warnings.
+    """Return each node's lines that are early warnings, without those that a test or planned work explains.
 
     Lines from before the last destructive test don't count, because another machine may have run that test. Nor do
     lines that planned work causes, if a node left or joined at that time.
@@ -148,6 +148,7 @@ def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[Jou
         kind = headline(line)
         if kind is None or kind.warns == NEVER or line.at <= last_test:
             return False
+        # how many nodes left or joined around the time of the line
         first_near = bisect_left(membership_changes, line.at - AFTER)
         changes_near = bisect_right(membership_changes, line.at + BEFORE) - first_near
         return kind.warns == ALWAYS or not changes_near
@@ -171,31 +172,34 @@ def _read_all(observer: Observer, since: float, until: float) -> tuple[dict[str,
 
 
 def read(observer: Observer, node: Node, since: float, until: float) -> Log:
-    """Return what the node's journal says between these moments of our clock, in a few commands however long it is.
+    """Search the node's journal for grave lines, known warnings and errors, between these moments of our clock.
 
     Raises:
-        SiteError: not even whether a fault would do harm could be read.
+        SiteError: the grave lines couldn't be read. If only the others couldn't, ``Log.trouble`` says why.
     """
     clock = observer.site.clock
-    ahead = node.clock_offset(clock.deadline(SEARCH_TIMEOUT)).offset
+    clock_ahead = node.clock_offset(clock.deadline(SEARCH_TIMEOUT)).offset
     begins = journal_begins(node, clock.deadline(SEARCH_TIMEOUT))
 
     def search(since: float, *options: str) -> tuple[JournalLine, ...]:
         lines = searched_journal(
-            node, since + ahead, until + ahead, clock.deadline(SEARCH_TIMEOUT), *options, most=MOST
+            node, since + clock_ahead, until + clock_ahead, clock.deadline(SEARCH_TIMEOUT), *options, most=MOST
         )
-        return tuple(JournalLine(line.at - ahead, line.unit, line.text) for line in without_standby_paths(node, lines))
+        return tuple(
+            JournalLine(line.at - clock_ahead, line.unit, line.text) for line in without_standby_paths(node, lines)
+        )
 
     grave_kinds = [kind for kind in HEADLINES.values() if kind.grave]
-    counts_for = max(kind.grave for kind in grave_kinds)
-    grave_lines = search(until - counts_for, *search_options(grave_kinds))
+    longest_relevance = max(kind.grave for kind in grave_kinds)
+    grave_lines = search(until - longest_relevance, *search_options(grave_kinds))
     try:
         known = search(since, *search_options([*HEADLINES.values(), *_CIRCUMSTANCES]))
         errors = search(since, "-p", "err")
     except SiteError as error:
         return Log(grave_lines, trouble=str(error))
+    # a search returns only the newest lines
     cut_off_at = [lines[0].at for lines in (known, errors) if len(lines) >= MOST]
-    return Log(grave_lines, known, errors, max(begins - ahead, *cut_off_at, 0.0))
+    return Log(grave_lines, known, errors, max(begins - clock_ahead, *cut_off_at, 0.0))
 
 
 def headline(line: JournalLine) -> Headline | None:
@@ -204,7 +208,10 @@ def headline(line: JournalLine) -> Headline | None:
 
 
 def grave(lines: Iterable[JournalLine], now: float) -> list[str]:
-    """Return in words what a fault would surely finish off: the last line of each grave kind, if it still counts."""
+    """Return a sentence for each kind of line that announces a failing disk or database, if its last one is recent.
+
+    ``kind.grave`` is the seconds for which such a line counts, and 0 for harmless kinds.
+    """
     last = {}
     for line in lines:
         kind = headline(line)

@@ -56,7 +56,7 @@ def way_home(observer: Observer) -> Answer:
 
 
 def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
-    """Look at the volumes of each HA guest that ``may`` leave its node, as its configuration file names them."""
+    """Find the volumes that would keep an HA guest from migrating home. Warn of other hindrances to migrations."""
     site = observer.site
     defined = site.storages.defined()
     replicated = {str(job.vmid) for job in site.replication.jobs().values()}
@@ -83,12 +83,15 @@ def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
 
 
 def _avoidable(site: Site, without: set[str]) -> list[tuple[str, str]]:
-    """Return what hinders the migration of guests that a run may move, although they don't need it to work."""
-    facts, found = MoveFacts(site), []
+    """Return a guest and a sentence for each needless setting or volume that hinders the guest's migration.
+
+    It covers the guests that a run may move, except those in ``without``.
+    """
+    facts, pairs = MoveFacts(site), []
     sids = [sid for sid, row in moved_guests(site).items() if row.node in site.nodes.names and sid not in without]
     facts.read_hardware(sids)
     for sid in sids:
         with suppress(SiteError):  # this is only advice, and a run asks again before it moves the guest
             hindrances = [*forbidding_settings(facts, sid), *idle_volumes(facts, sid)]
-            found += [(sid, str(hindrance)) for hindrance in hindrances]
-    return found
+            pairs += [(sid, str(hindrance)) for hindrance in hindrances]
+    return pairs

@@ -52,13 +52,13 @@ _WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 
 
 def topics_in(name: str, text: str) -> list[str]:
-    """Return the topics that an alert's text mentions, and its marks."""
-    named, words = ({word.lower() for word in _WORD.findall(part)} for part in (name, text))
-    found = {topic: bool(words.intersection(known)) for topic, known in TOPICS.items()}
-    found[UPKEEP] = bool(named & _UPKEEP) and not named & _FAILURES
-    found[WHOLE] = bool(named & _WHOLE) and not named & _ONE
-    found[ONE_STORAGE] = _STORAGE.search(text) is not None
-    return [topic for topic, there in found.items() if there]
+    """Return the ``TOPICS`` whose keywords are in an alert's text, and the marks that apply, such as ``UPKEEP``."""
+    name_words, text_words = ({word.lower() for word in _WORD.findall(part)} for part in (name, text))
+    applies = {topic: bool(text_words.intersection(keywords)) for topic, keywords in TOPICS.items()}
+    applies[UPKEEP] = bool(name_words & _UPKEEP) and not name_words & _FAILURES
+    applies[WHOLE] = bool(name_words & _WHOLE) and not name_words & _ONE
+    applies[ONE_STORAGE] = _STORAGE.search(text) is not None
+    return [topic for topic, does_apply in applies.items() if does_apply]
 
 
 class NameFinder:

@@ -28,9 +28,10 @@ RPO_UNPROVEN = define(
 
 
 def interval(ages: Sequence[float]) -> float | None:
-    """Return the most seconds between two regular backups; None if there is only one. The newest backup is first.
+    """Return the most seconds between two regular backups, by their ages (newest first); None if there is only one.
 
-    Somebody may have made the newest one by hand. So the gap before it also counts, unless it came at the usual hour.
+    The newest backup may have been made by hand. So the longer of the last two gaps counts, unless the last one is a
+    whole number of days, as a schedule makes it.
     """
     gaps = [older - newer for newer, older in pairwise(ages[:3])]
     if not gaps:
@@ -42,9 +43,10 @@ def interval(ages: Sequence[float]) -> float | None:
 
 
 def likely_pause(ages: Sequence[float], regular: float, protected: Sequence[float] = ()) -> float:
-    """Return the seconds of the last week's longest gap before which backups came at the regular interval.
+    """Return the seconds of the last week's longest gap that looks like a night or a weekend without backups; else 0.
 
-    That is how a weekend or a night without backups looks. Pruning seldom leaves such a pair, but it can.
+    Such a gap is longer than the ``regular`` interval, and follows two backups at that interval. Pruning seldom leaves
+    that pattern, but it can. ``ages`` has the newest backup first, and ``protected`` those that pruning spares.
     """
     longest = 0.0
     for newer, older, oldest in zip(ages, ages[1:], ages[2:], strict=False):
@@ -69,8 +71,9 @@ def certain_gap(ages: Sequence[float], protected: Sequence[float] = ()) -> float
         if newer >= WEEK:
             break
         gap = older - newer
+        # the finest retention rule that could have left such a gap
         period = next((period for period in _PERIODS if gap <= _JITTER * period), _PERIODS[-1])
-        earlier = [age for age in ages if age >= older and age not in protected]
-        if any(third - first < period for first, third in zip(earlier, earlier[2:], strict=False)):
+        older_ages = [age for age in ages if age >= older and age not in protected]
+        if any(third - first < period for first, third in zip(older_ages, older_ages[2:], strict=False)):
             longest = max(longest, gap)
     return longest

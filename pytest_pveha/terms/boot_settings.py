@@ -12,7 +12,7 @@ BOOT_VOLUME_SIZE: Final = "boot volume's size"
 
 
 def changed_settings(then: Mapping[str, str] | None, now: Mapping[str, str] | None) -> list[str]:
-    """Return the names of the settings for which an earlier boot or trial says nothing; none if either is unknown."""
+    """Return the changed settings that make an earlier boot or trial worthless; none if either side is unknown."""
     if not then or not now:
         return []
     return [name for name in sorted({*then, *now}) if _matters(name, then.get(name, ""), now.get(name, ""))]
@@ -24,7 +24,7 @@ def _matters(name: str, old: str, new: str) -> bool:
         return False
     if name in (MEMORY, CORES):  # the forecast checks anew whether a larger guest fits on its recovery node
         return _amount(new) < _amount(old)
-    if name == BOOT_VOLUME:  # a disk that moves to another storage may get any name there
+    if name == BOOT_VOLUME:  # another name means another disk, unless it has moved to another storage
         return old.partition(":")[0] == new.partition(":")[0]
     if name == BOOT_VOLUME_SIZE:  # Proxmox VE shrinks no disk, so a smaller one is another
         return bool(old and new) and _amount(new) < _amount(old)

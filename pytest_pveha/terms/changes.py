@@ -88,7 +88,10 @@ class ChangeAuthor:
 
 
 def who_did(change: Change, traces: ChangeClues) -> list[ChangeAuthor]:
-    """Return who may have made the change, the most telling cause first. None is known for a crash or an editor."""
+    """Return who may have made the change: by tasks first, then by API requests, and last by inference.
+
+    The list is empty if nothing explains the change, as after a crash or an edit of a file.
+    """
     tasks = [_of_task(change, task, traces) for task in _tasks(change, traces.tasks)]
     if change.what != ChangeKind.CONFIGURED:
         return [*tasks, *_inferred(change, traces)]
@@ -106,7 +109,7 @@ def done_by(causes: Iterable[ChangeAuthor], whom: Collection[By]) -> bool:
 
 
 def own_power_offs(offs: Iterable[tuple[str, int]], node: str, tasks: Sequence[PveTask]) -> list[PveTask]:
-    """Return the power-offs that no task asked for, as tasks. A guest that obeys a task powers itself off, too.
+    """Return a task for each power-off that the guest chose itself: no task had asked it to shut down shortly before.
 
     Args:
         offs: each guest's id, and when it powered itself off on that node (ns of the tasks' clock).
@@ -120,17 +123,21 @@ def own_power_offs(offs: Iterable[tuple[str, int]], node: str, tasks: Sequence[P
 
 
 def _tasks(change: Change, tasks: Sequence[PveTask]) -> list[PveTask]:
-    """Return the tasks that may have made the change."""
+    """Return the tasks that may have made the change: they are about its guest and node, and their type does that."""
     what, number = _about(change)
-    own = [task for task in tasks if not change.subject or (number and task.is_about(number))]
+    of_guest = [task for task in tasks if not change.subject or (number and task.is_about(number))]
     if what == ChangeKind.STOPPED:  # a stop explains nothing once the guest was started again, but HA may stop it later
-        starts = [task.begin for task in own if task_type(task.type).does == ChangeKind.STARTED and not task.failed]
-        own = [task for task in own if task_type(task.type).begun == "to ask HA" or task.end >= max(starts, default=0)]
+        starts = [
+            task.begin for task in of_guest if task_type(task.type).does == ChangeKind.STARTED and not task.failed
+        ]
+        of_guest = [
+            task for task in of_guest if task_type(task.type).begun == "to ask HA" or task.end >= max(starts, default=0)
+        ]
     if GuestId.of(change.subject).is_vm and not what & ChangeKind.MOVED:  # HA migrates a VM while it runs
-        own = [task for task in own if task.type != ASK_TO_MOVE]
+        of_guest = [task for task in of_guest if task.type != ASK_TO_MOVE]
     return [
         task
-        for task in own
+        for task in of_guest
         if task_type(task.type).does & what
         and (not task.refused or change.what == ChangeKind.CONFIGURED)  # it may have written a part before it failed
         and (not change.node or not task.node or task.node == change.node)
@@ -145,6 +152,7 @@ def _about(change: Change) -> tuple[ChangeKind, str]:
 
 
 def _of_task(change: Change, task: PveTask, traces: ChangeClues) -> ChangeAuthor:
+    """Return who began the task: the guest itself, HA, a node that shuts down, or else a colleague."""
     begun = task_type(task.type).begun
     by: By = "colleague"
     if task.type == POWER_OFF:
@@ -164,10 +172,10 @@ def _is_part_of_stop_all(task: PveTask, tasks: Iterable[PveTask]) -> bool:
 
 
 def _inferred(change: Change, traces: ChangeClues) -> Iterator[ChangeAuthor]:
-    """Yield who made a change that leaves no trace, from what HA and we never do.
+    """Yield who made a change that leaves no trace: "us" if a fault does such a thing, "somebody" if only people do.
 
-    Neither adds or removes a guest or an HA resource, or edits HA's rules or the datacenter's options. A guest without
-    HA is moved by people alone, and started by them or with its node.
+    Neither HA nor we add or remove a guest or an HA resource, or edit HA's rules or the datacenter's options. A guest
+    without HA is moved by people alone, and started by them or with its node.
     """
     if change.what == ChangeKind.HA_STATE:
         yield ChangeAuthor("us" if change.subject in traces.requested else "somebody")

@@ -20,21 +20,24 @@ def direction(claim: Mapping[str, Any]) -> str:
     verdict.json may lack it, but an accepted or rejected interval nearly always implies it.
     """
     low, high, limit = claim["low"], claim["high"], claim["objective"]
-    if claim.get("op"):
+    if claim.get("op"):  # "none" means at most 0
         return "at_most" if claim["op"] == "none" else str(claim["op"]) if claim["op"] in OPERATORS else ""
     if limit is None or low is None or claim["verdict"] not in {"accepted", "rejected"}:
         return ""
     if claim["verdict"] == "accepted":
-        ceiling, floor = high is not None and high <= limit, low >= limit
+        fits_at_most, fits_at_least = high is not None and high <= limit, low >= limit
     else:
-        ceiling, floor = low > limit, high is not None and high < limit
-    if ceiling == floor:
+        fits_at_most, fits_at_least = low > limit, high is not None and high < limit
+    if fits_at_most == fits_at_least:
         return ""
-    return "at_most" if ceiling else "at_least"
+    return "at_most" if fits_at_most else "at_least"
 
 
 def strain(claim: Mapping[str, Any]) -> tuple[int, float]:
-    """Return a sort key that grows with the distance past the objective. Accepted claims come before all others."""
+    """Return a sort key by which the worst claim is the greatest: its verdict's rank, then how far it reaches.
+
+    The second is the share of the objective, or the shortfall if the objective is a minimum.
+    """
     rank = {"accepted": 0, "rejected": 2}.get(claim["verdict"], 1)
     low, high, limit = claim["low"], claim["high"], claim["objective"]
     if low is None or (high is None and claim["verdict"] != "accepted"):
@@ -46,7 +49,7 @@ def strain(claim: Mapping[str, Any]) -> tuple[int, float]:
 
 
 def felt(claim: Mapping[str, Any]) -> dict[str, Any] | None:
-    """Return how long the claim's guest was down for its users, as a claim without an objective; None if unknown."""
+    """Return a copy of the claim with its guest's downtime as the value, and no objective; None if that is unknown."""
     down = claim if claim["measure"] == "downtime" else claim.get("downtime")
     if down is None or down["low"] is None:
         return None
@@ -68,8 +71,10 @@ def figure(claim: Mapping[str, Any], *, exact: bool = False) -> str:
         return durations.between(low, high)
     if value is not None:
         # a value that missed its objective must not be rounded to it
-        hidden = claim["verdict"] != "accepted" and limit is not None and quantity(value, unit) == quantity(limit, unit)
-        return quantity(value, unit, exact=exact or hidden)
+        would_look_equal = (
+            claim["verdict"] != "accepted" and limit is not None and quantity(value, unit) == quantity(limit, unit)
+        )
+        return quantity(value, unit, exact=exact or would_look_equal)
     if low is None:
         return "unknown"
     if high is None:
@@ -97,6 +102,7 @@ def error(claim: Mapping[str, Any]) -> str:
 
 
 def _error(value: float | None, low: float | None, high: float | None, unit: str, *, exact: bool = False) -> str:
+    """Return ``± 0.3 s``, rounded up, if the value lies midway between its bounds; otherwise the bounds as a range."""
     if value is None or low is None or high is None or low == high:
         return ""
     below, above = value - low, high - value

@@ -83,7 +83,7 @@ class Finding:
         return self.level != "warning"
 
     def at(self, level: Level) -> Finding:
-        """Return it as a warning, or as what it is if it counts.
+        """Return it as a warning if ``level`` is that; at any other level, return it so that it counts for the verdict.
 
         A dirty site, a fault without an effect and a refusal stay what they are.
         """
@@ -175,7 +175,7 @@ class Code:
         return self.shown_as({}, subject, details, fields)
 
     def shown_as(self, shown: Mapping[str, str], subject: str, details: str, fields: Mapping[str, Any]) -> Finding:
-        """Make a finding. ``shown`` has the text to print for some fields, such as "5 min" for 300."""
+        """Make a finding by filling in headline and remedy. ``shown`` has other words for fields: "5 min" for 300."""
         values = {**fields, "subject": subject, **shown}
         headline, remedy = (_Words().vformat(text, (), values) for text in (self.headline, self.remedy))
         verdict = self.verdict or _VERDICTS[self.level]

@@ -69,7 +69,7 @@ def guest_changes(before: Found | None, now: Found | None) -> list[str]:
     if now is None:
         return []
     if before is None:
-        before = now
+        before = now  # so only the guests in state RETIRED get a sentence
     return [
         sentence
         for sid in sorted(before.keys() | now.keys())
@@ -92,6 +92,7 @@ _BECAME: Final = {UNDER_HA: "now runs under HA", WITHOUT_HA: "now runs without H
 
 
 def _changes(sid: str, old: FoundGuest | None, new: FoundGuest | None) -> Iterator[str]:
+    """Yield a sentence if the guest was added or retired, or else one for each change of its name, state and node."""
     name = (new and new.name) or (old and old.name)
     guest = f"{name} ({sid})" if name else sid
     if new is None:

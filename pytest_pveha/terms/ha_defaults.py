@@ -44,7 +44,7 @@ def same_setting(name: str, one: str | None, other: str | None) -> bool:
 
 
 def same_resource(one: str | None, other: str | None) -> bool:
-    """Do the same for an HA resource in a snapshot's configuration, which is stored as a list of pairs."""
+    """Return whether two HA resources of snapshots are equal apart from defaults. Each is a list of pairs as text."""
 
     def without_default_pairs(stored: str) -> str:
         rest = _STORED_PAIR.sub(lambda pair: "" if _is_default(*pair.groups()) else pair[0], stored)

@@ -78,7 +78,7 @@ class ChangeRequest:
         return paths is not None and re.fullmatch(paths, self.path) is not None and self._names(item)
 
     def _names(self, item: str) -> bool:
-        """Return whether its settings include the item. A disk that is taken away becomes another's: ``unused0``."""
+        """Return whether the request may have changed the item. A disk that is detached changes ``unused0`` too."""
         item = item.removesuffix(OPTIONS)
         return (
             not self.items or item in self.items or bool(DISK.fullmatch(item) and any(map(DISK.fullmatch, self.items)))
@@ -86,7 +86,10 @@ class ChangeRequest:
 
 
 def _paths(part: str, item: str, *, new: bool) -> str | None:
-    """Return a pattern for the paths that write the item; None if the API can't."""
+    """Return a pattern for the API paths that write that item of the configuration's part; None if none does.
+
+    The path that creates a ``new`` rule or group lacks its name.
+    """
     if part.startswith(GUESTS):
         return _GUEST.format(vmid=GuestId.of(part).number)
     if part == RESOURCES:
@@ -94,9 +97,9 @@ def _paths(part: str, item: str, *, new: bool) -> str | None:
     if part.startswith(POOL):
         return _POOLS
     if part.startswith(NODE):
-        below = NODE_FILES.get(item)
-        return rf"/nodes/(?:{re.escape(part.removeprefix(NODE))}|localhost)/{below}(?:/.*|)" if below else None
-    for start, paths in _SETTINGS.items():
-        if part.startswith(start):
-            return paths.format(name=f"(?:/{re.escape(part.removeprefix(start))}){'?' if new else ''}")
+        api_part = NODE_FILES.get(item)
+        return rf"/nodes/(?:{re.escape(part.removeprefix(NODE))}|localhost)/{api_part}(?:/.*|)" if api_part else None
+    for prefix, paths in _SETTINGS.items():
+        if part.startswith(prefix):
+            return paths.format(name=f"(?:/{re.escape(part.removeprefix(prefix))}){'?' if new else ''}")
     return _FILES.get(part)

@@ -268,7 +268,7 @@ class RunPlan:
         return {test.id: test.target_names for test in self.tests}
 
     def guests_down(self, test: PlanEntry, target: Target) -> tuple[HitGuest, ...]:
-        """Return the guests that go down if the test hits that target."""
+        """Return the guests that go down if the test hits that target. On an emptied node, only test guests do."""
         if target.guests is not None:
             return target.guests
         if test.only_restores:  # a copy is made beside the guest, which goes on
@@ -284,6 +284,7 @@ class RunPlan:
 
 
 def _as_json(value: Any) -> Any:
+    """Convert dataclasses and collections to JSON data. An optional field is left out while it has its default."""
     if isinstance(value, tuple | list):
         return [_as_json(member) for member in value]
     if isinstance(value, Mapping):

@@ -148,7 +148,7 @@ def starts_or_moves(name: str) -> bool:
 
 
 def was_refused(name: str, *, failed: bool, took: int | None) -> bool:
-    """Return whether a task failed before it could stop, move or hold up a guest.
+    """Return whether a failed task surely did nothing to its guest: it failed at once, or it only had to ask HA.
 
     A shutdown that timed out may still take effect, and a start or migration that failed may have had a process.
     """

@@ -20,7 +20,7 @@ OWN_KEY: Final = "but it proves only that the holder of that key signed: compare
 
 
 def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], list[SealFinding]]:
-    """Return the report's line on the approval that verdict.json names, or else the findings against it.
+    """Verify the signature of the approved plan. Return the report's lines, and the findings; one of them is empty.
 
     Args:
         approvers: who may approve, as the text of an allowed_signers file that the reader didn't get with the run.
@@ -35,24 +35,24 @@ def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], lis
         return [], findings
     if missing := [path.name for path in (plan, signature) if not is_plain_file(path)]:
         return [], [SealFinding("approval", name, "is missing, but the run names an approval") for name in missing]
-    by, key = str(approval.get("approved_by")), str(approval.get("key"))
-    raw = plan.read_bytes()
-    if approval.get("plan_digest") != (digest := f"sha256:{hashlib.sha256(raw).hexdigest()}"):
+    approver, key = str(approval.get("approved_by")), str(approval.get("key"))
+    plan_content = plan.read_bytes()
+    if approval.get("plan_digest") != (digest := f"sha256:{hashlib.sha256(plan_content).hexdigest()}"):
         text = f"has the digest {digest}, but the approved plan has {approval.get('plan_digest')}"
         return [], [SealFinding("approval", plan.name, text)]
     try:
         armored = signature.read_bytes().decode("utf-8", errors="replace")
-        signing_key = sshsig.intact(raw, armored, namespace=NAMESPACE).fingerprint
+        signing_key = sshsig.intact(plan_content, armored, namespace=NAMESPACE).fingerprint
         if signing_key != key:
             raise BadSignature(f"made by {signing_key}, but the run names {key}")
         if approvers is not None:
-            names = sshsig.signers(raw, armored, approvers, namespace=NAMESPACE)
-            if by not in names and not any(sshsig.matches(name, by) for name in names):
-                raise BadSignature(f"signed by {', '.join(names)}, but the run names {by}")
+            names = sshsig.signers(plan_content, armored, approvers, namespace=NAMESPACE)
+            if approver not in names and not any(sshsig.matches(name, approver) for name in names):
+                raise BadSignature(f"signed by {', '.join(names)}, but the run names {approver}")
     except BadSignature as error:
         return [], [SealFinding("approval", signature.name, str(error))]
-    whose = OWN_KEY if approvers is None else "and the given approvers include this person"
-    return [f"approval   plan {digest}, approved by {by} with {key}: the signature is valid, {whose}"], []
+    trust_remark = OWN_KEY if approvers is None else "and the given approvers include this person"
+    return [f"approval   plan {digest}, approved by {approver} with {key}: the signature is valid, {trust_remark}"], []
 
 
 def _approval(run_dir: Path) -> dict[str, Any] | None:

@@ -121,9 +121,9 @@ def check_manifest(run_dir: Path) -> list[SealFinding]:
     listed, findings = _parse(manifest.read_bytes())
     files, refused = _walk(run_dir)
     findings += refused
-    there = set(files)
+    present_files = set(files)
     for path, sealed in listed.items():
-        if path not in there:
+        if path not in present_files:
             findings.append(SealFinding("missing", path, "is in the manifest, but is not a plain file in the folder"))
         elif digest(run_dir / path) != sealed:
             if path == JOURNAL and extension(run_dir / path, sealed):
@@ -161,16 +161,16 @@ def says_simulated(run_dir: Path) -> bool:
     Raises:
         EvidenceError: neither of them says it.
     """
-    places = {"verdict.json": ["simulated"], "journal.jsonl": ["data", "simulated"]}
-    places |= {name: ["simulated"] for name in (INCIDENT, RECORD)}
-    for name, key in places.items():
+    keys_by_file = {"verdict.json": ["simulated"], "journal.jsonl": ["data", "simulated"]}
+    keys_by_file |= {name: ["simulated"] for name in (INCIDENT, RECORD)}
+    for name, nested_keys in keys_by_file.items():
         path = run_dir / name
         if not is_plain_file(path):
             continue
         try:
             with path.open(encoding="utf-8") as stream:
                 value = json.loads(stream.read() if name.endswith(".json") else stream.readline())
-            for part in key:
+            for part in nested_keys:
                 value = value[part]
         except (ValueError, KeyError, TypeError, RecursionError):
             continue
@@ -182,7 +182,10 @@ def says_simulated(run_dir: Path) -> bool:
 
 
 def document_in(folder: Path) -> str | None:
-    """Return ``RECORD`` or ``INCIDENT`` if the folder has or lists that file; None for a run, and anything else."""
+    """Return the name of the main file if the folder is an acceptance record or an incident; None for any other.
+
+    A file that only the manifest lists counts too. A folder with a journal or a verdict is a run.
+    """
     listed = _parse((folder / MANIFEST).read_bytes())[0] if is_plain_file(folder / MANIFEST) else {}
     names = ("journal.jsonl", "verdict.json", RECORD, INCIDENT)
     first = next((name for name in names if name in listed or os.path.lexists(folder / name)), None)

@@ -37,13 +37,13 @@ class Extended:
 
 
 def extension(journal: Path, sealed_digest: str) -> Extended | None:
-    """Return the two parts if the journal begins with a whole run of this SHA-256, and only a heal's lines follow.
+    """Split the journal into the sealed run and the lines that a heal appended; None if it isn't made of these two.
 
     Raises:
         OSError: the journal can't be read.
     """
     content = journal.read_bytes()
-    end = content.find(b"\n", content.rfind(_CLOSES)) + 1
+    end = content.find(b"\n", content.rfind(_CLOSES)) + 1  # after the last line run.close
     if not 0 < end < len(content) or hashlib.sha256(content[:end]).hexdigest() != sealed_digest:
         return None
     try:

@@ -51,7 +51,7 @@ _ENVIRONMENT = ("PATH", "TZ", "SSH_SK_PROVIDER")
 
 
 def sign(data: bytes, key_path: Path, *, namespace: str = NAMESPACE) -> str:
-    """Return the armored signature of ``data`` by the key in that file, or by its private half in an agent or a token.
+    """Sign ``data`` with ssh-keygen, and return the armored signature. Some keys need an ssh-agent for that.
 
     Raises:
         EvidenceError: the key is missing, unreadable, readable by others, protected by a passphrase, or of a kind that
@@ -59,19 +59,21 @@ def sign(data: bytes, key_path: Path, *, namespace: str = NAMESPACE) -> str:
     """
     key = _key(key_path)
     # -P: without it ssh-keygen asks for a passphrase
-    done = _keygen("-Y", "sign", "-P", "", "-n", namespace, "-f", key.text, text=data, agent=key.elsewhere)
-    if done.returncode == 0:
-        armored = done.stdout.decode("ascii", errors="replace")
+    result = _keygen("-Y", "sign", "-P", "", "-n", namespace, "-f", key.text, text=data, agent=key.elsewhere)
+    if result.returncode == 0:
+        armored = result.stdout.decode("ascii", errors="replace")
+        # raises if a later verification would refuse the signature's form
         parse(armored)
         return armored
-    complaints = _complaints(done, str(key_path))
+    complaints = _complaints(result, str(key_path))
+    # ``elsewhere`` says why the key needs an agent, such as its passphrase
     if key.elsewhere is None:
         raise EvidenceError(f"signing key {key_path}: ssh-keygen cannot sign with it: {complaints}")
-    agent = (
+    trouble = (
         "the ssh-agent did not sign with it" if "SSH_AUTH_SOCK" in os.environ else "SSH_AUTH_SOCK names no ssh-agent"
     )
     raise EvidenceError(
-        f"signing key {key_path}: {key.elsewhere}, and {agent} ({complaints}); add the key to an agent with ssh-add, "
+        f"signing key {key_path}: {key.elsewhere}, and {trouble} ({complaints}); add the key to an agent with ssh-add, "
         "and run this again where SSH_AUTH_SOCK names it, or use a key without a passphrase kept at mode 0600, or "
         f"sign afterwards in the run's folder with: {_by_hand(key_path, namespace)}"
     )
@@ -102,25 +104,26 @@ def verify(data: bytes, armored: str, allowed: str, identity: str) -> None:
 
 
 def signers(data: bytes, armored: str, allowed: str, *, namespace: str = NAMESPACE) -> list[str]:
-    """Return who signed exactly this data, as ``allowed`` names the key's owners; never empty.
+    """Return the owners whose lines in the allowed_signers text ``allowed`` accept this signature of ``data``.
 
     Raises:
         BadSignature, EvidenceError: as for verify.
     """
     signature = _parse_for(armored, namespace)
-    lists = allowed.encode()
+    allowed_file = allowed.encode()
     verified = []
     for principals in _owners(signature, allowed):
+        # ssh-keygen needs one name, and "!" excludes one
         name = next((pattern for pattern in principals.split(",") if not pattern.startswith("!")), "")
-        words = ("-n", namespace, "-I", name, "-f", lists, "-s", armored.encode())
+        words = ("-n", namespace, "-I", name, "-f", allowed_file, "-s", armored.encode())
         if _keygen("-Y", "verify", *words, text=data).returncode == 0:
             verified.append(principals)
     if not verified:
-        _check(signature, data, armored)
-        done = _keygen("-Y", "find-principals", "-f", lists, "-s", armored.encode())
+        _check(signature, data, armored)  # raises first if the data or the signature was changed
+        lookup = _keygen("-Y", "find-principals", "-f", allowed_file, "-s", armored.encode())
         raise BadSignature(
             f"made by {signature.fingerprint}, a key that is not among the allowed signers, not allowed for "
-            f"{namespace.removeprefix('pveha-')}, or not valid at this time ({_complaints(done, 'allowed_signers')})"
+            f"{namespace.removeprefix('pveha-')}, or not valid at this time ({_complaints(lookup, 'allowed_signers')})"
         )
     return verified
 
@@ -157,7 +160,7 @@ def is_identity(text: str) -> bool:
 
 
 def owner(key_path: Path) -> str:
-    """Return a name for whoever signs with this key, as ``with_owners`` derives it from its ``.pub`` file.
+    """Return a name for the key's owner: the comment in its public key file, or else a name made from its checksum.
 
     Raises:
         EvidenceError: as for sign.
@@ -299,19 +302,19 @@ def _key(path: Path) -> _Key:
             f"signing key {path}: cannot be read ({error.strerror}); "
             "name a readable key in evidence.signing_key, or remove that line"
         ) from error
-    public = _PUBLIC.match(raw)
-    if stat.S_IMODE(mode) & 0o077 and public is None:
+    public_match = _PUBLIC.match(raw)
+    if stat.S_IMODE(mode) & 0o077 and public_match is None:
         raise EvidenceError(
             f"signing key {path}: others can read it (mode {stat.S_IMODE(mode):04o}), so its signature proves nothing; "
             f"chmod 600 {shlex.quote(str(path))}, or make a new key if anyone may have copied it"
         )
     try:
-        if public is not None:
-            key = _Key(raw, base64.b64decode(public[2], validate=True), "it is a public key")
+        if public_match is not None:
+            key = _Key(raw, base64.b64decode(public_match[2], validate=True), "it is a public key")
         else:
             key = _private(raw if b"BEGIN OPENSSH PRIVATE KEY" in raw else _from_pem(raw))
         kind, *numbers = _strings(key.blob)
-        bits = _bits(numbers[1]) if kind == b"ssh-rsa" else None
+        bits = _bits(numbers[1]) if kind == b"ssh-rsa" else None  # an RSA key has the exponent, and then the modulus
     except TypeError as error:  # cryptography raises this for an encrypted key
         raise EvidenceError(
             f"signing key {path}: is in PEM and has a passphrase, which nobody can type here; convert it to "
@@ -330,7 +333,10 @@ def _key(path: Path) -> _Key:
 
 
 def _private(raw: bytes) -> _Key:
-    """Read a key in OpenSSH's format. Restore its line ends, since an environment variable loses the last one."""
+    """Parse a private key in OpenSSH's format, for its public half and for whether it needs an agent.
+
+    The key's text gets new line ends, since an environment variable loses the last one.
+    """
     match = _PRIVATE.search(raw)
     if match is None:
         raise ValueError("it is incomplete")
@@ -339,7 +345,7 @@ def _private(raw: bytes) -> _Key:
     cipher, end = _string_at(content, 0)
     for _ in ("kdf", "its options"):
         _, end = _string_at(content, end)
-    blob, _ = _string_at(content, end + 4)
+    blob, _ = _string_at(content, end + 4)  # four bytes have the number of keys
     locked = "it is protected by a passphrase" if cipher != b"none" else None
     token = "it is in a hardware token" if _strings(blob)[0].startswith(b"sk-") else None
     return _Key(b"\n".join((match[1], body, match[3], b"")), blob, locked or token)

@@ -127,66 +127,69 @@ def stored(run_dir: Path, authority: Path | None = None) -> Timestamp | None:
 
 
 def check_timestamp(run_dir: Path, authority: Path | None) -> tuple[list[str], list[SealFinding]]:
-    """Return the report's line on the timestamp, or else the findings against it.
+    """Verify the run's timestamp. Return the report's lines, and the findings; at least one of them is empty.
 
     Args:
         authority: the authority's certificates, which the reader didn't get with the run. If given, the run must have a
             timestamp.
     """
     try:
-        found = stored(run_dir, authority)
+        timestamp = stored(run_dir, authority)
     except BadSignature as error:
         return [], [SealFinding("timestamp", TIMESTAMP, str(error))]
     except EvidenceError as error:
         if authority is not None:
             return [], [SealFinding("timestamp", TIMESTAMP, f"could not be checked: {error}")]
         return [f"timestamp  NOT CHECKED: {error}"], []
-    if found is None:
+    if timestamp is None:
         if authority is not None:
             return [], [SealFinding("timestamp", TIMESTAMP, "is missing, but a timestamp is expected")]
         if expected_authority(run_dir) is not None:
             return [f"timestamp  none yet, though the inventory names an authority: pveha timestamp {run_dir}"], []
         return [], []
-    whose = (
+    trust_remark = (
         "but the authority's certificate came with the run: compare it with the authority's own"
         if authority is None
         else "and the given certificates are that authority's"
     )
-    return [f"timestamp  {MANIFEST} existed at {found}; {whose}"], []
+    return [f"timestamp  {MANIFEST} existed at {timestamp}; {trust_remark}"], []
 
 
-def _store(run_dir: Path, reply: bytes, certificates: bytes, asked: bytes | None) -> Timestamp:
-    found = _verified(run_dir, reply, certificates, asked)
+def _store(run_dir: Path, reply: bytes, certificates: bytes, sent_query: bytes | None) -> Timestamp:
+    """Verify the reply, and write it and the authority's certificates into the run folder."""
+    timestamp = _verified(run_dir, reply, certificates, sent_query)
     write_durably(run_dir / AUTHORITY, certificates)
     write_durably(run_dir / TIMESTAMP, reply)
-    return found
+    return timestamp
 
 
-def _verified(run_dir: Path, reply: bytes, certificates: bytes, asked: bytes | None) -> Timestamp:
-    """Return the timestamp if it is valid.
+def _verified(run_dir: Path, reply: bytes, certificates: bytes, sent_query: bytes | None) -> Timestamp:
+    """Check the reply with openssl against ``sent_query``, or else the MANIFEST. Return its timestamp, or raise.
 
     The certificates must have been valid at the time that it names: an authority's certificate expires long before the
     evidence loses its value.
     """
     with tempfile.TemporaryDirectory(prefix="pveha-") as place:
-        files = {"reply": reply, "authority": certificates, "query": asked or b""}
+        files = {"reply": reply, "authority": certificates, "query": sent_query or b""}
         for name, content in files.items():
             (Path(place) / name).write_bytes(content)
-        given = ["-in", f"{place}/reply"]
-        shown = _openssl("-reply", *given, "-text")
-        if shown.returncode:
+        reply_option = ["-in", f"{place}/reply"]
+        dump = _openssl("-reply", *reply_option, "-text")
+        if dump.returncode:
             raise BadSignature(f"is no timestamp reply; it begins with {reply[:40]!r}")
-        # only what follows is signed
-        text = shown.stdout.decode("utf-8", "replace").rpartition("\nTST info:\n")[2]
-        at = _AT.search(text)
-        seconds = ssl.cert_time_to_seconds(f"{at[1]} {at[2]} GMT") if at else None
-        what = ["-queryfile", f"{place}/query"] if asked else ["-data", str(_manifest(run_dir))]
-        when = [] if seconds is None else ["-attime", str(seconds)]
-        done = _openssl("-verify", *when, *what, *given, "-CAfile", f"{place}/authority")
+        # only the part after this heading is signed
+        text = dump.stdout.decode("utf-8", "replace").rpartition("\nTST info:\n")[2]
+        time_match = _AT.search(text)
+        seconds = ssl.cert_time_to_seconds(f"{time_match[1]} {time_match[2]} GMT") if time_match else None
+        subject_option = ["-queryfile", f"{place}/query"] if sent_query else ["-data", str(_manifest(run_dir))]
+        time_option = [] if seconds is None else ["-attime", str(seconds)]
+        done = _openssl("-verify", *time_option, *subject_option, *reply_option, "-CAfile", f"{place}/authority")
     if done.returncode or seconds is None:
         raise BadSignature(f"is not valid: {_complaint(done.stderr)}")
-    by = _BY.search(text)
-    return Timestamp(datetime.fromtimestamp(seconds, UTC), by[1] if by else "an authority without a name")
+    authority_match = _BY.search(text)
+    return Timestamp(
+        datetime.fromtimestamp(seconds, UTC), authority_match[1] if authority_match else "an authority without a name"
+    )
 
 
 def _manifest(run_dir: Path) -> Path:
@@ -230,13 +233,13 @@ def _complaint(errors: bytes) -> str:
     return f"{meaning} ({more})" if more else meaning
 
 
-def _post(url: str, asked: bytes) -> bytes:
-    """Return the authority's reply."""
+def _post(url: str, body: bytes) -> bytes:
+    """Send the query to the authority, and return its reply. Raises EvidenceError if that takes too long or fails."""
     replies: list[bytes | EvidenceError] = []
 
     def ask() -> None:
         try:
-            replies.append(_answer(url, asked))
+            replies.append(_answer(url, body))
         except requests.RequestException as error:
             replies.append(EvidenceError(f"{url}: no answer ({_cause(error)})"))
         except EvidenceError as error:
@@ -252,10 +255,11 @@ def _post(url: str, asked: bytes) -> bytes:
     return reply
 
 
-def _answer(url: str, asked: bytes) -> bytes:
+def _answer(url: str, body: bytes) -> bytes:
+    """Post the query, and return the reply's bytes. Raises EvidenceError unless it has status 200 and a sane size."""
     headers = {"Content-Type": MEDIA_TYPE}
     with requests.post(
-        url, data=asked, headers=headers, timeout=AUTHORITY_TIMEOUT, stream=True, allow_redirects=False
+        url, data=body, headers=headers, timeout=AUTHORITY_TIMEOUT, stream=True, allow_redirects=False
     ) as answer:
         if answer.status_code != 200:
             raise EvidenceError(f"{url}: answered {answer.status_code} {answer.reason}, and no timestamp")

@@ -91,16 +91,17 @@ def verify_run(
     """
     if not run_dir.is_dir():
         raise EvidenceError(f"{run_dir}: is not a folder; name a run folder, as in reports/latest")
-    approvers_text = _given(approvers, "approvers")
+    approvers_text = _read_signers_file(approvers, "approvers")
     with ThreadPoolExecutor(1) as beside:  # check signatures with ssh-keygen while the journal is judged
-        sealed = beside.submit(_check_seal, run_dir, allowed_signers, identity)
-        approved = beside.submit(check_approval, run_dir, approvers_text)
-        stamped = beside.submit(check_timestamp, run_dir, timestamp_ca)
+        seal_check = beside.submit(_check_seal, run_dir, allowed_signers, identity)
+        approval_check = beside.submit(check_approval, run_dir, approvers_text)
+        timestamp_check = beside.submit(check_timestamp, run_dir, timestamp_ca)
         in_manifest = check_manifest(run_dir)
+        # each ``in_…`` has the findings about one part, and the name before it that part's lines in the report
         verdict, in_verdict = _check_verdict(run_dir, rejudge, lacking) if rejudge else _check_sources(run_dir)
         simulated, in_marker = _check_simulated(run_dir)
-        seal, (approval, in_approval) = sealed.result(), approved.result()
-        timestamp, in_timestamp = stamped.result()
+        seal, (approval, in_approval) = seal_check.result(), approval_check.result()
+        timestamp, in_timestamp = timestamp_check.result()
     findings = (*in_manifest, *seal.findings, *in_timestamp, *in_verdict, *in_marker, *in_approval)
     lines = ["SIMULATED: this run was made against a simulated site, not a real cluster"] if simulated else []
     lines += [f"NOT AS SEALED  {finding}" for finding in findings if finding.kind != "measure"]
@@ -129,6 +130,7 @@ def _cant_tell(findings: tuple[SealFinding, ...]) -> bool:
 
 
 def _conclusion(findings: tuple[SealFinding, ...], seal: _Seal, allowed_signers: Path | None) -> str:
+    """Return the report's last line. Only a run that is signed by a key which the reader gave is called verified."""
     if _cant_tell(findings):
         return "CAN'T TELL: the files are as sealed, but this machine can't check that the journal gives the verdict"
     if findings:
@@ -142,28 +144,33 @@ def _conclusion(findings: tuple[SealFinding, ...], seal: _Seal, allowed_signers:
     return f"VERIFIED: sealed by {seal.signer}"
 
 
-def _check_seal(run_dir: Path, given: Path | None, identity: str | None) -> _Seal:
-    allowed_text = _given(given, "allowed signers")
+def _check_seal(run_dir: Path, readers_signers: Path | None, identity: str | None) -> _Seal:
+    """Verify the manifest's signature against the reader's allowed signers, or else those in the run folder.
+
+    An unsigned run is a finding only if the reader expects a signer, or the folder has traces of a signature.
+    """
+    allowed_text = _read_signers_file(readers_signers, "allowed signers")
     if allowed_text is not None:
         allowed_text = sshsig.with_owners(allowed_text, identity)
-    signature, own = run_dir / SIGNATURE, run_dir / ALLOWED_SIGNERS
+    signature, runs_signers = run_dir / SIGNATURE, run_dir / ALLOWED_SIGNERS
     if not is_plain_file(signature):
-        if allowed_text is not None or identity is not None or own.exists() or signature.is_symlink():
+        if allowed_text is not None or identity is not None or runs_signers.exists() or signature.is_symlink():
             text = "is missing, but a signature is expected"
             return _Seal(False, None, "missing", (SealFinding("unsigned", SIGNATURE, text),))
         return _Seal(False, None, "none: this run was not signed")
     try:
         if allowed_text is None:
-            if not is_plain_file(own):
+            if not is_plain_file(runs_signers):
                 raise BadSignature("the run names no allowed signer; name them with --allowed-signers FILE")
-            allowed_text = _read_text(own)
+            allowed_text = _read_text(runs_signers)
         signer = _verified_signer(run_dir, _read_text(signature), allowed_text, identity)
     except (OSError, UnicodeDecodeError, BadSignature) as error:
         return _Seal(True, None, "invalid", (SealFinding("signature", SIGNATURE, str(error)),))
-    return _Seal(True, signer, f"good, by {signer}; {OWN_KEY}" if given is None else f"good, by {signer}")
+    return _Seal(True, signer, f"good, by {signer}; {OWN_KEY}" if readers_signers is None else f"good, by {signer}")
 
 
 def _verified_signer(run_dir: Path, armored: str, allowed: str, identity: str | None) -> str:
+    """Return who has signed the MANIFEST. Raises BadSignature unless that is an allowed signer, and ``identity``."""
     if not is_plain_file(run_dir / MANIFEST):
         raise BadSignature("there is no MANIFEST that it could belong to")
     manifest = (run_dir / MANIFEST).read_bytes()
@@ -176,21 +183,24 @@ def _verified_signer(run_dir: Path, armored: str, allowed: str, identity: str | 
 def _check_verdict(
     run_dir: Path, rejudge: Callable[[Path], bytes], lacking: Callable[[Path], str]
 ) -> tuple[list[str], list[SealFinding]]:
-    """Return the report's lines on the verdict, and the findings against it."""
+    """Judge the journal again, and compare that with verdict.json. Return the report's lines, and the findings.
+
+    A difference is no finding if the run was judged by other rules.
+    """
     for name in ("journal.jsonl", "verdict.json"):
         if not is_plain_file(run_dir / name):
             return [], [SealFinding("verdict", name, "is missing, so the verdict cannot be checked")]
     try:
-        again = rejudge(run_dir)
-        other = other_rules(rules_of(run_dir / "journal.jsonl"))
+        new_verdict = rejudge(run_dir)
+        remark = other_rules(rules_of(run_dir / "journal.jsonl"))  # empty if the run's rules are today's
     except Exception as error:  # a changed journal may cause any error, and that is a finding
         return [], [SealFinding("verdict", "journal.jsonl", f"cannot be judged again: {error}")]
-    if again == (run_dir / "verdict.json").read_bytes():
+    if new_verdict == (run_dir / "verdict.json").read_bytes():
         same = "the journal, judged again, gives verdict.json byte for byte"
-        return [same, *([f"the run was {other}: both give the same verdict.json"] if other else [])], []
-    if other:
+        return [same, *([f"the run was {remark}: both give the same verdict.json"] if remark else [])], []
+    if remark:
         return [
-            f"the run was {other}. They give another verdict.json, which does not mean that anything was changed. To "
+            f"the run was {remark}. They give another verdict.json, which does not mean that anything was changed. To "
             "derive the sealed one again, use the version of pytest-pveha that wrote it"
         ], []
     if missing := lacking(run_dir):
@@ -199,23 +209,28 @@ def _check_verdict(
 
 
 def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
-    """Compare the runs and incidents beside a record with those that it was made of. It may travel without them."""
+    """Check that the sealed runs and incidents on which an acceptance record rests are unchanged.
+
+    Returns the report's lines, and the findings. A folder that isn't there is no finding: a record may travel alone.
+    """
     if not is_plain_file(record / SOURCES):
         return [], []
-    site = record.resolve().parent.parent
+    site_folder = record.resolve().parent.parent
     sources = {name: sealed for sealed, name in _SOURCE.findall((record / SOURCES).read_text("utf-8", "replace"))}
-    absent = [name for name in sources if not (site / name).is_dir()]
+    absent = [name for name in sources if not (site_folder / name).is_dir()]
     findings = [
         SealFinding("changed", f"../../{name}", "was changed after the record was made of it")
         for name, sealed in sources.items()
-        if name not in absent and (check_manifest(site / name) or digest(site / name / MANIFEST) != sealed)
+        if name not in absent
+        and (check_manifest(site_folder / name) or digest(site_folder / name / MANIFEST) != sealed)
     ]
-    same = len(sources) - len(absent) - len(findings)
-    lines = [f"{same} of the {len(sources)} sealed folders that it rests on are here and unchanged"]
+    unchanged = len(sources) - len(absent) - len(findings)
+    lines = [f"{unchanged} of the {len(sources)} sealed folders that it rests on are here and unchanged"]
     return lines + [f"NOT CHECKED, because they are not here: {', '.join(absent)}"] * bool(absent), findings
 
 
 def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:
+    """Return whether the run was simulated, and a finding if the file SIMULATED and the run's own files disagree."""
     marked = is_plain_file(run_dir / SIMULATED)
     try:
         said = says_simulated(run_dir)
@@ -227,7 +242,7 @@ def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:
     return said, []
 
 
-def _given(path: Path | None, what: str) -> str | None:
+def _read_signers_file(path: Path | None, what: str) -> str | None:
     """Return the text of an allowed_signers file that the reader named."""
     try:
         text = sshsig.allowed_text(path.read_bytes()) if path is not None else None
