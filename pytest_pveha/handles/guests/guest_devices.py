@@ -18,6 +18,8 @@ from pytest_pveha.terms.system import System, identity_of
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide)\d+|rootfs")
+_VOLUME_NUMBER = re.compile(r"-(?P<number>\d+-disk-\d+)(?:\.\w+)?$")
+"""Owner and index tell a storage's volumes apart, whatever their format (pve-storage, get_next_vm_diskname)."""
 _DEVICE = re.compile(r"hostpci\d+|usb\d+")
 _PORT = re.compile(r"(?:serial|parallel)\d+")
 """Ports of the node, or ``socket``, which any node can make (qemu-server 9.2.6, check_local_resources)."""
@@ -275,7 +277,9 @@ def _boot_volume(config: Mapping[str, str]) -> dict[str, str]:
     if disk is None:
         return {}
     size = disk_size(option(config, disk.key, "size"))
-    return {BOOT_VOLUME: disk.volume, BOOT_VOLUME_SIZE: str(size) if size else ""}
+    numbered = _VOLUME_NUMBER.search(disk.volume)
+    name = f"{disk.storage}:{numbered['number']}" if numbered else disk.volume
+    return {BOOT_VOLUME: name, BOOT_VOLUME_SIZE: str(size) if size else ""}
 
 
 def _container_settings(config: Mapping[str, str]) -> dict[str, str]:

@@ -12,6 +12,7 @@ from pytest_pveha.faults.backup_restore import GuestRestored, chosen, planned
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.handles.node import ClockOffset, Node, Processes
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.wire.pve_api import PveApi, Reply
@@ -22,6 +23,7 @@ from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.run.planning.token_roles import RESTORES, RUNS
 from pytest_pveha.sim.world import backup_job
 from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.terms.boot_settings import changed_settings
 from tests.support.api_kit import CLOCK, PlayedApi, observer_of
 from tests.support.fake_site import NOW, fake_api, fake_node, reply, state
 from tests.support.servers_kit import PlayingGate, shell, small_site
@@ -334,6 +336,14 @@ def test_another_guests_backup_with_the_same_number_is_not_restored() -> None:
     own.config = oldest.config = newest.config
     with pytest.raises(PreflightRefused, match="is another guest's"):
         lab.plan()
+
+
+@pytest.mark.parametrize(("volume", "changed"), [("disk-0", []), ("disk-1", ["boot volume"])])
+def test_a_backup_has_the_present_hardware_until_the_guest_boots_from_another_volume(volume: str, changed: Any) -> None:
+    lab = Lab()
+    lab.world.points.replace("guest_drives", lambda drives, guest: {"scsi0": drives["scsi0"].replace("disk-0", volume)})
+    present = lab.observer.site.cluster.hardware(VM.sid, lab.world.guests[101].config_node).config
+    assert changed_settings(dict(lab.plan().boot_settings), boot_settings(present)) == changed
 
 
 def test_a_new_key_does_not_replace_the_lost_one() -> None:
