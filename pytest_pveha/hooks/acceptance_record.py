@@ -50,7 +50,8 @@ def outlook_of(status: Status) -> RecordOutlook:
         why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
     can_go_on = any(needed.way is not None for needed in status.due)
-    return RecordOutlook(gaps, is_begun=can_go_on and bool(status.having(State.PROVEN)))
+    will_reject = any(needed.state is State.FAILED for needed in lasting)
+    return RecordOutlook(gaps, is_begun=can_go_on and bool(status.having(State.PROVEN)), will_reject=will_reject)
 
 
 def _needs_a_run(status: Status) -> bool:

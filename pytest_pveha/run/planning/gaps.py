@@ -69,6 +69,8 @@ class RecordOutlook(NamedTuple):
     """All that the record will lack."""
     is_begun: bool
     """Whether earlier runs have proven a part, and another run can add to it."""
+    will_reject: bool
+    """Whether a gap is a known failure, which no run ends and which nobody can accept."""
 
 
 def foreseen_gaps(

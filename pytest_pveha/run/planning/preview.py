@@ -104,22 +104,23 @@ class Preview:
         risks = self._risks()
         approval_risks = also_approved(findings.document, self._tests, findings.decisions, history)
         document = replace(findings.document, risks=(*risks, *approval_risks))
-        only_due = False
+        only_due, hindered = False, findings.expects_trouble
         if findings.gaps is not None:
             record = foresee_record(findings.gaps)
             document = replace(document, stays_unproven=tuple(record.gaps))
             only_due = record.is_begun
+            hindered = hindered or record.will_reject
         checksum = self._save(document)
 
         consent_check = self._check_consent(document)
         steps = NextSteps(self._config, self._inventory, self._asked.purpose, only_due=only_due)
         page = self._page(document, checksum, risks, consent_check)
-        page = replace(page, next_step=self._next_step(consent_check, steps))
+        page = replace(page, next_step=self._next_step(consent_check, steps, hindered=hindered))
         proposal = []
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
             offers = self._useful_offers(document)
-            will_be_asked = self._hand_over(steps, document, offers)
+            will_be_asked = self._hand_over(steps, document, offers, hindered=hindered)
             page = replace(page, offers=[*findings.shortages, *_offer_lines([] if will_be_asked else offers, steps)])
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
@@ -244,12 +245,12 @@ class Preview:
                     return True
         return False
 
-    def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer]) -> bool:
+    def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer], *, hindered: bool) -> bool:
         """Pass a complete proposal to the ``pveha`` command that started pytest. Return whether that waits for one."""
         path = os.environ.get(CONSENT_FILE)
         if not path or self._proposal is None or self._plan_understates_proposal():
             return False
-        needs_approval, hindered = needed(self._inventory), self._findings.expects_trouble
+        needs_approval = needed(self._inventory)
         next_step = steps.after_grant(unsigned=needs_approval, hindered=hindered)
         consent_suffices = not (needs_approval or hindered)
         window_warning = self._short_window(document, self._proposal)
@@ -332,7 +333,7 @@ class Preview:
         """Return whether the run needs a new consent, or the user has asked for a recurring one."""
         return consent_check.lacks_consent or bool(self._config.getoption("--pveha-plan-standing"))
 
-    def _next_step(self, consent_check: _ConsentCheck, steps: NextSteps) -> str:
+    def _next_step(self, consent_check: _ConsentCheck, steps: NextSteps, *, hindered: bool) -> str:
         """Return the advice with which the plan ends; empty if no test needs consent.
 
         If the user asked for a new consent and needs one, or asked for a recurring (standing) one, the advice is about
@@ -341,7 +342,6 @@ class Preview:
         """
         if not consent_check.needs_consent:
             return ""
-        hindered = self._findings.expects_trouble
         if self._proposes_consent:
             if self._plan_understates_proposal():
                 return steps.after_limited_proposal()

@@ -263,6 +263,8 @@ def test_a_plan_tells_a_rejection_from_a_gap_that_the_signer_can_accept(lab: Lab
     status = evaluate(lab.status(**look(DISARMED)).evidence, foreseen={"pve3": NO_ROOM("pve3")})
     rejects = {gap.id: REJECTS in gap.why for gap in outlook_of(status).gaps}
     assert (rejects[READY], rejects["pve3"]) == (True, False)
+    assert outlook_of(status).will_reject
+    assert not outlook_of(evaluate(lab.status().evidence, foreseen={"pve3": NO_ROOM("pve3")})).will_reject
 
 
 def test_a_plan_advises_only_the_rest_between_the_first_proof_and_the_last(lab: Lab) -> None:
