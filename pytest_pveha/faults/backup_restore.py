@@ -75,14 +75,15 @@ STUB = frozenset({"memory", "lock", "digest"})
 
 
 def _no_free_vmid(observer: Observer) -> Finding | None:
+    """Return a finding if every VMID of ``backup.restore.ids`` is taken; None if one is free or none is needed."""
     site = observer.site
-    if site.backups is None or (terms := site.backups.block.restore) is None:
+    if site.backups is None or (block := site.backups.block.restore) is None:
         return None
-    storage = site.storages.defined().get(terms.storage)
-    having = [name for name in site.nodes.names if storage is not None and storage.on(name)]
-    if not having or _vacant(observer, site.backups, terms, terms.node or having[0]) is not None:
+    storage = site.storages.defined().get(block.storage)
+    nodes = [name for name in site.nodes.names if storage is not None and storage.on(name)]
+    if not nodes or _first_free_vmid(observer, site.backups, block, block.node or nodes[0]) is not None:
         return None
-    return NO_FREE_ID("", "all from {} to {} are taken".format(*terms.ids))
+    return NO_FREE_ID("", "all from {} to {} are taken".format(*block.ids))
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,20 +135,23 @@ class GuestRestored(Fault):
 
     @property
     def reach(self) -> Reach:
-        number, original = (GuestId.of(sid).number for sid in (self.copy, self.sid))
-        needed = {
-            (f"/vms/{number}", "VM.Allocate"),
-            (f"/vms/{number}", "VM.Config.Network"),
-            (f"/vms/{number}", "VM.Config.Options"),
-            (f"/vms/{number}", "VM.PowerMgmt"),
-            (f"/vms/{original}", "VM.Backup"),
+        copy_number, original_number = (GuestId.of(sid).number for sid in (self.copy, self.sid))
+        privileges = {
+            (f"/vms/{copy_number}", "VM.Allocate"),
+            (f"/vms/{copy_number}", "VM.Config.Network"),
+            (f"/vms/{copy_number}", "VM.Config.Options"),
+            (f"/vms/{copy_number}", "VM.PowerMgmt"),
+            (f"/vms/{original_number}", "VM.Backup"),
             (f"/storage/{self.storage}", "Datastore.AllocateSpace"),
         }
         size = self.stated or max(self.size, self.unpacked)
         restoring = Restoring(self.sid, self.copy, self.node, self.storage, self.volume, size, self.memory)
-        return Reach(frozenset(), costs_membership=False, restoring=restoring, act=Act(privileges=frozenset(needed)))
+        return Reach(
+            frozenset(), costs_membership=False, restoring=restoring, act=Act(privileges=frozenset(privileges))
+        )
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse the restore unless the copy's VMID is still free, with no configuration and no volume."""
         try:
             settings = observer.site.copies.settings(self.copy, self.node)
             volumes = self._volumes(observer)
@@ -165,12 +169,13 @@ class GuestRestored(Fault):
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let the copy's node destroy it, also after a reboot. No other node can."""
         script = restored_guests.dead_man(self.copy, self.node, self.tag, self.user, self.since)
-        for job, before in self.jobs:
-            earlier = [number for other, number in self.also_excluded if other == job]
-            script += (job_exclusions.dead_man(job, before, GuestId.of(self.copy).number, earlier),)
+        for job, excluded_before in self.jobs:
+            other_copies = [number for other, number in self.also_excluded if other == job]
+            script += (job_exclusions.dead_man(job, excluded_before, GuestId.of(self.copy).number, other_copies),)
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
 
     def inject(self, observer: Observer) -> None:
+        """Exclude the copy's VMID from backup jobs that would include it, and start the restore task."""
         number = GuestId.of(self.copy).number
         for job in self._jobs(observer):
             if job_exclusions.would_take(job, number, self.node):
@@ -192,13 +197,15 @@ class GuestRestored(Fault):
         return yes(f"{self.copy} is there on {self.node}")
 
     def heal(self, observer: Observer) -> None:
-        """End the restore, then stop, unlock and destroy the copy, step by step."""
+        """Remove the copy step by step, and then take its VMID off the backup jobs' lists of exclusions."""
         for step in range(STEPS):
-            if not self._step(observer):
-                if step == 0:
+            if not self._take_undo_step(observer):
+                if step == 0:  # the copy was gone already, perhaps by an undo timer
                     self._remove_devices(observer)
-                for job in self._excluding(observer):
-                    self._exclude(observer, job, [one for one in job.excluded if one != GuestId.of(self.copy).number])
+                for job in self._jobs_excluding_copy(observer):
+                    self._exclude(
+                        observer, job, [number for number in job.excluded if number != GuestId.of(self.copy).number]
+                    )
                 return
             observer.site.clock.sleep(STEP)
 
@@ -208,7 +215,7 @@ class GuestRestored(Fault):
 
     def healed(self, observer: Observer) -> Answer:
         gone = self._gone(observer)
-        if gone.verdict == "yes" and (jobs := self._excluding(observer)):
+        if gone.verdict == "yes" and (jobs := self._jobs_excluding_copy(observer)):
             return no(f"backup job {jobs[0].id} still excludes the number of {self.copy}")
         return gone
 
@@ -217,7 +224,7 @@ class GuestRestored(Fault):
         there = observer.site.cluster.backup_jobs(idle=True) if self.jobs else ()
         return [job for job in there if job.id in dict(self.jobs)]
 
-    def _excluding(self, observer: Observer) -> list[BackupJob]:
+    def _jobs_excluding_copy(self, observer: Observer) -> list[BackupJob]:
         return [job for job in self._jobs(observer) if GuestId.of(self.copy).number in job.excluded]
 
     def _exclude(self, observer: Observer, job: BackupJob, numbers: list[str]) -> None:
@@ -229,18 +236,18 @@ class GuestRestored(Fault):
         """Whether the copy, its disks and our restore are gone. Another guest under that number stays."""
         site = observer.site
         settings = site.copies.settings(self.copy, self.node)
-        tasks = site.copies.restores(self.copy, self.node, self.since, user=self.user)
-        if any(task.running for task in tasks):
+        our_restores = site.copies.restores(self.copy, self.node, self.since, user=self.user)
+        if any(task.running for task in our_restores):
             return no(f"a restore to {self.copy} still runs on {self.node}")
         if settings is not None:
-            if self.owns(settings, restored=bool(tasks)):
+            if self.owns(settings, restored=bool(our_restores)):
                 return no(f"{self.copy} is still there on {self.node}")
             return yes(f"what is {self.copy} on {self.node} is not ours")
-        there = self._volumes(observer)
-        if there and tasks and (left := self._ours(observer, tasks[0], there)):
+        volumes = self._volumes(observer)
+        if volumes and our_restores and (left := self._ours(observer, our_restores[0], volumes)):
             return no(f"{', '.join(left)} is still there; if it is the copy's, on {self.node}: pvesm free VOLUME")
-        if there:
-            return yes(f"{self.copy} is gone; {', '.join(there)} stays, since nothing shows that we created it")
+        if volumes:
+            return yes(f"{self.copy} is gone; {', '.join(volumes)} stays, since nothing shows that we created it")
         return yes(f"{self.copy} and its disks are gone")
 
     def owns(self, settings: Mapping[str, str], *, restored: bool) -> bool:
@@ -248,28 +255,31 @@ class GuestRestored(Fault):
         tags = re.split(r"[;, ]", settings.get("tags", ""))
         return restored and (self.tag in tags or without_identity(settings).keys() <= STUB)
 
-    def _step(self, observer: Observer) -> bool:
-        """Take the undo's next step. Return False if there is none."""
+    def _take_undo_step(self, observer: Observer) -> bool:
+        """Take one step towards removing the copy. Return False if nothing of ours is left to remove.
+
+        The steps are: end the restore, stop the copy, unlock it, detach volumes that aren't ours, and destroy it.
+        """
         site, deadline = observer.site, observer.site.clock.deadline
         settings = site.copies.settings(self.copy, self.node)
-        tasks = site.copies.restores(self.copy, self.node, self.since, user=self.user)
+        our_restores = site.copies.restores(self.copy, self.node, self.since, user=self.user)
         if settings is None:
-            return bool(tasks) and self._free_leftover(observer, tasks[0])
-        if not self.owns(settings, restored=bool(tasks)):
+            return bool(our_restores) and self._free_leftover(observer, our_restores[0])
+        if not self.owns(settings, restored=bool(our_restores)):
             return False
         if self._removals(observer):  # a second one would only fail at the lock
             return True
-        running = next((task for task in tasks if task.running), None)
+        running = next((task for task in our_restores if task.running), None)
         if running is not None:
             site.copies.stop_task(running.upid, self.node, deadline(READ))
-        elif self.copy in observer.site.nodes[self.node].processes().ages:
+        elif self.copy in observer.site.nodes[self.node].processes().ages:  # the copy runs
             if "lock" in settings:
                 site.copies.unlock(self.copy, site.nodes[self.node], deadline(READ))
             site.copies.stop(self.copy, self.node, deadline(READ))
         elif "lock" in settings:
             site.copies.unlock(self.copy, site.nodes[self.node], deadline(READ))
-        elif adopted := self._adopted(observer, tasks[0], settings):
-            site.copies.forget(self.copy, site.nodes[self.node], adopted, deadline(READ))
+        elif foreign_keys := self._foreign_unused_keys(observer, our_restores[0], settings):
+            site.copies.forget(self.copy, site.nodes[self.node], foreign_keys, deadline(READ))
         else:
             self._deactivate(observer, [drive.volume for drive in hardware(settings).drives])
             site.copies.destroy(self.copy, self.node, deadline(READ))
@@ -284,7 +294,7 @@ class GuestRestored(Fault):
             Note(failure).write_to(observer.write)
 
     def _remove_devices(self, observer: Observer) -> None:
-        """Clean up the other nodes if the copy was gone before the heal. An undo timer acts only on its own node."""
+        """Remove the LVM devices that the destroyed copy has left on other nodes. An undo timer cleans only its own."""
         site = observer.site
         storage = site.storages.defined().get(self.storage)
         if storage is None or storage.type != LVM or self._volumes(observer):
@@ -300,7 +310,7 @@ class GuestRestored(Fault):
         tasks, number = observer.site.cluster.recent_tasks(self.since), GuestId.of(self.copy).number
         return [task.upid for task in tasks if task.type in REMOVALS and task.id == number and task.took is None]
 
-    def _adopted(self, observer: Observer, task: TaskState, settings: Mapping[str, str]) -> list[str]:
+    def _foreign_unused_keys(self, observer: Observer, task: TaskState, settings: Mapping[str, str]) -> list[str]:
         """Return the keys ``unusedN`` whose volumes the restore found under its number, and didn't create."""
         unused = [key for key in sorted(settings) if re.fullmatch(UNUSED, key)]
         if not unused:
@@ -309,19 +319,19 @@ class GuestRestored(Fault):
         return [key for key in unused if settings[key] not in created.volumes]
 
     def _free_leftover(self, observer: Observer, task: TaskState) -> bool:
-        """Delete a volume that the restore created and that no configuration ever named. Return False if there is none.
+        """Delete one volume that our failed restore created but never attached. Return whether there was one.
 
-        The others went with the copy, so a volume under such a name may be somebody else's by now.
+        Attached volumes were deleted with the copy, so a volume under such a name may be somebody else's by now.
         """
         site, deadline = observer.site, observer.site.clock.deadline
-        if task.running or task.succeeded or not (there := self._volumes(observer)):
+        if task.running or task.succeeded or not (volumes := self._volumes(observer)):
             return False
         if site.copies.created(task.upid, self.node).attached:
             return False
-        if left := self._ours(observer, task, there):
-            self._deactivate(observer, left[:1])
-            site.copies.free_volume(left[0], site.nodes[self.node], deadline(FREE))
-        return bool(left)
+        if ours := self._ours(observer, task, volumes):
+            self._deactivate(observer, ours[:1])
+            site.copies.free_volume(ours[0], site.nodes[self.node], deadline(FREE))
+        return bool(ours)
 
     def _volumes(self, observer: Observer) -> list[str]:
         """Return the volumes with the copy's number on its storage."""
@@ -369,19 +379,20 @@ def _restored(run: FaultScenario, guest: Guest, live: bool, at_most: float) -> I
 def copy_of(
     run: FaultScenario, choice: Choice, at_most: float, *, live: bool = False, beside: Iterable[RestoredCopy] = ()
 ) -> Iterator[RestoredCopy]:
-    """Begin that restore, and remove the copy at the end.
+    """Start restoring the chosen backup, and yield the copy. Remove the copy at the end of the block.
 
     Args:
-        beside: the copies that exist already.
+        at_most: seconds for which the copy may exist.
+        beside: the copies that exist already. Backup jobs must go on excluding them.
     """
     made: list[GuestRestored] = []
     excluded = []
     for other in beside:
         excluded += [(job, GuestId.of(other.sid).number) for job in other.excluded_from]
-    stays = at_most if run.site.standby is None else inf  # a drill keeps its first copy for as long as it progresses
+    lifetime = at_most if run.site.standby is None else inf  # a drill keeps its first copy for as long as it progresses
 
     def make(tag: str) -> GuestRestored:
-        fault = planned(run.observer, choice, tag, live=live, at_most=stays)
+        fault = planned(run.observer, choice, tag, live=live, at_most=lifetime)
         made.append(replace(fault, also_excluded=tuple(excluded)))
         return made[-1]
 
@@ -404,7 +415,7 @@ class Choice:
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Return the copy that the fault makes."""
-        own = self.terms.of(self.guest.sid)
+        guest_block = self.terms.of(self.guest.sid)
         return RestoredCopy(
             self.copy_sid,
             self.node,
@@ -412,8 +423,8 @@ class Choice:
             fault.tag,
             fault.since,
             self.original,
-            file=self.guest.content_file or own.checksum_file or "",
-            command=own.command or (),
+            file=self.guest.content_file or guest_block.checksum_file or "",
+            command=guest_block.command or (),
             compared=self.terms.check_inside,
             patience=self.terms.boot_within,
             live=fault.live,
@@ -424,57 +435,71 @@ class Choice:
 
 
 def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
-    """Choose the guest's newest backup, a free number, and its recovery node if possible. Records the backup's age.
+    """Choose what to restore and where: the guest's newest backup, a node, and a free VMID for the copy.
+
+    A backup on local storage is restored on its own node. Otherwise we prefer the inventory's node, then one on which
+    HA would recover the guest. Writes the backup's age to the journal.
 
     Args:
-        planned_node: on a standby, the node that the runbook names.
+        planned_node: on a standby site, the node that the runbook names.
 
     Raises:
-        PreflightRefused: there is no backup or no free number, or the site doesn't say.
+        PreflightRefused: there is no backup or no free VMID, or the site can't be read.
         NotMet: the cluster can't open the backup, or a standby couldn't start the guest.
     """
     site = observer.site
-    if site.backups is None or (terms := site.backups.block.restore) is None:
+    if site.backups is None or (restore := site.backups.block.restore) is None:
         raise refusal(INVENTORY_INCOMPLETE, "the inventory has no block backup.restore, so nothing is restored")
     try:
         if site.standby is not None:
-            return _of_first_site(observer, guest, planned_node)
-        before = original(observer, guest)
+            return _chosen_on_standby(observer, guest, planned_node)
+        original_guest = original(observer, guest)
         backups = backups_with(site, guest.sid)
-        source = node_with_newest(site, backups, guest.sid, before.node)
-        backup = newest_backup(site, backups, guest.sid, source)
+        backup_node = node_with_newest(site, backups, guest.sid, original_guest.node)
+        backup = newest_backup(site, backups, guest.sid, backup_node)
         note_age(observer, backup)
-        node = source
+        node = backup_node
         if backups.shared():
-            node = terms.node or _recovery_node(site, backup, terms.storage) or _roomiest(observer, site.nodes.names)
-        copy = _id_of_copy(observer, guest, terms, node)
-        contents = _contents(observer, backups, backup, copy, node)
-        present = site.copies.settings(guest.sid, before.node) or {}
-        if contents.is_of_another(present):
+            node = (
+                restore.node
+                or _usable_recovery_node(site, backup, restore.storage)
+                or _most_free_memory(observer, site.nodes.names)
+            )
+        copy_sid = _id_of_copy(observer, guest, restore, node)
+        contents = _contents(observer, backups, backup, copy_sid, node)
+        guest_config = site.copies.settings(guest.sid, original_guest.node) or {}
+        # VMIDs are reused, so the backup may be of an earlier guest with this number
+        if contents.is_of_another(guest_config):
             raise SiteError(f"{backup.volume} couldn't be read at first, and is another guest's")
     except SiteError as error:
         code = SITE_CHANGING if LOCKED.search(str(error)) else SITE_UNREADABLE
         raise refusal(code, f"what would be restored cannot be told, so nothing was made: {error}") from error
-    return Choice(guest, backup, copy, node, terms, before, contents)
+    return Choice(guest, backup, copy_sid, node, restore, original_guest, contents)
 
 
-def _of_first_site(observer: Observer, guest: Guest, planned_node: str) -> Choice:
-    """Choose the newest usable backup that a standby has of the guest, and a node that can start it."""
+def _chosen_on_standby(observer: Observer, guest: Guest, planned_node: str) -> Choice:
+    """Choose the newest usable backup that this standby site has of the guest, and a node that can start it.
+
+    Raises NotMet if the standby certainly couldn't start the guest, and SiteError if we can't tell.
+    """
     takeover = Takeover(observer.site)
     if obstacle := takeover.obstacle(guest.sid):
         if obstacle.verdict != "rejected":
             raise SiteError(obstacle.text)
         raise carrying(NotMet(obstacle.text, obstacle.details), obstacle)
-    saved, terms = takeover.saved(guest.sid), takeover.terms
+    saved, restore_block = takeover.saved(guest.sid), takeover.terms
     note_age(observer, saved.usable[0])
     nodes = takeover.nodes_for(guest.sid)
     node = planned_node
     if node not in nodes:
         with_space = [name for name in nodes if _has_space(takeover.usage(name), takeover.size(guest.sid))]
-        node = _roomiest(observer, with_space or nodes)
-    copy, before = _id_of_copy(observer, guest, terms, node), Original.saved_as(saved.contents.settings)
+        node = _most_free_memory(observer, with_space or nodes)
+    copy_sid, saved_guest = (
+        _id_of_copy(observer, guest, restore_block, node),
+        Original.saved_as(saved.contents.settings),
+    )
     ejected = tuple(takeover.missing_images(guest.sid, node))
-    return Choice(guest, saved.usable[0], copy, node, terms, before, saved.contents, ejected)
+    return Choice(guest, saved.usable[0], copy_sid, node, restore_block, saved_guest, saved.contents, ejected)
 
 
 def _has_space(usage: StorageUsage, size: int) -> bool:
@@ -482,20 +507,23 @@ def _has_space(usage: StorageUsage, size: int) -> bool:
     return usage.active and usage.used + size < NEARFULL * usage.total
 
 
-def _id_of_copy(observer: Observer, guest: Guest, terms: Restore, node: str) -> str:
+def _id_of_copy(observer: Observer, guest: Guest, restore: Restore, node: str) -> str:
+    """Return the service id for the guest's copy, with the first free VMID. Raises PreflightRefused without one."""
     site = observer.site
     assert site.backups is not None
     # a plan asks this for each guest
-    number = once_per_pass((site.cluster, _vacant, node), partial(_vacant, observer, site.backups, terms, node))
+    number = once_per_pass(
+        (site.cluster, _first_free_vmid, node), partial(_first_free_vmid, observer, site.backups, restore, node)
+    )
     if number is None:
-        first, last = terms.ids
+        first, last = restore.ids
         hint = next_id.policy(site.cluster).hint
         raise refusal(NO_FREE_ID, f"no number from {first} to {last}{hint} is free; widen backup.restore.ids")
     return str(GuestId(GuestId.of(guest.sid).kind, str(number)))
 
 
 def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most: float = inf) -> GuestRestored:
-    """Return the fault that makes the copy, which stays for at most so many seconds.
+    """Return the fault that restores the chosen backup. The copy will exist for ``at_most`` seconds.
 
     Raises:
         PreflightRefused: our token may not restore it, the copy would get a volume of the original, or a live restore
@@ -519,14 +547,14 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
             f"the backup of {choice.guest.sid} has {', '.join(devices)}: a live restore would start it with them; "
             f"it is not made",
         )
-    inside = AGENT_USED if choice.guest.canary or choice.terms.runs_programs(choice.guest.sid) else AGENT_ASKED
-    if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, inside, [choice.node]):
+    agent_privilege = AGENT_USED if choice.guest.canary or choice.terms.runs_programs(choice.guest.sid) else AGENT_ASKED
+    if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, agent_privilege, [choice.node]):
         raise refusal(
             RESTORE_DENIED, f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}"
         )
-    sizes = new_volumes(settings, choice.contents.saved)
+    disk_sizes = new_volumes(settings, choice.contents.saved)
     offset = site.nodes[choice.node].clock_offset()
-    number, ends = GuestId.of(choice.copy_sid).number, site.clock.now().utc / SECOND + at_most
+    number, removed_at = GuestId.of(choice.copy_sid).number, site.clock.now().utc / SECOND + at_most
     jobs = [job for job in site.cluster.backup_jobs() if job_exclusions.would_take(job, number, choice.node)]
     return GuestRestored(
         choice.guest.sid,
@@ -538,29 +566,29 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         configured_memory(settings),
         tag,
         site.copies.user,
-        int(site.clock.now().utc / SECOND + offset.offset - offset.error) - EARLIER,
+        int(site.clock.now().utc / SECOND + offset.offset - offset.error) - EARLIER,  # by the node's clock
         tuple(sorted(isolated(settings, tag).items())),
         live,
-        len(sizes),
-        sum(sizes) if choice.backup.is_file else 0,
-        tuple((job.id, job.excluded) for job in jobs if job.begins < ends),
+        len(disk_sizes),
+        sum(disk_sizes) if choice.backup.is_file else 0,
+        tuple((job.id, job.excluded) for job in jobs if job.begins < removed_at),
         stated_size(site, choice.guest.sid) or 0,
         boot_settings=tuple(sorted(boot_settings(settings).items())),
     )
 
 
-def _vacant(observer: Observer, backups: Backups, terms: Restore, node: str) -> int | None:
+def _first_free_vmid(observer: Observer, backups: Backups, restore: Restore, node: str) -> int | None:
     """Return the first number of the range that no guest, HA resource, replication job or volume has.
 
     Only the storage for the copy must answer. Volumes that another one hides are safe too: the undo deletes none.
     """
     site = observer.site
-    for_disks = places(site, lambda storage: storage.content & HOLDS_GUESTS, node)
-    elsewhere = [place for place in for_disks if place != (terms.storage, node)]
+    disk_storages = places(site, lambda storage: storage.content & HOLDS_GUESTS, node)
+    elsewhere = [place for place in disk_storages if place != (restore.storage, node)]
 
     def owns_volume(number: int) -> bool:
         sid = str(GuestId.vm(number))
-        if backups.disks(terms.storage, sid, node):
+        if backups.disks(restore.storage, sid, node):
             return True
         for storage, name in list(elsewhere):
             try:
@@ -571,7 +599,7 @@ def _vacant(observer: Observer, backups: Backups, terms: Restore, node: str) -> 
                 Note(f"the volumes of storage {storage} on {name} are unknown: {error}").write_to(observer.write)
         return False
 
-    first, last = terms.ids
+    first, last = restore.ids
     return next(vacant(site, range(first, last + 1), owns_volume), None)
 
 
@@ -584,8 +612,10 @@ def node_with_newest(site: Site, backups: Backups, sid: str, first: str) -> str:
         return first
     storage = site.storages.defined().get(backups.block.storage)
     names = sorted((name for name in site.nodes.names if storage and storage.on(name)), key=lambda name: name != first)
-    taken = {name: max((one.taken for one in backups.every(name) if one.sid == sid), default=0) for name in names}
-    return max(names, key=lambda name: taken[name], default=first)
+    newest_time = {
+        name: max((backup.taken for backup in backups.every(name) if backup.sid == sid), default=0) for name in names
+    }
+    return max(names, key=lambda name: newest_time[name], default=first)
 
 
 def newest_backup(site: Site, backups: Backups, sid: str, node: str) -> Backup:
@@ -594,14 +624,15 @@ def newest_backup(site: Site, backups: Backups, sid: str, node: str) -> Backup:
     Raises:
         PreflightRefused: it has none.
     """
-    seen = Listed()
-    if numbered := backups.of(sid, node):
-        find_own(site, seen, numbered, node)
-    if sid in seen.newest:
-        return seen.newest[sid]
-    if numbered:
-        foreign = f"{numbered[0].volume} is another guest's, and no backup of this {sid} was found"
-        raise refusal(NO_BACKUP, seen.unsure.get(sid, foreign))
+    listed = Listed()
+    if same_vmid := backups.of(sid, node):
+        # VMIDs are reused, so this puts only a backup of the present guest into ``newest``
+        find_own(site, listed, same_vmid, node)
+    if sid in listed.newest:
+        return listed.newest[sid]
+    if same_vmid:
+        foreign = f"{same_vmid[0].volume} is another guest's, and no backup of this {sid} was found"
+        raise refusal(NO_BACKUP, listed.unsure.get(sid, foreign))
     raise refusal(NO_BACKUP, f"there is no backup of {sid} on {backups.block.storage}; nothing can be restored")
 
 
@@ -612,23 +643,26 @@ def note_age(observer: Observer, backup: Backup, interval: float | None = None, 
     replace(line, interval=interval, gap=gap).write_to(observer.write)
 
 
-def _contents(observer: Observer, backups: Backups, backup: Backup, copy: str, node: str) -> Contents:
-    """Return the configuration in the backup; empty without its key, which the interlock refuses later."""
+def _contents(observer: Observer, backups: Backups, backup: Backup, copy_sid: str, node: str) -> Contents:
+    """Return the guest's configuration in the backup. Raises NotMet for a wrong key or owner.
+
+    If the node lacks the backup's key, the result is empty, and the interlock refuses the restore later.
+    """
     if backup.key and not backups.key_on(observer.site.nodes[node]):
         return Contents({})
     try:
         return backups.contents(backup, node)
     except ProtocolError as error:
         if WRONG_KEY in str(error) or NOT_OWNER in str(error):
-            raise restore_failed(backup.sid, copy, f"{backup.volume} can't be opened: {error}") from None
+            raise restore_failed(backup.sid, copy_sid, f"{backup.volume} can't be opened: {error}") from None
         raise
 
 
-def _recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
+def _usable_recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
     """Return a node on which HA would recover the guest, if one sees the backup and has room for the copy."""
     # a plan asks this for each guest, so one reading and one failover for each node must serve them all
     state = once_per_pass((site.cluster, ClusterState), lambda: ClusterState(site))
-    sid, source = backup.sid, backup.volume.partition(":")[0]
+    sid, backup_storage = backup.sid, backup.volume.partition(":")[0]
     if sid not in state.running or sid not in state.guests:
         return None
     loss = LostParts(frozenset({state.running[sid]}))
@@ -638,13 +672,13 @@ def _recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
         if node not in site.nodes.names or free.get(node, 0) < state.guests[sid].memory:
             continue
         with suppress(SiteError):  # the node lacks one of the storages
-            backups = site.storages.backups(source)
-            if _has_space(backups.room(storage, node), backup.size) and backups.room(source, node).active:
+            backups = site.storages.backups(backup_storage)
+            if _has_space(backups.room(storage, node), backup.size) and backups.room(backup_storage, node).active:
                 return node
     return None
 
 
-def _roomiest(observer: Observer, nodes: Collection[str]) -> str:
+def _most_free_memory(observer: Observer, nodes: Collection[str]) -> str:
     """Return the one of these nodes with the most free memory."""
     here = {name: total - used for name, (total, used) in observer.site.memory().items() if name in nodes}
     if not here:

@@ -45,6 +45,7 @@ class BondMemberLoss(Fault):
         return Reach(frozenset(), costs_membership=False)
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse unless the member is up, the bond would notice its loss, and another member carries traffic."""
         try:
             bond = self._bond(observer)
             member = self._member(bond)
@@ -85,11 +86,11 @@ class BondMemberLoss(Fault):
         bond = self._bond(observer)
         if self._member(bond).up:
             return no(f"{self.bond} of {self.node} still calls {self.member} up")
-        observer.look()
-        left = ", ".join(other.name for other in bond.members if bond.carries(other))
+        observer.look()  # keeps watching the site
+        remaining = ", ".join(other.name for other in bond.members if bond.carries(other))
         if not bond.up:
             return yes(f"{self.bond} of {self.node} is down with {self.member}")
-        return yes(f"{self.bond} of {self.node} goes on without {self.member}, over {left or 'nobody'}")
+        return yes(f"{self.bond} of {self.node} goes on without {self.member}, over {remaining or 'nobody'}")
 
     def heal(self, observer: Observer) -> None:
         observer.site.nodes[self.node].act(observer.site.clock.deadline(READ), *self._set("up"))

@@ -157,7 +157,7 @@ class OsdLost(Fault):
     def inject(self, observer: Observer) -> None:
         observer.site.nodes[self.node].units.take_away(osd_unit(self.osd), observer.site.clock.deadline(STOP))
         if self.out:
-            _by_any(observer, lambda node: shell.mark_out(node, self.osd, observer.site.clock.deadline(2 * ASK)))
+            _on_any_node(observer, lambda node: shell.mark_out(node, self.osd, observer.site.clock.deadline(2 * ASK)))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table, and Ceph calls the OSD down on another node."""
@@ -247,15 +247,15 @@ class CephNetworkCut(Fault):
                         f"the inventory says that Ceph's {self.network} network is {self.cidr}, and {name} uses "
                         f"{address} there; correct `networks.ceph_{self.network}`",
                     )
-        if what := _carries(observer, self._carried):
+        if other_use := _other_use_of_network(observer, self._is_in_network):
             raise refusal(
                 NETWORK_SHARED,
-                f"Ceph's {self.network} network is not cut: it carries {what} too, and that would be lost with it",
+                f"Ceph's {self.network} network is not cut: it carries {other_use} too, and that would be lost with it",
             )
         check_free(observer, self.tag, [name for name, _ in self.addresses])
-        _all_up(observer, self.node, [osd for osd, _ in self.osds])
+        _require_up_and_in(observer, self.node, [osd for osd, _ in self.osds])
 
-    def _carried(self, address: str) -> bool:
+    def _is_in_network(self, address: str) -> bool:
         """Whether the network that is cut contains that address."""
         ip = ip_address(address)
         inside = bool(self.cidr) and ip in ip_network(self.cidr, strict=False)
@@ -270,41 +270,43 @@ class CephNetworkCut(Fault):
 
     def inject(self, observer: Observer) -> None:
         others = tuple(address for name, addresses in self.addresses if name != self.node for address in addresses)
-        mine = dict(self.addresses)[self.node]
+        victim_addresses = dict(self.addresses)[self.node]
         for name, _ in self.addresses:
-            traffic = rules.TrafficFilter(others if name == self.node else mine)
+            traffic = rules.TrafficFilter(others if name == self.node else victim_addresses)
             rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node answers no ping there; if it never did, whether Ceph calls one of its OSDs down."""
         observer.look()  # keeps watching the site
         if self.echoed:
-            return self._unheard(observer)
-        down = [osd for osd, _ in self.osds if not _map(observer, self.node).osds[osd].up]
-        if not down:
+            return self._ignores_pings(observer)
+        down_osds = [osd for osd, _ in self.osds if not _map(observer, self.node).osds[osd].up]
+        if not down_osds:
             return no(f"Ceph calls every OSD of {self.node} up")
         return yes(
-            f"Ceph calls osd.{', osd.'.join(map(str, down))} of {self.node} down",
+            f"Ceph calls osd.{', osd.'.join(map(str, down_osds))} of {self.node} down",
             (observer.incident.broken_at, observer.site.clock.now().mono),
         )
 
-    def _unheard(self, observer: Observer) -> Answer:
-        """Whether the node answers no other node's ping on that network."""
-        site, trouble, asked = observer.site, [], []
-        mine = dict(self.addresses)[self.node]
-        for name, address in ((name, address) for name, _ in self.addresses if name != self.node for address in mine):
+    def _ignores_pings(self, observer: Observer) -> Answer:
+        """Answer yes if no other node gets a ping reply from the victim on that network, and at least one could try."""
+        site, errors, pingers = observer.site, [], []
+        victim_addresses = dict(self.addresses)[self.node]
+        for name, address in (
+            (name, address) for name, _ in self.addresses if name != self.node for address in victim_addresses
+        ):
             try:
-                heard = echoes(site.nodes[name], address, ECHOES, ECHO_EVERY).times
+                replies = echoes(site.nodes[name], address, ECHOES, ECHO_EVERY).times
             except SiteError as error:
-                trouble.append(str(error))
+                errors.append(str(error))
                 continue
-            if heard:
+            if replies:
                 return no(f"{name} hears {self.node} at {address}")
-            asked.append(name)
-        if not asked:
-            return cant_tell(f"no node could say whether it hears {self.node}: {'; '.join(trouble)[:300]}")
+            pingers.append(name)
+        if not pingers:
+            return cant_tell(f"no node could say whether it hears {self.node}: {'; '.join(errors)[:300]}")
         return yes(
-            f"{', '.join(asked)} hear nothing of {self.node} on Ceph's {self.network} network",
+            f"{', '.join(pingers)} hear nothing of {self.node} on Ceph's {self.network} network",
             (observer.incident.broken_at, site.clock.now().mono),
         )
 
@@ -335,7 +337,7 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
     for osd, place in places.items():
         if place.host in addresses and osd in osds:
             addresses[place.host].add(osds[osd].back if network == CLUSTER else osds[osd].public)
-    if network != CLUSTER:
+    if network != CLUSTER:  # mons listen only on the public network
         for name, address in mons.addresses.items():
             addresses.get(name, set()).add(address)
     return run.break_with(
@@ -343,7 +345,11 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
             tag,
             victim.name,
             network,
-            tuple((name, tuple(sorted(own - {""}))) for name, own in sorted(addresses.items()) if own),
+            tuple(
+                (name, tuple(sorted(node_addresses - {""})))
+                for name, node_addresses in sorted(addresses.items())
+                if node_addresses
+            ),
             tuple((osd, osds[osd].weight) for osd in sorted(places) if places[osd].host == victim.name),
             mon=victim.name in mons.names,
             cidr=site.ceph_networks.get(network, ""),
@@ -358,7 +364,7 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
 
 
 def _echoed(site: Site, victim: Node, addresses: Collection[str]) -> bool:
-    """Whether each of these addresses answers another node's ping."""
+    """Whether all these addresses of the victim answer pings from the first other node that can send them."""
     for node in site.nodes - {victim}:
         try:
             return bool(addresses) and all(
@@ -412,14 +418,14 @@ class NooutSet(Fault):
         return DeadMan(undos, min(2, len(undos)))
 
     def inject(self, observer: Observer) -> None:
-        _by_any(observer, lambda node: shell.set_flag(node, "noout", observer.site.clock.deadline(ASK)))
+        _on_any_node(observer, lambda node: shell.set_flag(node, "noout", observer.site.clock.deadline(ASK)))
 
     def took_effect(self, observer: Observer) -> Answer:
         return yes("noout is set") if self._set(observer) else no("noout is not set")
 
     def heal(self, observer: Observer) -> None:
         if self._set(observer):
-            _by_any(observer, lambda node: shell.unset_flag(node, "noout", observer.site.clock.deadline(ASK)))
+            _on_any_node(observer, lambda node: shell.unset_flag(node, "noout", observer.site.clock.deadline(ASK)))
 
     def healed(self, observer: Observer) -> Answer:
         return no("noout is still set") if self._set(observer) else yes("noout is not set")
@@ -469,11 +475,11 @@ class OsdNooutSet(NooutSet):
 
     def inject(self, observer: Observer) -> None:
         setting = shell.words("osd", "add-noout", *map(str, self.osds))
-        _by_any(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *setting))
+        _on_any_node(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *setting))
 
     def heal(self, observer: Observer) -> None:
         if self._set(observer):
-            _by_any(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *self._unsetting))
+            _on_any_node(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *self._unsetting))
 
     @property
     def _unsetting(self) -> tuple[str, ...]:
@@ -495,7 +501,7 @@ def _map(observer: Observer, *but: str) -> OsdMap:
     return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)), but)
 
 
-def _by_any(observer: Observer, act: Callable[[Node], object]) -> None:
+def _on_any_node(observer: Observer, act: Callable[[Node], object]) -> None:
     """Act on the first node on which it works."""
     ask_any_node(observer, act)
 
@@ -510,10 +516,10 @@ def _preflight(observer: Observer, name: str, osd: int, pid: int) -> None:
         raise refusal(SITE_UNREADABLE, f"osd.{osd} on {name} is not broken: {error}") from error
     if not (active and pid and running):
         raise refusal(ALREADY_DOWN, f"{unit} on {name} does not run; there is nothing to break")
-    _all_up(observer, name, [osd])
+    _require_up_and_in(observer, name, [osd])
 
 
-def _all_up(observer: Observer, name: str, osds: Iterable[int]) -> None:
+def _require_up_and_in(observer: Observer, name: str, osds: Iterable[int]) -> None:
     try:
         states = _map(observer, name).osds
     except SiteError as error:
@@ -529,7 +535,7 @@ def _process_gone(observer: Observer, name: str, osd: int, pid: int) -> Answer:
 
 
 def _heal_osds(observer: Observer, name: str, osds: Iterable[int], weights: dict[int, float]) -> None:
-    """Start those OSDs that don't run, and mark them in with their weights."""
+    """Start those of the node's OSDs that don't run. Mark each in whose weight has changed; one that is out has 0."""
     node = observer.site.nodes[name]
     for osd in osds:
         if not node.units.active(osd_unit(osd)):
@@ -541,11 +547,11 @@ def _heal_osds(observer: Observer, name: str, osds: Iterable[int], weights: dict
 
 
 def _take_in(observer: Observer, osd: int, weight: float) -> None:
-    _by_any(observer, lambda node: shell.take_in(node, osd, weight, observer.site.clock.deadline(2 * ASK)))
+    _on_any_node(observer, lambda node: shell.take_in(node, osd, weight, observer.site.clock.deadline(2 * ASK)))
 
 
 def _up_and_in(observer: Observer, name: str, weights: dict[int, float]) -> Answer:
-    """Whether the OSDs run, and Ceph calls them up and in with their weights."""
+    """Whether the node's OSDs run, and have been up and in with these weights for ``STEADY`` seconds."""
     observer.look()  # keeps watching the site
     node, states = observer.site.nodes[name], _map(observer).osds
     for osd, weight in weights.items():
@@ -555,11 +561,12 @@ def _up_and_in(observer: Observer, name: str, weights: dict[int, float]) -> Answ
             return no(f"Ceph calls osd.{osd} down")
         if states[osd].weight != weight:
             return no(f"osd.{osd} weighs {states[osd].weight:g}, and was {weight:g}")
-    asked, names = observer.site.clock.now(), f"osd.{', osd.'.join(map(str, weights))} of {name}"
-    seen = f"osds_back/{name}"
-    observer.note(seen, " ".join(f"{osd} since {states[osd].up_from}" for osd in weights), asked, asked, "ceph")
-    began = observer.began(seen)
-    if began is None or asked.mono - began < STEADY * SECOND:
+    now, names = observer.site.clock.now(), f"osd.{', osd.'.join(map(str, weights))} of {name}"
+    key = f"osds_back/{name}"
+    # the noted value changes whenever an OSD comes up again, so each restart begins the wait anew
+    observer.note(key, " ".join(f"{osd} since {states[osd].up_from}" for osd in weights), now, now, "ceph")
+    up_since = observer.began(key)
+    if up_since is None or now.mono - up_since < STEADY * SECOND:
         return no(f"{names}: up and in, and not for {STEADY:g} s yet")
     return yes(f"{names} runs, and is up and in as before")
 
@@ -583,8 +590,8 @@ def _dead_man(observer: Observer, name: str, osd: int, weight: float) -> DeadMan
     return DeadMan.on_every(own, *more)
 
 
-def _carries(observer: Observer, carried: Callable[[str], bool]) -> str:
-    """Name what else uses that network: corosync or our own way to a node; empty if neither does.
+def _other_use_of_network(observer: Observer, is_in_network: Callable[[str], bool]) -> str:
+    """Name what else uses the network to be cut: corosync or our connection to a node; empty if neither does.
 
     Raises:
         PreflightRefused: a node or the API doesn't say.
@@ -592,7 +599,7 @@ def _carries(observer: Observer, carried: Callable[[str], bool]) -> str:
     site = observer.site
     try:
         rings = site.cluster.ring_addresses()
-        ways = {node.name: node.way().at for node in site.nodes}
+        ssh_addresses = {node.name: node.way().at for node in site.nodes}
     except SiteError as error:
         raise refusal(
             SITE_UNREADABLE, f"what else that network carries cannot be told, so it is not cut: {error}"
@@ -604,11 +611,11 @@ def _carries(observer: Observer, carried: Callable[[str], bool]) -> str:
                     ADDRESS_UNKNOWN,
                     f"corosync calls a link of {name} {address!r}, so it cannot be told whether it is cut",
                 )
-            if carried(address):
+            if is_in_network(address):
                 return f"corosync ({name} at {address})"
-    spoken = [*ways.items(), *((node.name, host) for node in site.nodes for host, _ in node.addresses)]
-    for name, address in spoken:
-        if _is_address(address) and carried(address):
+    our_targets = [*ssh_addresses.items(), *((node.name, host) for node in site.nodes for host, _ in node.addresses)]
+    for name, address in our_targets:
+        if _is_address(address) and is_in_network(address):
             return f"our way to {name} ({address})"
     return ""
 

@@ -103,22 +103,23 @@ class CephLoad(Fault):
         return yes(self._listed) if self._exists(observer) else no(self._gone)
 
     def heal(self, observer: Observer) -> None:
+        """End the writer by deleting its lease file. If it doesn't remove its image in time, try ``rbd rm``."""
         clock = observer.site.clock
         with suppress(SiteError):  # the writer of a dead node has ended, too
             observer.site.nodes[self.node].disk.discard(self.scratch.lease, clock.deadline(READ))
-        writer, watch = clock.deadline(ENDS), clock.deadline(WATCHED)
+        writer_ends, watch_ends = clock.deadline(ENDS), clock.deadline(WATCHED)
         while self._exists(observer):
-            if writer.expired():
+            if writer_ends.expired():
                 try:
                     ask_any_node(
                         observer, lambda node: self.scratch.remove(node, clock.deadline(REMOVAL)), (self.node,)
                     )
                     return
                 except SiteError:
-                    if watch.expired():
+                    if watch_ends.expired():  # until then, a killed writer's watch may block the removal
                         raise
             observer.look()  # keeps watching the site
-            clock.sleep(5 if writer.expired() else 1)
+            clock.sleep(5 if writer_ends.expired() else 1)
 
     def healed(self, observer: Observer) -> Answer:
         observer.look()  # keeps watching the site
@@ -176,8 +177,11 @@ def ceph_load(faults: Faults, osd: OsdDaemon, terms: LoadTerms, *, at_most: str 
         yield
 
 
-def _begin(run: FaultScenario, osd: OsdDaemon, terms: LoadTerms, at_most: float, loaded: ExitStack) -> None:
-    """Start the load, which ends with ``loaded``, and return when its time before the fault is measured."""
+def _begin(run: FaultScenario, osd: OsdDaemon, terms: LoadTerms, at_most: float, cleanup: ExitStack) -> None:
+    """Start the load, and return once it has been measured for ``load.before`` seconds. Raises NoLoad.
+
+    Closing ``cleanup`` ends the load.
+    """
     observer, load = run.observer, terms.ceph.load
     if not load.enabled:
         raise NoLoad("the load is switched off; set `ceph.load.enabled: true`")
@@ -195,18 +199,18 @@ def _begin(run: FaultScenario, osd: OsdDaemon, terms: LoadTerms, at_most: float,
         return made[-1]
 
     try:
-        loaded.enter_context(run.break_with(make, CephLoad.kind, (osd.node,), at_most, dies=False))
+        cleanup.enter_context(run.break_with(make, CephLoad.kind, (osd.node,), at_most, dies=False))
     except (SiteError, NoEffect) as error:
         if getattr(error, "__notes__", None):  # it wasn't healed either
             raise
         raise NoLoad(f"the load didn't start: {error}") from error
     LoadLine(osd.node, pool, load.size, load.block_size, load.rate, load.depth).write_to(observer.write)
-    writes = loaded.enter_context(LoadWrites(observer, run.site.nodes[osd.node], made[-1].scratch))
-    patience = run.site.clock.deadline(load.before + WARM_UP)
-    while writes.read() < load.before - 1 and not (writes.error or patience.expired()):
+    writes = cleanup.enter_context(LoadWrites(observer, run.site.nodes[osd.node], made[-1].scratch))
+    deadline = run.site.clock.deadline(load.before + WARM_UP)
+    while writes.read() < load.before - 1 and not (writes.error or deadline.expired()):
         run.hold("5 s")
     if writes.error or not writes.seconds:
-        loaded.close()
+        cleanup.close()
         why = writes.error or f"no write returned in {WARM_UP:g} s; choose a smaller `ceph.load.size`"
         raise NoLoad(f"the load failed: {why}")
 
@@ -217,21 +221,21 @@ def pool_for(maps: CephMap, osd: int, ceph: Ceph) -> str:
     Raises:
         NoLoad: nothing would be rebuilt, there is no such pool, or it has too little room.
     """
-    left, load = without(maps, {osd}), ceph.load
-    if not (left.clean_again and left.rebuild_bytes):
-        raise NoLoad(f"Ceph has nothing that it could rebuild elsewhere: {left.in_words}")
+    after_loss, load = without(maps, {osd}), ceph.load
+    if not (after_loss.clean_again and after_loss.rebuild_bytes):
+        raise NoLoad(f"Ceph has nothing that it could rebuild elsewhere: {after_loss.in_words}")
     wanted = (load.pool,) if load.pool else ceph.pools
-    hit = {pg.pool for pg in maps.pgs if osd in pg.acting}
+    pools_on_osd = {pg.pool for pg in maps.pgs if osd in pg.acting}
     pools = [
         pool
         for pool in maps.osd_map.pools.values()
-        if pool.id in hit and pool.for_rbd and not pool.erasure and (not wanted or pool.name in wanted)
+        if pool.id in pools_on_osd and pool.for_rbd and not pool.erasure and (not wanted or pool.name in wanted)
     ]
     if not pools:
         named = f" named {' or '.join(wanted)}" if wanted else ""
         raise NoLoad(f"no replicated RBD pool{named} has data on osd.{osd}; name one in `ceph.load.pool`")
     pool = max(pools, key=lambda pool: maps.stored[pool.id])
-    _check_room(maps, pool, left.fullest, load.size)
+    _check_room(maps, pool, after_loss.fullest, load.size)
     return pool.name
 
 
@@ -241,12 +245,12 @@ def _check_room(maps: CephMap, pool: Pool, rebuilt: float, size: int) -> None:
     Args:
         rebuilt: how full the fullest OSD is after the rebuild. The image may lie on it completely.
     """
-    rooms, limit = [room for room in maps.rooms.values() if room.total], maps.osd_map.nearfull
-    fullest = max(rebuilt, *(room.used / room.total for room in rooms)) + size / min(room.total for room in rooms)
-    smaller = "free some space, or choose a smaller `ceph.load.size`"
+    osd_usage, limit = [osd for osd in maps.rooms.values() if osd.total], maps.osd_map.nearfull
+    fullest = max(rebuilt, *(osd.used / osd.total for osd in osd_usage)) + size / min(osd.total for osd in osd_usage)
+    remedy = "free some space, or choose a smaller `ceph.load.size`"
     if fullest >= limit:
-        raise NoLoad(f"the image could fill an OSD to {fullest:.0%}, and Ceph is nearly full at {limit:.0%}; {smaller}")
+        raise NoLoad(f"the image could fill an OSD to {fullest:.0%}, and Ceph is nearly full at {limit:.0%}; {remedy}")
     if pool.quota_bytes and maps.stored[pool.id] + size >= limit * pool.quota_bytes:
-        raise NoLoad(f"the image could use up the quota of pool {pool.name}; {smaller}")
+        raise NoLoad(f"the image could use up the quota of pool {pool.name}; {remedy}")
     if pool.quota_objects:
         raise NoLoad(f"pool {pool.name} has a quota on objects; name another one in `ceph.load.pool`")

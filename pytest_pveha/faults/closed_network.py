@@ -105,10 +105,11 @@ def closed_network(
 
 @contextmanager
 def _closed(
-    run: FaultScenario, node: Node, guests: Mapping[str, Mapping[str, str]], at_most: float
+    run: FaultScenario, node: Node, guest_configs: Mapping[str, Mapping[str, str]], at_most: float
 ) -> Iterator[ClosedBridges]:
+    """Create an isolated stand-in on the node for each bridge that the guests use, and delete them at the end."""
     has_vlans: dict[str, bool] = {}
-    for settings in guests.values():
+    for settings in guest_configs.values():
         for nic in bridges.connected_nics(settings).values():
             has_vlans[nic["bridge"]] = has_vlans.get(nic["bridge"], False) or "tag" in nic or "trunks" in nic
     links = bridges.links(node)
@@ -123,5 +124,5 @@ def _closed(
         made.append(ClosedNetwork(node.name, tuple(planned)))
         return made[-1]
 
-    with run.break_with(make, ClosedNetwork.kind, tuple(guests), at_most, dies=False):
+    with run.break_with(make, ClosedNetwork.kind, tuple(guest_configs), at_most, dies=False):
         yield made[-1].network

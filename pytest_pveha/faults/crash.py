@@ -87,13 +87,14 @@ class KernelCrash(Fault):
 
     def summon(self, observer: Observer) -> None:
         """Ask the operator to stand by if nothing else would restart the node."""
-        node = _ours(observer, self.node)
+        node = _node(observer, self.node)
         if not self.returns and node.operator is not None and means_of(node) == "operator":
             text = f"go to {self.node}, which will crash and need a reset; touch nothing, and say when you stand there."
             ask_operator(observer, f"{self.tag.split('-', 2)[2]}-ready", text, node.operator)
 
     def preflight(self, observer: Observer) -> None:
-        node = _ours(observer, self.node)
+        """Refuse unless the node can be crashed by sysrq, its watchdog is armed, and something would restart it."""
+        node = _node(observer, self.node)
         if not self.returns and means_of(node) == "none":
             raise RuledOut(
                 f"{self.node} would stay dark after a crash: its kernel.panic is 0, its watchdog is softdog, and the "
@@ -109,18 +110,19 @@ class KernelCrash(Fault):
     def inject(self, observer: Observer) -> None:
         try:
             crash = into(quote("echo", "c"), SYSRQ)
-            _ours(observer, self.node).act(observer.site.clock.deadline(LAST_WORD), "sh", "-c", crash)
+            _node(observer, self.node).act(observer.site.clock.deadline(LAST_WORD), "sh", "-c", crash)
         except Unreachable:
             return  # expected: a crashed node doesn't answer
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node is silent and left the membership, or has already booted again."""
-        if answers(observer, _ours(observer, self.node)):
-            observer.boot_id(_ours(observer, self.node))
-            if not booted_anew(observer, _ours(observer, self.node)):
+        if answers(observer, _node(observer, self.node)):
+            # record the present boot id, which booted_anew compares with the earlier one
+            observer.boot_id(_node(observer, self.node))
+            if not booted_anew(observer, _node(observer, self.node)):
                 return no(f"{self.node} still responds")
             return yes(
-                f"{self.node} has booted anew; {_settings(observer, self.node)}",
+                f"{self.node} has booted anew; {_describe_watchdog(observer, self.node)}",
                 observer.change(f"answering/{self.node}") or observer.change(f"boot_id/{self.node}"),
             )
         view = observer.look()
@@ -129,12 +131,13 @@ class KernelCrash(Fault):
         if view.membership.online.get(self.node):
             return no(f"{self.node} is silent, and still a member")
         return yes(
-            f"{self.node} is silent on all its addresses and left the membership; {_settings(observer, self.node)}",
+            f"{self.node} is silent on all its addresses and left the membership; "
+            f"{_describe_watchdog(observer, self.node)}",
             observer.change(f"answering/{self.node}"),
         )
 
     def heal(self, observer: Observer) -> None:
-        if not _is_dark(observer, self.node):
+        if not _stays_silent(observer, self.node):
             return
         if self.returns:
             reset_silent_node(observer, self.node, self.tag)
@@ -195,13 +198,13 @@ class DaemonKilled(Fault):
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let other nodes reset the node at its BMC. Without one it resets itself, unless its watchdog did before."""
-        if _ours(observer, self.node).bmc is not None:
+        if _node(observer, self.node).bmc is not None:
             return reset_by_others(observer, self.node, kept)
         runs = all_of(quote("systemctl", "is-active", self.unit), quote("exit", "0"))
         return DeadMan.on_every(Undo(self.node, (runs, quote("sync", f"{kept}.fired"), quote(*RESET_ITSELF))))
 
     def inject(self, observer: Observer) -> None:
-        _ours(observer, self.node).act(_read(observer), "systemctl", "kill", "-s", "KILL", self.unit)
+        _node(observer, self.node).act(_read(observer), "systemctl", "kill", "-s", "KILL", self.unit)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table."""
@@ -210,19 +213,19 @@ class DaemonKilled(Fault):
             return no(f"process {self.pid} of {self.unit} still runs on {self.node}")
         observer.note(seen_name(self.unit, node=self.node), "gone", asked, observer.site.clock.now(), "ssh")
         return yes(
-            f"process {self.pid} of {self.unit} is gone on {self.node}; {_settings(observer, self.node)}",
+            f"process {self.pid} of {self.unit} is gone on {self.node}; {_describe_watchdog(observer, self.node)}",
             observer.change(seen_name(self.unit, node=self.node)),
         )
 
     def heal(self, observer: Observer) -> None:
-        node = _ours(observer, self.node)
-        if _is_dark(observer, self.node):
+        node = _node(observer, self.node)
+        if _stays_silent(observer, self.node):
             reset_silent_node(observer, self.node, self.tag)
         elif observer.boot_id(node) == self.boot_id and not node.units.active(self.unit, _read(observer)):
             reset_node(observer, self.node, self.tag, f"{self.node} still ran without {self.unit}")
 
     def healed(self, observer: Observer) -> Answer:
-        node = _ours(observer, self.node)
+        node = _node(observer, self.node)
         if not node.units.active(self.unit, _read(observer)):
             return no(f"{self.unit} on {self.node} does not run")
         return yes(f"{self.unit} on {self.node} runs")
@@ -283,26 +286,27 @@ class DaemonsFrozen(Fault):
         return DeadMan.on_every(Undo(self.node, (quote(*self._signal("CONT")),)))
 
     def inject(self, observer: Observer) -> None:
-        """Freeze the daemons; without watchdog-mux, right after the LRM fed its watchdog: that time is measured."""
+        """Freeze the daemons. If watchdog-mux keeps running, first wait for the LRM to feed it, to time the reset."""
         if MUX not in self.units:
-            self._await_feed(observer)
-        _ours(observer, self.node).act(_read(observer), *self._signal("STOP"))
+            self._wait_for_lrm_round(observer)
+        _node(observer, self.node).act(_read(observer), *self._signal("STOP"))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether all of them are stopped, by the node's process table."""
         asked = observer.site.clock.now()
-        going = set(self.pids) - watchdog.stopped(_ours(observer, self.node), _read(observer))
-        if going:
+        still_running = set(self.pids) - watchdog.stopped(_node(observer, self.node), _read(observer))
+        if still_running:
             return no(f"not all of {', '.join(self.units)} stand still on {self.node}")
         observer.note(seen_name(self._named, node=self.node), "stopped", asked, observer.site.clock.now(), "ssh")
         return yes(
-            f"{', '.join(self.units)} stand still on {self.node}; {_settings(observer, self.node)}",
+            f"{', '.join(self.units)} stand still on {self.node}; {_describe_watchdog(observer, self.node)}",
             observer.change(seen_name(self._named, node=self.node)),
         )
 
     def heal(self, observer: Observer) -> None:
-        node = _ours(observer, self.node)
-        if _is_dark(observer, self.node):
+        """Let frozen daemons continue. Reset a node that stays silent, or runs on without its watchdog-mux."""
+        node = _node(observer, self.node)
+        if _stays_silent(observer, self.node):
             reset_silent_node(observer, self.node, self.tag)
         elif watchdog.stopped(node, _read(observer)) & set(self.pids):
             node.act(_read(observer), *self._signal("CONT"))
@@ -312,9 +316,9 @@ class DaemonsFrozen(Fault):
 
     def healed(self, observer: Observer) -> Answer:
         """Whether the daemons continue, the watchdog can no longer reset the node, and the node is guarded again."""
-        if watchdog.stopped(_ours(observer, self.node), _read(observer)) & set(self.pids):
+        if watchdog.stopped(_node(observer, self.node), _read(observer)) & set(self.pids):
             return no(f"daemons of {self.node} stand still")
-        if self._may_bite(observer):
+        if self._may_still_reset(observer):
             return no(f"{self.node} goes on; whether its watchdog still resets it is not known yet")
         if given_up(observer, self.node):
             return no(f"{self.node} goes on without a watchdog ({MUX} has given it up): it must be reset")
@@ -322,7 +326,7 @@ class DaemonsFrozen(Fault):
             return no(f"{self.node} was reset, and its LRM does not guard its guests again")
         return yes(f"no daemon of ours stands still on {self.node}")
 
-    def _may_bite(self, observer: Observer) -> bool:
+    def _may_still_reset(self, observer: Observer) -> bool:
         """Whether the daemons continued so recently that the watchdog may still reset the node."""
         continued = observer.began(f"continued/{self.node}")
         return continued is not None and observer.site.clock.now().mono < continued + GIVES_UP * SECOND
@@ -334,15 +338,15 @@ class DaemonsFrozen(Fault):
     def _signal(self, signal: str) -> tuple[str, ...]:
         return ("systemctl", "kill", "-s", signal, *self.units)
 
-    def _await_feed(self, observer: Observer) -> None:
+    def _wait_for_lrm_round(self, observer: Observer) -> None:
         """Wait until the LRM writes its status, and record when."""
-        clock, node = observer.site.clock, _ours(observer, self.node)
-        until = clock.deadline(LRM_ROUND)
-        seen = 0
-        while seen < 2 and not until.expired():  # the first status is of an earlier round
+        clock, node = observer.site.clock, _node(observer, self.node)
+        deadline = clock.deadline(LRM_ROUND)
+        new_stamps = 0
+        while new_stamps < 2 and not deadline.expired():  # the first status is of an earlier round
             asked = clock.now()
             stamp = watchdog.lrm_stamp(node, _read(observer))
-            seen += observer.note(f"lrm_stamp/{self.node}", stamp, asked, clock.now(), "ssh")
+            new_stamps += observer.note(f"lrm_stamp/{self.node}", stamp, asked, clock.now(), "ssh")  # True if new
             clock.sleep(0.2)
         _note_daemons(observer, self.node, self._named, "runs")
 
@@ -373,7 +377,7 @@ def _frozen(faults: Faults, victim: Node, units: tuple[str, ...], at_most: str) 
 # --- shared ----------------------------------------------------------------------------------------------------------
 
 
-def _ours(observer: Observer, name: str) -> Node:
+def _node(observer: Observer, name: str) -> Node:
     return observer.site.nodes[name]
 
 
@@ -383,7 +387,7 @@ def given_up(observer: Observer, name: str) -> bool:
     systemd doesn't start it again before a reboot, and the LRM calls itself active without it (seen on PVE 9.2, with a
     watchdog that doesn't reset). Raises SiteError if the node doesn't respond.
     """
-    node = _ours(observer, name)
+    node = _node(observer, name)
     if not observer.site.cluster.proxmox:
         return False
     return not node.units.active(MUX, _read(observer)) and node.watchdog_has_clients(_read(observer))
@@ -400,7 +404,10 @@ def given_up_unless_restarting(observer: Observer, name: str) -> bool:
 
 
 def reset_given_up(observer: Observer, name: str, tag: str) -> None:
-    """Reset a node that watchdog-mux gave up if its watchdog didn't, although it had time to."""
+    """Reset a node that runs on after its watchdog-mux has ended, once its watchdog has had ``GIVES_UP`` seconds.
+
+    Call this repeatedly. The first call that finds the node in that state starts the time.
+    """
     try:
         if not given_up(observer, name):
             return
@@ -420,12 +427,13 @@ def on_guard(observer: Observer, name: str) -> bool:
     Until then HA may call the services started although they aren't: the node was back before HA missed it (seen on PVE
     9.2). True for a node that we didn't reset.
     """
-    now, sent = observer.site.clock.now(), observer.began(f"reset_sent/{name}")
-    if sent is None:
+    now, reset_at_mono = observer.site.clock.now(), observer.began(f"reset_sent/{name}")
+    if reset_at_mono is None:
         return True
     manager = observer.look().manager
     lrm = manager.lrms.get(name) if manager is not None else None
-    if manager is None or lrm is None or lrm.timestamp <= (now.utc - now.mono + sent) / SECOND:
+    # the LRM's stamp is in epoch seconds, so convert the time of the reset
+    if manager is None or lrm is None or lrm.timestamp <= (now.utc - now.mono + reset_at_mono) / SECOND:
         return False
     return lrm.guarded or all(row.node != name or row.state != "started" for row in manager.services.values())
 
@@ -435,7 +443,7 @@ def _read(observer: Observer) -> Deadline:
 
 
 def _processes(observer: Observer, name: str) -> frozenset[int]:
-    return _ours(observer, name).pids(_read(observer))
+    return _node(observer, name).pids(_read(observer))
 
 
 def _note_daemons(observer: Observer, name: str, unit: str, state: str) -> None:
@@ -443,18 +451,17 @@ def _note_daemons(observer: Observer, name: str, unit: str, state: str) -> None:
     observer.note(seen_name(unit, node=name), state, asked, observer.site.clock.now(), "ssh")
 
 
-def _settings(observer: Observer, name: str) -> str:
+def _describe_watchdog(observer: Observer, name: str) -> str:
     kernel = observer.last(f"kernel.panic/{name}")
     return f"its watchdog is {observer.last(f'watchdog/{name}')}, kernel.panic is {kernel}"
 
 
 def _preflight(observer: Observer, name: str) -> None:
-    """Return if an active LRM feeds the node's watchdog, and the node can be reset. Records the watchdog's type.
+    """Raise PreflightRefused unless an active LRM feeds the node's watchdog, and we could reset the node.
 
-    Raises:
-        PreflightRefused: otherwise.
+    Records the watchdog's type, kernel.panic, the boot id and that the node responds, for comparison after the fault.
     """
-    node = _ours(observer, name)
+    node = _node(observer, name)
     view = observer.look()
     if view.manager is None:
         raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
@@ -486,18 +493,18 @@ def _preflight(observer: Observer, name: str) -> None:
     answers(observer, node)
 
 
-def _is_dark(observer: Observer, name: str) -> bool:
+def _stays_silent(observer: Observer, name: str) -> bool:
     """Whether the node is silent, asked several times: a lost packet must not get it reset."""
     for _ in range(LOOKS):
-        if answers(observer, _ours(observer, name)):
+        if answers(observer, _node(observer, name)):
             return False
         observer.site.clock.sleep(1)
     return True
 
 
 def _answers_us(observer: Observer, name: str) -> Answer:
-    node = _ours(observer, name)
-    if _is_dark(observer, name):
+    node = _node(observer, name)
+    if _stays_silent(observer, name):
         return no(f"{name} is silent")
     observer.boot_id(node)
     return yes(f"{name} responds")

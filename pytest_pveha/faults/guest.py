@@ -61,24 +61,25 @@ class GuestKilled(Fault):
 
     @property
     def reach(self) -> Reach:
-        return _only(self.sid)
+        return _reach_of_guest(self.sid)
 
     def causes(self) -> News:
         return News(anywhere=("container-killed",), most=1) if GuestId.of(self.sid).is_container else self.news
 
     def preflight(self, observer: Observer) -> None:
-        _started_there(observer, self.sid, self.node)
+        """Refuse unless the guest is started on that node, still has the planned process, and responds."""
+        _require_started_on(observer, self.sid, self.node)
         try:
-            now = guest_process.pid(_node(observer, self.node), self.sid)
+            pid_now = guest_process.pid(_node(observer, self.node), self.sid)
         except SiteError as error:
             raise refusal(SITE_UNREADABLE, f"the process of {self.sid} is not to be seen: {error}") from error
-        if now != self.pid:
+        if pid_now != self.pid:
             raise refusal(
                 SITE_CHANGING,
-                f"{self.sid} has just been restarted on {self.node} (process {self.pid}, now {now}), so it was not "
+                f"{self.sid} has just been restarted on {self.node} (process {self.pid}, now {pid_now}), so it was not "
                 f"killed; find out who restarted it, then run the test again",
             )
-        _answers(observer, self.sid, self.places)
+        _require_responding(observer, self.sid, self.places)
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Arm nothing: HA restarts the guest even if we died."""
@@ -103,9 +104,9 @@ class GuestKilled(Fault):
         """Whether the guest runs where HA has it, and answers as before."""
         answer = _runs(observer, self.sid)
         if answer.verdict != "yes":
-            return _left_to_people(observer, self.sid) or answer
-        moved = (_places(guest) for guest in observer.site.guests if guest.sid == self.sid and guest.moved)
-        places = next(moved, self.places)
+            return _changed_by_others(observer, self.sid) or answer
+        new_places = (_places(guest) for guest in observer.site.guests if guest.sid == self.sid and guest.moved)
+        places = next(new_places, self.places)
         silent = set(places) - set(answering(observer.site.clock, places))
         return no(f"{answer.saw} and does not respond at {_listed(silent)}") if silent else answer
 
@@ -148,15 +149,16 @@ class GuestMoved(Fault):
 
     @property
     def reach(self) -> Reach:
-        return _only(self.sid)
+        return _reach_of_guest(self.sid)
 
     def preflight(self, observer: Observer) -> None:
-        _started_there(observer, self.sid, self.home)
+        """Refuse unless the guest is started at home, and the target is another node whose CPU it can run on."""
+        _require_started_on(observer, self.sid, self.home)
         if self.target == self.home:
             raise refusal(WRONG_TARGET, f"{self.sid} runs on {self.home} already: that is no move")
         cluster = observer.site.cluster
         hardware = cluster.running_hardware(self.sid, self.home)
-        if hardware.inherited:
+        if hardware.inherited:  # the guest sees the host's CPU
             features = {node: cluster.processor(node)[1] for node in (self.home, self.target)}
             if why := next(unequal_processors(hardware, features), None):
                 raise refusal(WRONG_TARGET, f"{self.sid} could crash on its way to {self.target} or back: {why}")
@@ -166,8 +168,8 @@ class GuestMoved(Fault):
         nodes = sorted(observer.site.nodes, key=lambda node: node.room == _node(observer, self.target).room)
         script = [quote("ha-manager", "migrate", self.sid, self.home)]
         if self.failback:
-            was = ("--delete", "failback") if self.failback == "default" else ("--failback", self.failback)
-            script.insert(0, quote("ha-manager", "set", self.sid, *was))
+            restore_failback = ("--delete", "failback") if self.failback == "default" else ("--failback", self.failback)
+            script.insert(0, quote("ha-manager", "set", self.sid, *restore_failback))
         undos = tuple(Undo(node.name, tuple(script), outlives_reboot=True) for node in nodes)
         return DeadMan(undos, min(2, len(undos)))
 
@@ -189,18 +191,22 @@ class GuestMoved(Fault):
         return no(f"HA calls {self.sid} {row.state} on {row.node}")
 
     def heal(self, observer: Observer) -> None:
+        """Restore the guest's failback, and ask HA to move it home, or to start it if it isn't started.
+
+        A guest that somebody else has stopped or moved since the run died stays as it is.
+        """
         if self.failback:
             observer.site.cluster.set_failback(self.sid, self.failback, observer.site.clock.deadline(READ))
         # asked even if the guest is at home: the first request may still be queued, and this one comes after it
         view = observer.look()
         row = view.manager.services.get(self.sid) if view.manager is not None else None
         if row is not None and row.state == "started":
-            if _left_to_people(observer, self.sid, self.home):
+            if _changed_by_others(observer, self.sid, self.home):
                 return
             cluster = observer.site.cluster
-            stays = not self.alive and HaRefusals().of(observer, _node(observer, row.node), [self.sid])
-            ask = cluster.relocate if stays else cluster.migrate
-            ask(self.sid, self.home, observer.site.clock.deadline(READ))
+            cannot_migrate = not self.alive and HaRefusals().of(observer, _node(observer, row.node), [self.sid])
+            move = cluster.relocate if cannot_migrate else cluster.migrate
+            move(self.sid, self.home, observer.site.clock.deadline(READ))
         else:
             _ask_to_run(observer, self.sid)
 
@@ -211,7 +217,7 @@ class GuestMoved(Fault):
         """Whether the guest is at home, and still there after the master has taken all queued requests."""
         for pause in (0.0, A_ROUND):
             observer.site.clock.sleep(pause)
-            answer = _left_to_people(observer, self.sid, self.home) or _runs(observer, self.sid, self.home)
+            answer = _changed_by_others(observer, self.sid, self.home) or _runs(observer, self.sid, self.home)
             if answer.verdict != "yes":
                 return answer
         if self.failback:
@@ -258,18 +264,19 @@ class BridgeDown(Fault):
 
     @property
     def reach(self) -> Reach:
-        return _only(self.sid)
+        return _reach_of_guest(self.sid)
 
     def preflight(self, observer: Observer) -> None:
-        if not self.places and not any(one.sid == self.sid and one.served_slowly for one in observer.site.guests):
+        """Refuse unless a probe would notice the loss, the planned NICs are all up, and the guest responds."""
+        if not self.places and not any(guest.sid == self.sid and guest.served_slowly for guest in observer.site.guests):
             raise RuledOut(f"no probe of {self.sid} asks a port or an application, so none would miss its network")
-        _started_there(observer, self.sid, self.node)
+        _require_started_on(observer, self.sid, self.node)
         cards = _cards(observer, self.node, self.sid)
         if not self.cards or set(self.cards) != set(cards):
             raise refusal(WRONG_TARGET, f"{self.sid} has no NIC on {self.node} that could be set down")
         if down := [card for card, up in cards.items() if not up]:
             raise refusal(ALREADY_DOWN, f"{', '.join(down)} of {self.sid} is down already")
-        _answers(observer, self.sid, self.places)
+        _require_responding(observer, self.sid, self.places)
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return DeadMan.on_every(Undo(self.node, tuple(quote(*_set(card, "up")) for card in self.cards)))
@@ -282,8 +289,8 @@ class BridgeDown(Fault):
         """Whether the guest no longer answers us."""
         if open_places := answering(observer.site.clock, self.places):
             return no(f"{self.sid} still responds at {_listed(open_places)}")
-        slowly = [guest for guest in observer.site.guests if guest.sid == self.sid and not self.places]
-        if not all(map(observer.guest_answers.silent, slowly)):
+        with_other_probes = [guest for guest in observer.site.guests if guest.sid == self.sid and not self.places]
+        if not all(map(observer.guest_answers.silent, with_other_probes)):
             return no(f"no probe of {self.sid} has failed yet")
         return yes(f"{self.sid} responds nowhere any more")
 
@@ -318,7 +325,7 @@ def _places(guest: Guest) -> tuple[tuple[str, int], ...]:
     return tuple((probe.target, probe.port) for probe in guest.probes)
 
 
-def _only(sid: str) -> Reach:
+def _reach_of_guest(sid: str) -> Reach:
     return Reach(frozenset(), costs_membership=False, guests=GuestLoss(down=frozenset({sid})))
 
 
@@ -326,7 +333,8 @@ def _node(observer: Observer, name: str) -> Node:
     return observer.site.nodes[name]
 
 
-def _started_there(observer: Observer, sid: str, node: str) -> None:
+def _require_started_on(observer: Observer, sid: str, node: str) -> None:
+    """Raise PreflightRefused unless HA calls the guest started on that node."""
     view = observer.look()
     if view.manager is None:
         raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
@@ -336,7 +344,7 @@ def _started_there(observer: Observer, sid: str, node: str) -> None:
         raise refusal(ALREADY_DOWN, f"{sid} is {state}; it must be started on {node}")
 
 
-def _answers(observer: Observer, sid: str, places: tuple[tuple[str, int], ...]) -> None:
+def _require_responding(observer: Observer, sid: str, places: tuple[tuple[str, int], ...]) -> None:
     """Raise PreflightRefused unless the guest answers at all places."""
     if silent := set(places) - set(answering(observer.site.clock, places)):
         raise refusal(ALREADY_DOWN, f"{sid} does not respond at {_listed(silent)} now, so nothing was broken")
@@ -347,13 +355,16 @@ def _listed(places: Iterable[tuple[str, int]]) -> str:
 
 
 def _ask_to_run(observer: Observer, sid: str) -> None:
-    """Ask HA to start a guest that it gave up or that is stopped. A service in error must be disabled first."""
-    if _left_to_people(observer, sid):
+    """Ask HA for the next state on the guest's way back to running, and record the repair. Call this repeatedly.
+
+    A service in error must be disabled before it can start. A guest that somebody else has stopped stays stopped.
+    """
+    if _changed_by_others(observer, sid):
         return
     view = observer.look()
     row = view.manager.services.get(sid) if view.manager is not None else None
     wanted = {"error": "disabled", "stopped": "started"}.get(row.state) if row is not None else None
-    if row is not None and row.state == "started" and _waited(observer) > HA_TAKES:
+    if row is not None and row.state == "started" and _seconds_waited(observer) > HA_TAKES:
         running = sid in observer.processes(_node(observer, row.node)).ages
         starting = any(task.id == GuestId.of(sid).number for task in observer.site.cluster.running_tasks())
         wanted = None if running or starting else "stopped"  # HA believes that it runs: stop it first, then start it
@@ -363,12 +374,13 @@ def _ask_to_run(observer: Observer, sid: str) -> None:
         note_repair(observer, f"{sid} {was}, so HA was asked to have it {wanted}")
 
 
-def _left_to_people(observer: Observer, sid: str, home: str = "") -> Answer | None:
-    """Return a yes if somebody has stopped the guest since the run died, or has migrated it away from ``home``.
+def _changed_by_others(observer: Observer, sid: str, home: str = "") -> Answer | None:
+    """Return a yes if somebody has stopped the guest since the run died, or moved it from ``home``; else None.
 
     Raises:
         SiteError: we can't tell.
     """
+    # only `pveha heal` has a dead run
     row = observer.site.cluster.manager().services.get(sid) if observer.healed_run else None
     if row is None:
         return None
@@ -379,7 +391,7 @@ def _left_to_people(observer: Observer, sid: str, home: str = "") -> Answer | No
     return None
 
 
-def _waited(observer: Observer) -> float:
+def _seconds_waited(observer: Observer) -> float:
     """Return the seconds since the incident began, or since ``pveha heal`` began."""
     return observer.site.clock.now().utc / SECOND - observer.incident.since
 

@@ -85,6 +85,7 @@ class Isolation(Fault):
         return Reach(frozenset({self.node}), quorum=QuorumLoss(splits=True))
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse if rules can't be made, or if the node runs HA guests and no daemon holds its watchdog open."""
         check_addresses(self.node, self.ring)
         if self.device:
             check_device(self.device)
@@ -122,6 +123,7 @@ class Isolation(Fault):
         reset_given_up(observer, self.node, self.tag)
 
     def healed(self, observer: Observer) -> Answer:
+        """Whether the rules are gone, and the node's watchdog and LRM guard its guests again."""
         gone = _rules_gone(observer, self.node, self.tag)
         if gone.verdict != "yes":
             return gone
@@ -245,24 +247,28 @@ def isolation(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broke
 
 @contextmanager
 def _isolated(run: FaultScenario, victim: Node, at_most: float) -> Iterator[None]:
+    """Isolate the node during the block. Raise if it rejoins, gives itself quorum, or isn't reset by its watchdog.
+
+    If the node was reset, wait for its boot before healing. Afterwards, watch the site for ``RETURNS``.
+    """
     observer, addresses = run.observer, _addresses(run, victim)
     device = _device(run, victim)
     guarded, boot_id = _is_guarded(observer, victim.name), observer.boot_id(victim)
-    life.answers(observer, victim)
+    life.answers(observer, victim)  # records that it responds before the fault
 
     def make(tag: str) -> Isolation:
         return Isolation(tag, victim.name, *addresses, *device)
 
     with run.break_with(make, Isolation.kind, (victim.name,), at_most), without_quorum(observer, Nodes([victim])):
-        due = observer.incident.broken_at + round(RESET * SECOND) if guarded else None
-        outside = _Outside(observer, victim, boot_id, due)
-        observer.add_listener(outside)
+        reset_due = observer.incident.broken_at + round(RESET * SECOND) if guarded else None
+        isolation_check = _Outside(observer, victim, boot_id, reset_due)
+        observer.add_listener(isolation_check)
         try:
             yield
-            if outside.went_down:
+            if isolation_check.went_down:
                 run.expect(life.reset(victim), within=f"{boot_time(observer, victim.name).allowance:.0f} s")
         finally:
-            observer.remove_listener(outside)
+            observer.remove_listener(isolation_check)
     run.hold(RETURNS)
 
 
@@ -279,7 +285,7 @@ class _Outside:
     went_down: bool = False
 
     def __call__(self, view: View) -> None:
-        """Return if all is as meant.
+        """Check that the node is no member and, once its reset is due, that it is silent or has booted again.
 
         Raises:
             NoEffect: the node is a member again.
@@ -295,15 +301,19 @@ class _Outside:
         if self.due is None or self.went_down or observer.site.clock.now().mono < self.due:
             return
         with suppress(SiteError):  # its shell may not be up yet: the next look asks again
-            lives = life.answers(observer, self.victim) or life.answers(observer, self.victim)  # a packet may be lost
-            if lives and observer.boot_id(self.victim) == self.boot_id:
+            responds = life.answers(observer, self.victim) or life.answers(
+                observer, self.victim
+            )  # a packet may be lost
+            if responds and observer.boot_id(self.victim) == self.boot_id:
                 finding = NOT_RESET(name, within=RESET)
                 raise carrying(HarmSeen(finding.text), finding)
             self.went_down = True
 
 
 def _addresses(run: FaultScenario, victim: Node) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return ``Isolation.addresses`` and ``Isolation.ring``. An address that the victim has too is left out.
+    """Return two lists to cut the victim off from: the other nodes' addresses, and their corosync addresses.
+
+    The first lacks addresses that the victim has too, and the one from which it sees our SSH connection come.
 
     Raises:
         PreflightRefused: we reach the victim through another node, whose Ceph daemons it would then reach too.
@@ -314,14 +324,14 @@ def _addresses(run: FaultScenario, victim: Node) -> tuple[tuple[str, ...], tuple
     ring = {address for name, addresses in rings.items() if name != victim.name for address in addresses}
     others = {address for node in run.reached - {victim} for address in node.own_addresses()}
     others -= victim.own_addresses()
-    ours = victim.ask(deadline(READ), WAY).seen_from
-    if ours in others and site.has_ceph:
+    our_ip = victim.ask(deadline(READ), WAY).seen_from
+    if our_ip in others and site.has_ceph:
         raise refusal(
             CUTS_US_OFF,
-            f"{victim.name} sees us come from {ours}, which is another node, so it can't be isolated from that node; "
+            f"{victim.name} sees us come from {our_ip}, which is another node, so it can't be isolated from that node; "
             f"run from a machine that reaches it directly",
         )
-    return tuple(sorted(others - {ours})), tuple(sorted(ring))
+    return tuple(sorted(others - {our_ip})), tuple(sorted(ring))
 
 
 def _device(run: FaultScenario, victim: Node) -> tuple[str, int]:

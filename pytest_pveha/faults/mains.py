@@ -51,6 +51,7 @@ class MainsCut(Fault):
         return Reach(frozenset({self.node}))
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse unless the node has a PDU, and both the PDU and any BMC respond and report power."""
         node = observer.site.nodes[self.node]
         if node.pdu is None:
             raise refusal(
@@ -70,22 +71,22 @@ class MainsCut(Fault):
         Without ``pdu.from_nodes`` in the inventory no node can do that. Then only the supervisor heals.
         """
         site, node = observer.site, observer.site.nodes[self.node]
-        way = self._pdu(observer).from_nodes
-        if way is None:
+        pdu_commands = self._pdu(observer).from_nodes
+        if pdu_commands is None:
             return DeadMan.on_every()
-        on, status = way.at(f"{kept}.outlets")
-        script, secret = [tried(on)], ""
+        switch_outlets_on, status = pdu_commands.at(f"{kept}.outlets")
+        script, secret = [tried(switch_outlets_on)], ""
         if node.bmc is not None and not site.without_dead_men:
-            command = node.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
-            script += [quote("sleep", f"{BMC_BOOTS:.0f}"), *on_until_back({self.node: command.on})]
-            secret = command.secret
+            bmc_commands = node.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
+            script += [quote("sleep", f"{BMC_BOOTS:.0f}"), *on_until_back({self.node: bmc_commands.on})]
+            secret = bmc_commands.secret
         undos = tuple(
             Undo(
                 name,
                 tuple(script),
                 outlives_reboot=True,
                 secret=secret,
-                more=(("outlets", way.secret()),),
+                more=(("outlets", pdu_commands.secret()),),
                 checks=((status,),),
             )
             for name in rescuers(site, self.node)
@@ -167,8 +168,8 @@ def note_bmc(observer: Observer, node: Node) -> str:
     except SiteError:
         reading = None
     chassis = "none" if node.bmc is None else "silent" if reading is None else "on" if reading.on else "off"
-    word = "answers" if reading is not None else chassis
-    observer.note(f"bmc/{node.name}", word, asked, clock.now(), "bmc")
+    bmc_state = "answers" if reading is not None else chassis
+    observer.note(f"bmc/{node.name}", bmc_state, asked, clock.now(), "bmc")
     return chassis
 
 

@@ -74,13 +74,13 @@ class Maintenance(Fault):
         Only the node itself can restart its LRM if that is stuck.
         """
         nodes = observer.site.nodes
-        own = nodes[self.node].room
-        others = sorted(nodes - {nodes[self.node]}, key=lambda node: node.room == own)
-        leave = _command(self.node, "disable")
-        script = (leave, *(quote("sleep", str(PAUSE)), _free(self.node)) * LOOKS)
+        victim_room = nodes[self.node].room
+        others = sorted(nodes - {nodes[self.node]}, key=lambda node: node.room == victim_room)
+        end_maintenance = _command(self.node, "disable")
+        script = (end_maintenance, *(quote("sleep", str(PAUSE)), _restart_stuck_lrm(self.node)) * LOOKS)
         undos = (
             Undo(self.node, script, outlives_reboot=True),
-            *(Undo(node.name, (leave,), outlives_reboot=True) for node in others),
+            *(Undo(node.name, (end_maintenance,), outlives_reboot=True) for node in others),
         )
         return DeadMan(undos, min(3, len(undos)))
 
@@ -109,16 +109,16 @@ class Maintenance(Fault):
 
 def ask_master(observer: Observer, name: str, verb: str) -> None:
     """Ask HA to ``enable`` or ``disable`` that node's maintenance, from the first node that answers."""
-    trouble: SiteError | None = None
+    last_error: SiteError | None = None
     for node in observer.site.nodes:
         try:
             node.act(observer.site.clock.deadline(ASKING), "ha-manager", "crm-command", "node-maintenance", verb, name)
         except SiteError as error:
-            trouble = error
+            last_error = error
             continue
         return
-    assert trouble is not None
-    raise trouble
+    assert last_error is not None
+    raise last_error
 
 
 @verb
@@ -128,7 +128,7 @@ def maintenance(faults: Faults, node: Node, *, at_most: str = "45 min") -> Broke
     return in_force(faults, Maintenance(node.name, falling), [node.name], at_most)
 
 
-def _free(node: str) -> ShellLine:
+def _restart_stuck_lrm(node: str) -> ShellLine:
     """Return the command that restarts this node's LRM if it is stuck in maintenance.
 
     ``ha-manager status`` says ``maintenance`` for a stuck LRM, and ``maintenance mode`` while maintenance is requested

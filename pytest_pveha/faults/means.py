@@ -51,21 +51,23 @@ def injected(kinds: Iterable[str], inventory: Inventory) -> tuple[str, ...]:
 
 
 def impossible(kind: str, inventory: Inventory, victims: Collection[str]) -> str | None:
-    """Return why that fault can't be injected, or not be undone, on one of these nodes; None if it can on all."""
-    outlets = [name for name, node in inventory.nodes.items() if node.bmc and node.bmc.switches_outlet]
-    if kind == "clean-power-off" and (stuck := [name for name in outlets if name in victims]):
+    """Return why that fault can't be injected or undone on some victim; None if it can on all."""
+    switched_at_outlet = [name for name, node in inventory.nodes.items() if node.bmc and node.bmc.switches_outlet]
+    if kind == "clean-power-off" and (stuck := [name for name in switched_at_outlet if name in victims]):
         return _OUTLET.format(nodes=", ".join(stuck))
     consent = inventory.consent
     if kind == "power-cut-by-peer" and consent is not None and consent.without_dead_men:
         return "the nodes don't switch each other's power (consent.without_dead_men)"
     any_control: tuple[Means, ...] = ("bmc", "pdu", "operator")
     if kind in _ONLY_WITH:
-        enough, why = _ONLY_WITH[kind]
+        sufficient_means, why = _ONLY_WITH[kind]
     elif kind == "kernel-crash" and not inventory.cluster.restarts_after_panic:
-        enough, why = any_control, _STAYS_DARK
+        sufficient_means, why = any_control, _STAYS_DARK
     elif kind == POWER_CUT["bmc"] and not inventory.cluster.proxmox:
-        enough, why = any_control, _NO_WATCHDOG
+        sufficient_means, why = any_control, _NO_WATCHDOG
     else:
         return None
-    lacking = [name for name, node in controls(inventory).items() if name in victims and means_of(node) not in enough]
+    lacking = [
+        name for name, node in controls(inventory).items() if name in victims and means_of(node) not in sufficient_means
+    ]
     return why.format(nodes=", ".join(lacking)) if lacking else None

@@ -99,10 +99,13 @@ class Partition(Fault):
         if self.halves:
             sides = frozenset(self.cut_off), frozenset(self.rest)
             return Reach(everybody, sides=sides, quorum=QuorumLoss(splits=True), act=Act(undone_by=self.brief))
+        # a long cut between two nodes may cost every node its quorum
         if self.pair and not self.brief:
             everybody = frozenset(dict(self.addresses))
-        hit = everybody if self.site or self.pair else frozenset(self.cut_off)
-        return Reach(hit, quorum=QuorumLoss(intended=self.about_quorum, splits=True), act=Act(undone_by=self.brief))
+        may_be_lost = everybody if self.site or self.pair else frozenset(self.cut_off)
+        return Reach(
+            may_be_lost, quorum=QuorumLoss(intended=self.about_quorum, splits=True), act=Act(undone_by=self.brief)
+        )
 
     def preflight(self, observer: Observer) -> None:
         addresses = dict(self.addresses)
@@ -118,12 +121,13 @@ class Partition(Fault):
         return DeadMan.on_every(*(Undo(name, script) for name in (*self.cut_off, *self.rest)))
 
     def inject(self, observer: Observer) -> None:
-        dropping: list[str] = []
+        """Add rules on each node that must not hear the other side. The rules drop corosync's incoming packets."""
+        deaf_nodes: list[str] = []
         if self.direction != "out":
-            dropping += self.cut_off
+            deaf_nodes += self.cut_off
         if self.direction != "in":
-            dropping += self.rest
-        for name in dropping:
+            deaf_nodes += self.rest
+        for name in deaf_nodes:
             traffic = [self._traffic(name)]
             traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
             rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
@@ -137,8 +141,7 @@ class Partition(Fault):
         return rules.TrafficFilter(addresses, KNET)
 
     def took_effect(self, observer: Observer) -> Answer:
-        """Whether no node's corosync counts a node of another side; for a short cut or a pair, whether the links are
-        down."""
+        """Whether each node counts only its own side. For a short cut or a pair, check the links instead."""
         if self.brief or self.pair:
             return self._links_down(observer)
         # These answers time a loss of quorum. So each look asks all that may lose it, and the others only afterwards.
@@ -146,9 +149,9 @@ class Partition(Fault):
         votes = {name: observer.votes(nodes[name]) for name in self._may_lose_quorum}
         for name in (*self.cut_off, *self.rest):
             counted = votes[name] if name in votes else observer.votes(nodes[name])
-            size = 1 if self.apart and name in self.cut_off else len(self._side(name))
-            if counted.nodes > size:
-                return no(f"{name} still counts {counted.nodes} nodes, and its side has {size}")
+            side_size = 1 if self.apart and name in self.cut_off else len(self._side(name))
+            if counted.nodes > side_size:
+                return no(f"{name} still counts {counted.nodes} nodes, and its side has {side_size}")
         if self.halves:  # ask only the quorate side from now on
             observer.site.cluster.shun(
                 self.tag, frozenset(name for name, counted in votes.items() if not counted.quorate)
@@ -157,12 +160,13 @@ class Partition(Fault):
         return yes(f"{', '.join(self.cut_off)} and {', '.join(self.rest)} no longer count each other")
 
     def _links_down(self, observer: Observer) -> Answer:
+        """Whether each cut-off node has lost all its links to at least as many peers as it is cut off from."""
         for name in self.cut_off:
             links = corosync.links(observer.site.nodes[name])
-            gone = {peer for peer in set().union(*links.values()) if not any(up[peer] for up in links.values())}
-            unheard = len(self.rest) + len(self.silent) + (len(self.cut_off) - 1 if self.apart else 0)
-            if len(gone) < unheard:
-                return no(f"{name} has no link to {len(gone)} nodes, and {unheard} are to be cut off it")
+            lost_peers = {peer for peer in set().union(*links.values()) if not any(up[peer] for up in links.values())}
+            expected_lost = len(self.rest) + len(self.silent) + (len(self.cut_off) - 1 if self.apart else 0)
+            if len(lost_peers) < expected_lost:
+                return no(f"{name} has no link to {len(lost_peers)} nodes, and {expected_lost} are to be cut off it")
         return yes(f"{', '.join(self.cut_off)} has no link to {', '.join(self.rest)}")
 
     def _side(self, name: str) -> tuple[str, ...]:
@@ -266,7 +270,11 @@ def blip_of_pair(faults: Faults, one: Node, other: Node, *, lasting: str) -> Non
 def _cut_pair(
     run: FaultScenario, one: Node, other: Node, victims: Nodes, at_most: str, grace: float = GRACE, brief: float = 0.0
 ) -> Broken:
-    everybody(run, f"{one.name} from {other.name} alone")
+    """Return the fault that cuts corosync between two nodes, while all other nodes hear both.
+
+    With ``brief``, the nodes undo the cut after that many seconds. A short trial comes before the fault.
+    """
+    everybody(run, f"{one.name} from {other.name} alone")  # refuses if a node is already down
     addresses = tuple(sorted(run.site.cluster.ring_addresses().items()))
 
     def cut(tag: str, brief: float = brief) -> Partition:
@@ -293,15 +301,21 @@ def _brief_cut(run: FaultScenario, cut_off: Nodes, **how: Any) -> Broken:
 def cut_links(
     run: FaultScenario, cut_off: Nodes, victims: Nodes, at_most: str, grace: float = GRACE, **how: Any
 ) -> Broken:
-    """Cut those nodes off. ``how`` are further fields of ``Partition``."""
+    """Return the fault that cuts corosync between ``cut_off`` and the other live nodes, with a short trial first.
+
+    Args:
+        victims: the nodes that the consent must include.
+        grace: seconds after ``at_most`` at which the nodes undo the cut themselves.
+        how: further fields of ``Partition``.
+    """
     reached = run.reached
     rest, silent = reached - cut_off, (run.site.nodes - reached - cut_off).names
     addresses = tuple(sorted(run.site.cluster.ring_addresses().items()))
     if how.get("about_quorum"):
         how |= _deciding_device(run, rest)
 
-    def cut(tag: str, **briefly: float) -> Partition:
-        return Partition(tag, cut_off.names, rest.names, addresses, silent=silent, **{**how, **briefly})
+    def cut(tag: str, **overrides: float) -> Partition:
+        return Partition(tag, cut_off.names, rest.names, addresses, silent=silent, **{**how, **overrides})
 
     return run.break_with(
         cut,
@@ -358,6 +372,7 @@ class LinkLoss(Fault):
         return replace(self.news, link=self.link)
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse unless rules can be made, and each node has another link that is up to all its live peers."""
         for name, address in self.addresses:
             check_addresses(name, (address,))
         check_free(observer, self.tag, self.nodes)
@@ -520,9 +535,10 @@ def check_device(host: str) -> None:
 
 
 def spare(links: Mapping[int, Mapping[int, bool]], lost: Iterable[int], silent: int = 0) -> list[int]:
-    """Return the links, without the lost ones, that are up to every node.
+    """Return the corosync links of one node that aren't ``lost``, and are up to every live peer.
 
     Args:
+        links: link number → peer's id → whether the link to that peer is up.
         silent: number of nodes that are known to be down, and need no link.
     """
     peers = set().union(*links.values())
@@ -537,7 +553,7 @@ def spare(links: Mapping[int, Mapping[int, bool]], lost: Iterable[int], silent: 
 
 
 def check_free(observer: Observer, tag: str, names: Iterable[str]) -> None:
-    """Raise PreflightRefused if a node has rules of that tag already, or can't have any."""
+    """Raise PreflightRefused if a node already has firewall rules of that tag, or its rules can't be read."""
     for name in names:
         try:
             if rules.exist(observer.site.nodes[name], tag, observer.site.clock.deadline(READ)):
@@ -562,7 +578,10 @@ def remove_rules(observer: Observer, tag: str, lasting: Iterable[str], others: I
 
 
 def none_left(observer: Observer, tag: str, lasting: tuple[str, ...], others: Iterable[str]) -> Answer:
-    """Whether no node has rules of that tag. A silent node of ``others`` is restarting and has none."""
+    """Whether no node has firewall rules of that tag.
+
+    The nodes in ``lasting`` must respond. A silent node of ``others`` is restarting, which removes its rules.
+    """
     silent = []
     for name in (*lasting, *others):
         try:

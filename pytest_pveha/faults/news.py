@@ -49,28 +49,28 @@ class News:
     def made_on(
         self, victims: Iterable[str], *, majority: bool, changes: float = 0.0, ids: Mapping[str, int] | None = None
     ) -> list[Expected]:
-        """Return the expected lines for these victims.
+        """Return the log lines that this fault is expected to cause with these victims.
 
         Args:
             majority: whether the other nodes are a majority. If not, they count as victims, too.
             changes: seconds that the change of the membership takes; 0 if there is none.
             ids: the nodes' corosync ids. Without them, a link to any node may go down.
         """
-        whom = tuple(victims) if majority else ()
-        undecided = _UNDECIDED if self.on_victims and not majority else ()
+        victim_nodes = tuple(victims) if majority else ()  # no names means every node
+        without_quorum = _UNDECIDED if self.on_victims and not majority else ()
         news = [
-            *expected(undecided),
-            *expected(self.on_victims, whom),
+            *expected(without_quorum),
+            *expected(self.on_victims, victim_nodes),
             *expected(name for name in self.anywhere if name != _LINK_DOWN),
-            *(self._links(whom, ids or {}) if _LINK_DOWN in self.anywhere else []),
-            *expected(self.about_victims, about=whom),
+            *(self._links(victim_nodes, ids or {}) if _LINK_DOWN in self.anywhere else []),
+            *expected(self.about_victims, about=victim_nodes),
             *([Expected("slow-round", within=changes + ROUND)] if changes > SLOW else []),
             *([Expected("disk-failed", saying=rf"I/O error, dev (?:{'|'.join(self.paths)}),")] if self.paths else []),
         ]
         return [replace(line, most=self.most) for line in news]
 
     def _links(self, victims: tuple[str, ...], ids: Mapping[str, int]) -> list[Expected]:
-        """Return the expected lines about links: those of the victims, and those of others that name a victim."""
+        """Return the expected "link is down" lines: any on a victim, and those on other nodes that name a victim."""
         link = rf"link: {r'[0-9]+' if self.link is None else self.link} is down"
         if self.any_nodes or not victims or not all(map(ids.get, victims)):
             return [Expected(_LINK_DOWN, saying=link)]

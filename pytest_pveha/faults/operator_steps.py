@@ -48,7 +48,7 @@ def until_done(
 
 
 def owed(observer: Observer, step: str) -> bool:
-    """Whether the operator may still act: was asked, didn't refuse, and wasn't seen to have done it."""
+    """Whether the operator may still do that step: they were asked, didn't refuse, and weren't seen to do it."""
     if not observer.questions.asked(step):
         return False
     answer = observer.questions.said(step)

@@ -60,22 +60,22 @@ class PowerCutByPeer(Fault):
         return PowerCut(self.node)
 
     def preflight(self, observer: Observer) -> None:
-        """As for ``PowerCut``. The peer must also reach the BMC, and it must be the victim's own."""
+        """Refuse as ``PowerCut`` does, and also unless the peer reaches a BMC that is proven to be the victim's."""
         self._cut.preflight(observer)
         node = observer.site.nodes[self.node]
         try:
             path = self._path(observer)
             reply = path.power_state(round(BMC))
-            own = compared(node, path.tells(round(BMC)), in_band(observer, node)) if reply.power else None
+            ownership = compared(node, path.tells(round(BMC)), in_band(observer, node)) if reply.power else None
         except SiteError as error:
             raise refusal(
                 POWER_CONTROL_UNUSABLE, f"{self.peer} cannot cut the power of {self.node}: {error}"
             ) from error
-        if own is None:
+        if ownership is None:
             code = installing([program_named(reply.missing)], [self.peer]) if reply.missing else POWER_CONTROL_UNUSABLE
             raise refusal(code, f"from {self.peer} the BMC of {self.node} is out of reach: {reply.trouble}")
-        if own.verdict != "yes":
-            raise refusal(POWER_CONTROL_UNCONFIRMED, f"power is not touched from {self.peer}: {own.saw}")
+        if ownership.verdict != "yes":
+            raise refusal(POWER_CONTROL_UNCONFIRMED, f"power is not touched from {self.peer}: {ownership.saw}")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return self._cut.dead_man(observer, kept)
@@ -84,6 +84,8 @@ class PowerCutByPeer(Fault):
         return self._cut.watching(observer)
 
     def inject(self, observer: Observer) -> None:
+        """Let the peer tell the victim's BMC to switch off. Raises NotMet if the BMC refuses."""
+
         def send(name: str) -> None:
             path = self._path(observer)
             path.power_state(round(BMC))  # finds out how this BMC wants to be asked

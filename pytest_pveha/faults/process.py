@@ -57,6 +57,7 @@ class ServiceStopped(Fault):
         return Reach(frozenset({self.node}) if takes_node else frozenset(), costs_membership=takes_node)
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse unless the unit runs, and is one that may be stopped."""
         if bare(self.unit) in NEVER:
             raise refusal(
                 TEST_INCOMPLETE, f"{self.unit} is never stopped: while it has clients that resets the machine"
@@ -145,13 +146,13 @@ class ServiceRestarted(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the unit has another main process, by the node's process table."""
         node = observer.site.nodes[self.node]
-        now = node.units.main_pid(self.unit)
+        new_pid = node.units.main_pid(self.unit)
         running = node.pids()
         if self.pid in running:
             return no(f"process {self.pid} of {self.unit} still runs on {self.node}")
-        if now not in running:
+        if new_pid not in running:
             return no(f"no process of {self.unit} runs on {self.node}")
-        return yes(f"process {now} of {self.unit} runs on {self.node} instead of {self.pid}")
+        return yes(f"process {new_pid} of {self.unit} runs on {self.node} instead of {self.pid}")
 
     def heal(self, observer: Observer) -> None:
         observer.site.nodes[self.node].units.start(self.unit, observer.site.clock.deadline(STOP))

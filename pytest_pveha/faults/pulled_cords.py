@@ -71,6 +71,7 @@ class CordPulled(Fault):
         ask_operator(observer, self._step("ready"), text, node.operator)
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse unless the node responds, and its BMC, if it has one, says that it is on."""
         node = observer.site.nodes[self.node]
         if not answers(observer, node):
             raise refusal(
@@ -95,17 +96,17 @@ class CordPulled(Fault):
         observer.questions.put(self._step("pull"), text, operator, operator.answer_within, harmful=True)
         looked = observer.site.clock.now().mono
 
-        def dead(observer: Observer) -> Answer:
+        def has_lost_power(observer: Observer) -> Answer:
             nonlocal looked
             node, now = observer.site.nodes[self.node], observer.site.clock.now().mono
-            lives = answers(observer, node)
-            if lives and now - looked < LOOK:
+            responds = answers(observer, node)
+            if responds and now - looked < LOOK:  # while it lives, poll the cluster only now and then
                 return no(f"{self.node} lives, and no operator says that its power cable is pulled")
             looked = now
             view = self._look(observer)
-            return no(f"{self.node} lives") if lives else without_mains(observer, node, view)
+            return no(f"{self.node} lives") if responds else without_mains(observer, node, view)
 
-        until_done(observer, self._step("pull"), operator, f"pull the power cable of {self.node}", dead)
+        until_done(observer, self._step("pull"), operator, f"pull the power cable of {self.node}", has_lost_power)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node and its BMC are silent, and the node left the membership.
@@ -114,7 +115,7 @@ class CordPulled(Fault):
         gives no time.
         """
         node = observer.site.nodes[self.node]
-        answers(observer, node)
+        answers(observer, node)  # records when it fell silent
         answer = without_mains(observer, node, self._look(observer))
         if answer.verdict == "no":
             return no(f"{answer.saw}; is one of its power cables still in?")
@@ -133,10 +134,12 @@ class CordPulled(Fault):
             text = f"put ALL power cables of {self.node} in again, and leave them in from now on."
             observer.questions.remind(self._step("plug"), text, operator, operator.answer_within)
         for other in self._others_without_power(observer):
-            dark = f"{other.name} is silent{', with its BMC' if other.bmc else ''}, and was not to be"
-            text = f"{dark}: put ALL its power cables in again."
-            at = other.operator or operator
-            observer.questions.remind(self._step(f"plug-{other.name.lower()}"), text, at, at.answer_within)
+            problem = f"{other.name} is silent{', with its BMC' if other.bmc else ''}, and was not to be"
+            text = f"{problem}: put ALL its power cables in again."
+            other_operator = other.operator or operator
+            observer.questions.remind(
+                self._step(f"plug-{other.name.lower()}"), text, other_operator, other_operator.answer_within
+            )
         switch_on(observer, node)
 
     def healed(self, observer: Observer) -> Answer:
@@ -203,11 +206,11 @@ def cord_pulled(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Bro
         at_most: without the time that the operator has to pull.
     """
     site = faults.run.site
-    walk = victim.operator.answer_within if victim.operator is not None else 0.0
+    operator_time = victim.operator.answer_within if victim.operator is not None else 0.0
     silent = tuple(node.name for node in site.nodes - {victim} if not responding(site.clock, node))
     return faults.run.break_with(
         lambda tag: CordPulled(victim.name, tag.split("-", 2)[2], silent),
         CordPulled.kind,
         (victim.name,),
-        parse_duration(at_most) + walk,
+        parse_duration(at_most) + operator_time,
     )

@@ -50,32 +50,34 @@ def reset_at(site: Site, victim: Node) -> Switched:
 
 
 def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
-    """Let two other nodes reset the victim if it isn't back, in other rooms if possible.
+    """Return the undo with which two other nodes, in other rooms if possible, reset the victim if it isn't back.
 
     Without a BMC, or a PDU that nodes can switch off and on, no node can do that.
     """
     site = observer.site
     victim = site.nodes[name]
-    way = victim.pdu.from_nodes if victim.pdu is not None else None
+    pdu_commands = victim.pdu.from_nodes if victim.pdu is not None else None
     if victim.bmc is not None:
         if site.without_dead_men:
             return DeadMan.on_every()
-        command = victim.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
-        if not command.reset:
+        bmc_commands = victim.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
+        if not bmc_commands.reset:
             raise refusal(POWER_CONTROL_UNUSABLE, f"the BMC of {name} knows no reset, so no other node could reset it")
-        reset, status, secret = tried(*command.reset), command.status, command.secret
-    elif way is not None and way.off:
-        on, reads = way.at(f"{kept}.secret")
-        cycle = each_of(tried(way.off_at(f"{kept}.secret")), quote("sleep", f"{OFF:.0f}"), tried(on))
-        reset, status, secret = quote("sh", "-c", cycle), (reads,), way.secret()
+        reset, status, secret = tried(*bmc_commands.reset), bmc_commands.status, bmc_commands.secret
+    elif pdu_commands is not None and pdu_commands.off:
+        on, pdu_status = pdu_commands.at(f"{kept}.secret")
+        cycle = each_of(tried(pdu_commands.off_at(f"{kept}.secret")), quote("sleep", f"{OFF:.0f}"), tried(on))
+        reset, status, secret = quote("sh", "-c", cycle), (pdu_status,), pdu_commands.secret()
     else:
         return DeadMan.on_every()
-    boot = boot_time(observer, name).allowance
+    boot_seconds = boot_time(observer, name).allowance
     script = (
-        all_of(quote("test", "-e", _mark(kept)), quote("sleep", f"{boot:.0f}")),  # reset before: may be booting
+        all_of(
+            quote("test", "-e", _reset_file(kept)), quote("sleep", f"{boot_seconds:.0f}")
+        ),  # reset before: may be booting
         one_of(quote("grep", "-q", '"quorate": 1', MEMBERS), quote("exit", "0")),  # without quorum, do nothing
         all_of(is_member(name), quote("exit", "0")),
-        all_of(reset, into(quote(*UPTIME), _mark(kept))),
+        all_of(reset, into(quote(*UPTIME), _reset_file(kept))),
     )
     others = sorted(site.nodes - {victim}, key=lambda node: node.room == victim.room)
     undos = tuple(
@@ -86,19 +88,19 @@ def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
 
 
 def check_reset(observer: Observer, node: Node) -> None:
-    """Return if the node's means can reset it, as far as that can be asked beforehand.
+    """Check that we could reset the node: by its BMC, else its PDU, else its operator or its own kernel.
 
     Raises:
-        PreflightRefused: they can't.
-        RuledOut: it has none.
+        PreflightRefused: the BMC or PDU says off, or may belong to another machine.
+        RuledOut: the node has none of these.
         SiteError: the BMC or PDU doesn't answer.
     """
     why = ""
     if node.bmc is not None:
         if not node.bmc.power_state(observer.site.clock.deadline(BMC)).on:
             why = "its BMC says that it is off"
-        elif (own := own_bmc(observer, node)).verdict != "yes":
-            why = own.saw
+        elif (ownership := own_bmc(observer, node)).verdict != "yes":
+            why = ownership.saw
     elif node.pdu is not None:
         if node.pdu.state() == "off":
             why = "its PDU says that its outlets are off, so they are another machine's"
@@ -121,9 +123,10 @@ def takes_sysrq(observer: Observer, node: Node) -> bool:
 
 
 def reset_silent_node(observer: Observer, name: str, tag: str) -> None:
-    """Reset a node that should restart by itself, but only when no boot explains its silence any more.
+    """Reset a silent node that should have restarted by itself, once it has been silent for longer than a boot.
 
-    A node that the cluster still hears isn't reset: our own way to it is broken.
+    A new power event in its BMC's log starts that time again, and a node that stays off is switched on at once.
+    A node that is still a member isn't reset, because then only our own connection to it is broken.
     """
     bmc = observer.site.nodes[name].bmc
     membership = observer.look().membership
@@ -132,11 +135,15 @@ def reset_silent_node(observer: Observer, name: str, tag: str) -> None:
     if bmc is not None and _stays_off(observer, bmc):
         reset_node(observer, name, tag, f"{name} was switched off")
         return
-    silent = observer.began(f"answering/{name}")
-    logged = None if bmc is None else _last_logged(observer, name, bmc)
-    if silent is None or _booting(observer, name, silent) or _booting(observer, name, logged):
+    silent_since = observer.began(f"answering/{name}")
+    last_event = None if bmc is None else _last_logged(observer, name, bmc)
+    if (
+        silent_since is None
+        or _may_be_booting(observer, name, silent_since)
+        or _may_be_booting(observer, name, last_event)
+    ):
         return
-    minutes = (observer.site.clock.now().mono - silent) // (60 * SECOND)
+    minutes = (observer.site.clock.now().mono - silent_since) // (60 * SECOND)
     reset_node(observer, name, tag, f"{name} didn't respond for {minutes} min")
 
 
@@ -150,13 +157,13 @@ def _stays_off(observer: Observer, bmc: Bmc) -> bool:
 
 
 def _last_logged(observer: Observer, name: str, bmc: Bmc) -> int | None:
-    """Return by when (mono ns) the BMC logged a new event of power or watchdog; None if none was seen to appear."""
-    clock, what = observer.site.clock, f"bmc_last_event/{name}"
+    """Return when (mono ns) we saw a new power or watchdog event in the BMC's log; None if we have seen none."""
+    clock, key = observer.site.clock, f"bmc_last_event/{name}"
     asked = clock.now()
     with suppress(SiteError):
         numbers = [entry.number for entry in bmc.sel(clock.deadline(BMC)) if entry.event != "other"]
-        observer.note(what, numbers[-1] if numbers else "none", asked, clock.now(), "bmc")
-    change = observer.change(what)
+        observer.note(key, numbers[-1] if numbers else "none", asked, clock.now(), "bmc")
+    change = observer.change(key)
     return None if change is None else change[1]
 
 
@@ -167,18 +174,18 @@ def reset_node(observer: Observer, name: str, tag: str, why: str) -> None:
         tag: the tag of its fault.
         why: what was seen, for the report.
     """
-    if _booting(observer, name, observer.began(f"reset_sent/{name}")):
+    if _may_be_booting(observer, name, observer.began(f"reset_sent/{name}")):
         return
-    if _booting(observer, name, _last_reset(observer, name, kept_of(tag))):
+    if _may_be_booting(observer, name, _last_reset(observer, name, kept_of(tag))):
         return
     done = _reset(observer, observer.site.nodes[name], tag)
     mark(observer, f"reset_sent/{name}")
     note_repair(observer, f"{why}, so {done}")
-    _mark_reset(observer, name, kept_of(tag))
+    _tell_others_of_reset(observer, name, kept_of(tag))
 
 
 def _reset(observer: Observer, node: Node, tag: str) -> str:
-    """Reset the node, and say how.
+    """Reset the node by the first means that it has, and return the words for the report.
 
     Raises:
         SiteError: that failed, or nothing can reset it.
@@ -224,12 +231,12 @@ def mark(observer: Observer, what: str) -> None:
     observer.note(what, str(now.mono), now, now, "us")
 
 
-def _booting(observer: Observer, name: str, reset: int | None) -> bool:
+def _may_be_booting(observer: Observer, name: str, reset: int | None) -> bool:
     """Whether the node may still be booting if it was reset at that moment (mono ns)."""
     return reset is not None and observer.site.clock.now().mono - reset < boot_time(observer, name).allowance * SECOND
 
 
-def _mark(kept: str) -> str:
+def _reset_file(kept: str) -> str:
     """Return the file in which each other node writes its uptime when the victim is reset."""
     return f"{kept}.reset"
 
@@ -240,24 +247,24 @@ def _last_reset(observer: Observer, name: str, kept: str) -> int | None:
     If a node with such a file has restarted since, the time is unknown, and this assumes now.
     """
     clock = observer.site.clock
-    folder, _, file = _mark(kept).rpartition("/")
-    moments: dict[int, str] = {}
+    folder, _, file = _reset_file(kept).rpartition("/")
+    witness_by_time: dict[int, str] = {}
     for node in _others(observer, name):
         with observer.tolerating(f"{node.name} doesn't tell when {name} was last reset", SiteError):
             if file in node.disk.names(folder, clock.deadline(ACT)):
-                moment = firing_time(node, _mark(kept), clock).high
-                moments[clock.now().mono if moment is None else moment] = node.name
-    if not moments:
+                moment = firing_time(node, _reset_file(kept), clock).high
+                witness_by_time[clock.now().mono if moment is None else moment] = node.name
+    if not witness_by_time:
         return None
-    latest, now = max(moments), clock.now()
+    latest, now = max(witness_by_time), clock.now()
     at = Instant(latest, now.utc - (now.mono - latest))
-    observer.note(f"reset_sent/{name}", str(latest), at, at, f"word on {moments[latest]}")
+    observer.note(f"reset_sent/{name}", str(latest), at, at, f"word on {witness_by_time[latest]}")
     return latest
 
 
-def _mark_reset(observer: Observer, name: str, kept: str) -> None:
+def _tell_others_of_reset(observer: Observer, name: str, kept: str) -> None:
     """Tell the other nodes that the node was reset now. One that doesn't answer may reset it again."""
-    line = into(quote(*UPTIME), _mark(kept))
+    line = into(quote(*UPTIME), _reset_file(kept))
     for node in _others(observer, name):
         with observer.tolerating(f"{node.name} may reset {name} again", SiteError):
             node.act(observer.site.clock.deadline(ACT), "sh", "-c", line)

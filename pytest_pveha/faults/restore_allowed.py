@@ -14,11 +14,12 @@ from pytest_pveha.terms.guest_id import GuestId
 def not_restorable(
     site: Site, settings: Mapping[str, str], copy: str, storage: str, inside: str, nodes: Iterable[str]
 ) -> str:
-    """Say why our token may not restore a backup with that configuration to that number and storage; empty if it may.
+    """Say why our token may not restore a backup with these settings to that storage; empty if it may.
 
     Args:
-        inside: the privilege for the agent of a copy that is a VM: its network links are down.
-        nodes: those on which it may be restored.
+        copy: the service id that the restored guest gets.
+        inside: the privilege for a VM's guest agent, our only way into a copy whose links are down.
+        nodes: the nodes on which it may be restored.
     """
     if keys := restore_rights.only_root(settings):
         return (
@@ -26,7 +27,7 @@ def not_restorable(
             f"a node (`qmrestore`, `pct restore`), or map the device to the cluster (Datacenter, Resource Mappings)"
         )
     needed = restore_rights.rights(settings, copy, storage)
-    if restore_rights.PRIVILEGED in needed:
+    if restore_rights.PRIVILEGED in needed:  # only some versions ask for this right for a privileged container
         versions = [site.cluster.versions(site.clock.deadline(READ), node) for node in nodes]
         if not any(map(restore_rights.asks_for_sys_modify, versions)):
             needed -= {restore_rights.PRIVILEGED}

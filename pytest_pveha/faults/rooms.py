@@ -71,13 +71,13 @@ def _with_its_feed(site: Site, victim: Node) -> Switched:
 
 
 def _all_switched(site: Site, nodes: Iterable[str], *, prefer_bmc: bool) -> Switched:
-    """Return the device of each node. If other nodes can't switch one of them, the fault has no dead-man at all."""
+    """Return the device at which other nodes switch each of these on; empty if one has none, so no undo is armed."""
     devices: dict[str, Device] = {}
     for node in site.nodes.named(nodes):
-        own = at_its_bmc(site, node) if prefer_bmc and node.bmc is not None else at_its_pdu(site, node)
-        if not own:
+        device = at_its_bmc(site, node) if prefer_bmc and node.bmc is not None else at_its_pdu(site, node)
+        if not device:
             return {}
-        devices |= own
+        devices |= device
     return devices
 
 
@@ -125,13 +125,13 @@ class RoomPowerCut(Fault):
             self._cut(name).preflight(observer)
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let two other nodes switch on each of them, in other rooms if possible.
+        """Let two surviving nodes, in other rooms if possible, switch each victim on at its PDU or BMC.
 
         If a PDU has no ``from_nodes`` in the inventory, no node can do that.
         """
         site = observer.site
         if site.without_dead_men and self._by_bmc:
-            return DeadMan.on_every()
+            return DeadMan.on_every()  # arms no node
         script: list[ShellLine] = []
         at_bmcs: dict[str, Spellings] = {}
         secrets: list[tuple[str, str]] = []
@@ -156,6 +156,8 @@ class RoomPowerCut(Fault):
         return timing_the_loss(observer, self.nodes)
 
     def inject(self, observer: Observer) -> None:
+        """Switch all nodes off at the same time, each at its BMC or PDU."""
+
         def send(name: str) -> None:
             if name in self.by_pdu:
                 MainsCut(name).inject(observer)
@@ -198,7 +200,7 @@ class RoomPowerCut(Fault):
         return running_again(observer, self.nodes)
 
     def _note_outlets(self, observer: Observer) -> None:
-        """Record the chassis of each node without a BMC: it is on while the node answers."""
+        """Record the power state of each node without a BMC. It counts as on while the node responds."""
         clock = observer.site.clock
 
         def ask(name: str) -> tuple[str, Instant, Instant]:
@@ -206,8 +208,10 @@ class RoomPowerCut(Fault):
             on = responding(clock, observer.site.nodes[name])
             return ("on", asked, clock.now()) if on else ("off", asked, asked)
 
-        for name, seen in (ask_beside(observer, self.by_pdu, ask, every=TWICE) if self.by_pdu else {}).items():
-            observer.note(f"chassis/{name}", *seen, "tcp")
+        for name, state_and_times in (
+            ask_beside(observer, self.by_pdu, ask, every=TWICE) if self.by_pdu else {}
+        ).items():
+            observer.note(f"chassis/{name}", *state_and_times, "tcp")
 
 
 @verb
@@ -259,25 +263,25 @@ class FeedCut(Fault):
         If a PDU has no ``from_nodes`` in the inventory, no node can do that.
         """
         site = observer.site
-        on: list[ShellLine] = []
-        later: dict[str, Spellings] = {}
+        outlet_lines: list[ShellLine] = []
+        at_bmcs: dict[str, Spellings] = {}
         secrets: list[tuple[str, str]] = []
         checks: list[tuple[tuple[str, ...], ...]] = []
         for name in self.nodes:
             node = site.nodes[name]
-            way = node.pdu.from_nodes if node.pdu is not None else None
-            if way is None:
+            pdu_commands = node.pdu.from_nodes if node.pdu is not None else None
+            if pdu_commands is None:
                 return DeadMan.on_every()
-            words, status = way.at(f"{kept}.{name}-outlets")
-            on.append(tried(words))
-            secrets.append((f"{name}-outlets", way.secret()))
+            on_command, status = pdu_commands.at(f"{kept}.{name}-outlets")
+            outlet_lines.append(tried(on_command))
+            secrets.append((f"{name}-outlets", pdu_commands.secret()))
             checks.append((status,))
             if node.bmc is not None and not site.without_dead_men:
                 command = node.bmc.from_a_node(f"{kept}.{name}", site.clock.deadline(BMC))
-                later[name] = command.on
+                at_bmcs[name] = command.on
                 secrets.append((name, command.secret))
-        pause = [quote("sleep", f"{BMC_BOOTS:.0f}")] if later else []
-        return _by_others(observer, self.nodes, [*on, *pause, *on_until_back(later)], secrets, checks)
+        pause = [quote("sleep", f"{BMC_BOOTS:.0f}")] if at_bmcs else []
+        return _by_others(observer, self.nodes, [*outlet_lines, *pause, *on_until_back(at_bmcs)], secrets, checks)
 
     def inject(self, observer: Observer) -> None:
         for name in self.nodes:
@@ -293,8 +297,8 @@ class FeedCut(Fault):
         for answer in (dark_bmc(node, chassis[node.name]) for node in nodes):
             if answer.verdict != "yes":
                 return answer
-        missed = [change[1] for name in self.nodes if (change := observer.change(f"membership/{name}")) is not None]
-        return yes(f"{', '.join(self.nodes)} have no mains, nor their BMCs", (0, max(missed)) if missed else None)
+        left_at = [change[1] for name in self.nodes if (change := observer.change(f"membership/{name}")) is not None]
+        return yes(f"{', '.join(self.nodes)} have no mains, nor their BMCs", (0, max(left_at)) if left_at else None)
 
     def heal(self, observer: Observer) -> None:
         _all(partial(self._switch, observer, name, "on") for name in self.nodes)
@@ -388,9 +392,10 @@ class RoomCut(Fault):
         return self._cut.dead_man(observer, kept)
 
     def inject(self, observer: Observer) -> None:
+        """Make each node drop all traffic with the other room; the losing room also with ``device`` and ``mons``."""
         for name in (*self.cut_off, *self.rest):
-            away = set(self.rest if name in self.cut_off else self.cut_off)
-            others = tuple(address for node, addresses in self.addresses if node in away for address in addresses)
+            other_room = set(self.rest if name in self.cut_off else self.cut_off)
+            others = tuple(address for node, addresses in self.addresses if node in other_room for address in addresses)
             traffic = [rules.TrafficFilter(others)]
             if name in self.cut_off:
                 traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
@@ -416,19 +421,19 @@ def room_cut(faults: Faults, room: Nodes, *, blind: bool = False, at_most: str =
             quorum. If a node is the tiebreaker, the room doesn't reach that node anyway.
     """
     site = faults.run.site
-    every = everybody(faults.run, "a room")
+    all_nodes = everybody(faults.run, "a room")
     blind = blind and bool(site.layout.device)
-    rest = every - room
-    lesser, larger = (room, rest) if blind or len(room) <= len(rest) else (rest, room)
-    halves = not blind and len(lesser) == len(larger)
-    addresses = unshared({node.name: node.own_addresses() for node in every})
-    host, port = corosync.device_host(next(iter(every))) if blind else ("", 0)
+    rest = all_nodes - room
+    losing, surviving = (room, rest) if blind or len(room) <= len(rest) else (rest, room)
+    halves = not blind and len(losing) == len(surviving)
+    addresses = unshared({node.name: node.own_addresses() for node in all_nodes})
+    host, port = corosync.device_host(next(iter(all_nodes))) if blind else ("", 0)
     mons = mons_outside(faults.run.observer, addresses) if blind else ()
 
     def cut(tag: str, brief: float = 0.0) -> RoomCut:
-        return RoomCut(tag, lesser.names, larger.names, addresses, host, port, mons, halves=halves, brief=brief)
+        return RoomCut(tag, losing.names, surviving.names, addresses, host, port, mons, halves=halves, brief=brief)
 
-    victims = every if halves else lesser
+    victims = all_nodes if halves else losing
     return faults.run.break_with(
         cut,
         RoomCut.kind,
@@ -494,6 +499,7 @@ class SwitchLoss(Fault):
         return Reach(frozenset(), costs_membership=False, site_wide=True, quorum=QuorumLoss(device=bool(self.device)))
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse unless the loss would be visible, and each node keeps a working corosync link over another switch."""
         seen_to_fail(self.switch, self.links, device=bool(self.device))
         rings = dict(self.ring)
         for name in self.nodes:
@@ -521,13 +527,13 @@ class SwitchLoss(Fault):
 
     def _traffic(self, name: str) -> list[rules.TrafficFilter]:
         """Return the traffic that the node drops."""
-        peers = [known for node, known in self.ring if node != name]
+        peer_rings = [addresses for node, addresses in self.ring if node != name]
         traffic = [
-            rules.TrafficFilter(tuple(ring[link] for ring in peers if link < len(ring)), _port(link))
+            rules.TrafficFilter(tuple(ring[link] for ring in peer_rings if link < len(ring)), _port(link))
             for link in self.links
         ]
-        if away := tuple(address for node, known in self.others if node != name for address in known):
-            traffic.append(rules.TrafficFilter(away))
+        if other_networks := tuple(address for node, addresses in self.others if node != name for address in addresses):
+            traffic.append(rules.TrafficFilter(other_networks))
         if self.bmcs:
             traffic.append(rules.TrafficFilter(self.bmcs))
         if self.device:
@@ -567,23 +573,26 @@ def switch_loss(faults: Faults, switch: str, *, at_most: str = "15 min") -> Brok
 
 
 def filtered(run: FaultScenario, switch: str) -> Callable[[str], SwitchLoss]:
-    """Return what makes the ``SwitchLoss`` of that switch, given the fault's tag."""
+    """Work out which traffic uses only that switch, and return a function that makes its ``SwitchLoss`` from a tag."""
     site, layout = run.site, run.site.layout
-    everybody(run, "a switch")
-    gone = layout.on_switch(switch)
+    everybody(run, "a switch")  # refuses if a node is already down
+    lost_networks = layout.on_switch(switch)
     ring = tuple(sorted(site.cluster.ring_addresses().items()))
-    inside = [ip_network(layout.cidrs[name]) for name in gone if name in layout.cidrs and name != "bmc"]
-    known = {address for _, addresses in ring for address in addresses}
-    own = unshared({node.name: node.own_addresses() - known for node in site.nodes})
+    lost_subnets = [ip_network(layout.cidrs[name]) for name in lost_networks if name in layout.cidrs and name != "bmc"]
+    ring_addresses = {address for _, addresses in ring for address in addresses}
+    non_ring = unshared({node.name: node.own_addresses() - ring_addresses for node in site.nodes})
     others = tuple(
-        (name, tuple(address for address in addresses if any(ip_address(address) in network for network in inside)))
-        for name, addresses in own
+        (
+            name,
+            tuple(address for address in addresses if any(ip_address(address) in network for network in lost_subnets)),
+        )
+        for name, addresses in non_ring
     )
     device, port = ("", 0)
     if layout.device_switch == switch:
         device, port = corosync.device_host(next(iter(site.nodes)))
-    bmcs = {node.bmc_address[0] for node in site.nodes if node.bmc_address} if "bmc" in gone else set()
-    links = links_of(gone)
+    bmcs = {node.bmc_address[0] for node in site.nodes if node.bmc_address} if "bmc" in lost_networks else set()
+    links = links_of(lost_networks)
     return lambda tag: SwitchLoss(tag, switch, site.nodes.names, links, ring, others, outward_only(bmcs), device, port)
 
 
@@ -636,7 +645,7 @@ def _by_others(
     secrets: Sequence[tuple[str, str]],
     checks: Sequence[tuple[tuple[str, ...], ...]],
 ) -> DeadMan:
-    """Let two of the remaining nodes run that script, in other rooms if possible."""
+    """Return the undo with which two nodes outside ``lost``, in other rooms if possible, run that script."""
     names = [name for name in rescuers(observer.site, lost[0]) if name not in lost]
     undos = tuple(
         Undo(name, tuple(script), outlives_reboot=True, more=tuple(secrets), checks=tuple(checks)) for name in names

@@ -122,9 +122,10 @@ def _families(addresses: Iterable[str]) -> dict[int, list[str]]:
 
 
 def _ruleset(tag: str, traffic: Sequence[TrafficFilter]) -> str:
+    """Return the nft script that replaces the tag's table by one that drops this traffic."""
     chains = []
-    for name, hook, which in (("from", "input", "saddr"), ("to", "output", "daddr")):
-        rules = [rule for part in traffic for rule in _rules(part, which, leaving=hook == "output")]
+    for name, hook, address_field in (("from", "input", "saddr"), ("to", "output", "daddr")):
+        rules = [rule for part in traffic for rule in _rules(part, address_field, leaving=hook == "output")]
         if rules:
             head = f"        type filter hook {hook} priority {EARLY}; policy accept;"
             chains.append("\n".join((f"    chain {name} {{", head, *rules, "    }")))
@@ -133,11 +134,12 @@ def _ruleset(tag: str, traffic: Sequence[TrafficFilter]) -> str:
     return "\n".join((name, f"delete {name}", f"{name} {{", *chains, "}", ""))
 
 
-def _rules(traffic: TrafficFilter, which: str, *, leaving: bool) -> list[str]:
+def _rules(traffic: TrafficFilter, address_field: str, *, leaving: bool) -> list[str]:
+    """Return the nft rules for this traffic in one direction. ``address_field`` is ``saddr`` or ``daddr``."""
     if not (traffic.leaves if leaving else traffic.incoming):
         return []
     return [
-        f"        {'ip' if version == 4 else 'ip6'} {which} {{ {', '.join(addresses)} }}"
+        f"        {'ip' if version == 4 else 'ip6'} {address_field} {{ {', '.join(addresses)} }}"
         f"{''.join(f' {word}' for word in ports or ())} {'counter drop' if drops else 'accept'}"
         for version, addresses in _families(traffic.addresses).items()
         for ports, drops in _verdicts(traffic, leaving=leaving)
@@ -145,7 +147,7 @@ def _rules(traffic: TrafficFilter, which: str, *, leaving: bool) -> list[str]:
 
 
 def _verdicts(traffic: TrafficFilter, *, leaving: bool) -> list[tuple[Ports | None, bool]]:
-    """Return the ports of each rule in their order, and whether it drops them."""
+    """Return the ports of each rule in order, and whether it drops them. corosync's packets may always leave."""
     ports = traffic.ports(leaving=leaving)
     if leaving and ports is None:
         return [(TrafficFilter((), KNET).ports(leaving=True), False), (None, True)]
@@ -153,18 +155,19 @@ def _verdicts(traffic: TrafficFilter, *, leaving: bool) -> list[tuple[Ports | No
 
 
 def _chains(tag: str, traffic: Sequence[TrafficFilter]) -> list[tuple[str, ...]]:
+    """Return the iptables commands that create the tag's chain, fill it with drop rules, and hook it in."""
     commands: list[tuple[str, ...]] = []
     for version, tool in ((4, "iptables"), (6, "ip6tables")):
-        parts = [part for part in traffic if version in _families(part.addresses)]
-        if not parts:
+        filters = [one_filter for one_filter in traffic if version in _families(one_filter.addresses)]
+        if not filters:
             continue
         commands.append((tool, "-w", "-N", tag))
-        for part in parts:
-            for address in _families(part.addresses)[version]:
-                commands += [(tool, "-w", "-A", tag, *rule) for rule in _iptables_rules(part, address)]
-        if any(part.incoming for part in parts):
+        for one_filter in filters:
+            for address in _families(one_filter.addresses)[version]:
+                commands += [(tool, "-w", "-A", tag, *rule) for rule in _iptables_rules(one_filter, address)]
+        if any(one_filter.incoming for one_filter in filters):
             commands.append((tool, "-w", "-I", "INPUT", "-j", tag))
-        if any(part.leaves for part in parts):
+        if any(one_filter.leaves for one_filter in filters):
             commands.append((tool, "-w", "-I", "OUTPUT", "-j", tag))
     return commands
 

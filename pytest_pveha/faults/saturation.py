@@ -125,28 +125,33 @@ class Saturation(Fault):
         return ""
 
     def preflight(self, observer: Observer) -> None:
-        senders = Counter((stream.receiver, stream.nics) for stream in self.streams)
+        """Refuse unless each receiver's speed is known, its senders could fill its NIC, and they can log in there."""
+        sender_counts = Counter((stream.receiver, stream.nics) for stream in self.streams)
         for stream in self.streams:
-            name, peer, address = stream.sender, stream.receiver, stream.address
+            sender, peer, address = stream.sender, stream.receiver, stream.address
             speeds = [speed for _, speed in stream.nics if speed]
             if not speeds:
                 raise RuledOut(
                     f"{peer} doesn't report the speed of its NIC with {address}, as with virtio or Open vSwitch, so "
                     f"nobody could tell when the {self.network} network is full"
                 )
-            most = STREAM * STREAMS[1] * senders[peer, stream.nics]
+            offered = STREAM * STREAMS[1] * sender_counts[peer, stream.nics]
             slowest = min(speeds)
-            if most < slowest * FULL / 100:
+            if offered < slowest * FULL / 100:
                 raise RuledOut(
                     f"{peer} has {slowest / 1000:g} Gbit/s in the {self.network} network, and we can count on SSH "
-                    f"from the other nodes for only {most / 1000:g}"
+                    f"from the other nodes for only {offered / 1000:g}"
                 )
             with _refusing(self.network):
-                why = migration.refusals(observer.site.nodes[name], {peer: (address, stream.known_by_file)})[peer]
+                why = migration.refusals(observer.site.nodes[sender], {peer: (address, stream.known_by_file)})[peer]
             if why and self.network == STORAGE:  # Proxmox VE needs no SSH there
-                raise RuledOut(f"the storage network is filled over SSH, and {name} can't log in at {address} ({why})")
+                raise RuledOut(
+                    f"the storage network is filled over SSH, and {sender} can't log in at {address} ({why})"
+                )
             if why:
-                _refuse(self.network, f"{name} can't log in to {peer} at {address} ({why}); allow SSH on that network")
+                _refuse(
+                    self.network, f"{sender} can't log in to {peer} at {address} ({why}); allow SSH on that network"
+                )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node end its streams, in case they started late."""
@@ -169,24 +174,25 @@ class Saturation(Fault):
             )
 
     def inject(self, observer: Observer) -> None:
+        """Start SSH connections that send zeros from each sender to its receiver, and that time out by themselves."""
         site, receivers = observer.site, [stream.receiver for stream in self.streams]
 
-        def start(stream: Stream, late: float) -> None:
-            limit = ("timeout", str(math.floor(self.seconds - late)))
+        def start(stream: Stream, delay: float) -> None:
+            timeout = ("timeout", str(math.floor(self.seconds - delay)))
             options = "Compression=no", "ControlPath=none"
             login = migration.ssh_to(stream.receiver, stream.address, *options, by_file=stream.known_by_file)
-            line = detached(quote(*limit, "nice", *login, *limit, "wc", "-c", "#", self.tag), "/dev/zero")
-            wanted = math.ceil(max(speed for _, speed in stream.nics) / STREAM)
-            lines = [line] * min(max(wanted, STREAMS[0]), STREAMS[1])
-            site.nodes[stream.sender].act(site.clock.deadline(READ), "sh", "-c", all_of(*lines))
+            connection = detached(quote(*timeout, "nice", *login, *timeout, "wc", "-c", "#", self.tag), "/dev/zero")
+            needed_count = math.ceil(max(speed for _, speed in stream.nics) / STREAM)
+            connections = [connection] * min(max(needed_count, STREAMS[0]), STREAMS[1])
+            site.nodes[stream.sender].act(site.clock.deadline(READ), "sh", "-c", all_of(*connections))
 
         delays = [STAGGER * receivers[:number].count(peer) for number, peer in enumerate(receivers)]
         began = site.clock.now().mono
         with ExitStack() as tasks:  # side by side, or the last nodes would send for too short
-            for late, stream in sorted(zip(delays, self.streams, strict=True)):
+            for delay, stream in sorted(zip(delays, self.streams, strict=True)):
                 # this thread waits, so that no sender starts after an interrupted run has healed
-                site.clock.sleep_until(began + round(late * SECOND))
-                task = site.clock.spawn(f"load-{stream.sender}-{stream.address}", partial(start, stream, late))
+                site.clock.sleep_until(began + round(delay * SECOND))
+                task = site.clock.spawn(f"load-{stream.sender}-{stream.address}", partial(start, stream, delay))
                 tasks.callback(task.join)
 
     def took_effect(self, observer: Observer) -> Answer:
@@ -225,6 +231,7 @@ class Saturation(Fault):
         return ignoring_errors(quote("pkill", "-f", self._pattern))
 
     def _counters(self, observer: Observer) -> Counters:
+        """Read the byte counters of all receivers. Each reading's time is the middle of its request."""
         clock = observer.site.clock
 
         def read(node: Node) -> tuple[int, dict[str, int]]:
@@ -235,17 +242,20 @@ class Saturation(Fault):
             return observer.site.nodes.named(dict.fromkeys(stream.receiver for stream in self.streams)).each(read)
 
     def _loads(self, before: Counters, now: Counters) -> list[NicLoad]:
-        """Return the fullest NIC of each way into a receiver. A switch may send all to one member of a bond."""
+        """Return each receiver's busiest NIC in each network, with its Mbit/s between the two readings.
+
+        Only the busiest counts, because a switch may send everything to one member of a bond.
+        """
         senders: dict[tuple[str, Nics], list[str]] = {}
         for stream in self.streams:
             senders.setdefault((stream.receiver, stream.nics), []).append(stream.sender)
         loads = []
-        for (peer, nics), names in senders.items():
-            (began, old), (ended, new) = before[peer], now[peer]
+        for (receiver, nics), names in senders.items():
+            (began, old), (ended, new) = before[receiver], now[receiver]
             seconds = max(1, ended - began) / SECOND
             rates = {nic: max(0, new.get(nic, 0) - old.get(nic, 0)) * 8 / 1e6 / seconds for nic, _ in nics}
-            lines = (NicLoad(peer, nic, speed, round(rates[nic], 1), names) for nic, speed in nics if speed)
-            loads.append(max(lines, key=lambda load: load.share))
+            nic_loads = (NicLoad(receiver, nic, speed, round(rates[nic], 1), names) for nic, speed in nics if speed)
+            loads.append(max(nic_loads, key=lambda load: load.share))
         return loads
 
 
@@ -265,9 +275,9 @@ def saturation(faults: Faults, network: str) -> Broken:
     run, site = faults.run, faults.run.site
     nodes = everybody(run, "a full network")
     with _refusing(network), one_pass(site.clock):
-        wired = nodes.each(wiring)
-        networks = [_migration(run.observer)] if network == MIGRATION else _storages(run.observer, wired)
-        streams = streams_in(networks, nodes, wired)
+        wirings = nodes.each(wiring)
+        networks = [_migration(run.observer)] if network == MIGRATION else _storages(run.observer, wirings)
+        streams = streams_in(networks, nodes, wirings)
         timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))
     if not streams:
         if network == MIGRATION:
@@ -275,9 +285,9 @@ def saturation(faults: Faults, network: str) -> Broken:
         why = "no two nodes reach a storage over an IP network, so there is none to fill"
         raise carrying(RuledOut(why), NOT_APPLICABLE(why=why))
     ids, seconds = tuple(site.cluster.node_ids().items()), corosync.ring(site.cluster).undone_by
-    times = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
+    timeout_fields = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
     return run.break_with(
-        lambda tag: Saturation(tag, nodes.names, network, streams, ids, times, seconds),
+        lambda tag: Saturation(tag, nodes.names, network, streams, ids, timeout_fields, seconds),
         Saturation.kind,
         nodes.names,
         seconds - SOON,
@@ -300,11 +310,19 @@ def _storages(observer: Observer, wired: Mapping[str, RingWiring]) -> list[dict[
     if site.has_ceph:
         osds = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK))).osds.values()
         for used in ({osd.public for osd in osds}, {osd.back for osd in osds}):
-            networks.append({name: min(own) for name in wired if (own := used & wired[name].addresses.keys())})
+            networks.append(
+                {name: min(addresses) for name in wired if (addresses := used & wired[name].addresses.keys())}
+            )
     for storage in site.storages.defined().values():
         if storage.server and (storage.content & HOLDS_GUESTS or storage.type == ISCSI):  # LVM may lie on a LUN
-            host, having = services.host_of(storage.server), (node for node in site.nodes if storage.on(node.name))
-            networks.append({one.name: source_to(one, at) for one in having for at in services.resolved(one, host)[:1]})
+            host, its_nodes = services.host_of(storage.server), (node for node in site.nodes if storage.on(node.name))
+            networks.append(
+                {
+                    client.name: source_to(client, server_ip)
+                    for client in its_nodes
+                    for server_ip in services.resolved(client, host)[:1]
+                }
+            )
     return networks
 
 
@@ -325,15 +343,18 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
     seen: set[tuple[str, Nics]] = set()
     for addresses in networks:
         names = [name for name in nodes.names if name in addresses]
-        ports = {name: nics_to(name, addresses[names[at - 1]]) for at, name in enumerate(names) if len(names) > 1}
+        # each node's NICs towards another node of this network
+        ports = {name: nics_to(name, addresses[names[index - 1]]) for index, name in enumerate(names) if len(names) > 1}
         speeds = {name: max((speed for _, speed in nics), default=0.0) for name, nics in ports.items()}
-        if new := [name for name in reversed(ports) if (name, ports[name]) not in seen]:
-            busy = Counter(stream.receiver for stream in streams)
-            peer = min(new, key=lambda name: (speeds[name], busy[name]))
-            senders = sorted((name for name in names if name != peer), key=speeds.__getitem__, reverse=True)[:SENDERS]
-            by_file = migration.known_by_file(nodes[peer])
+        if not_yet_loaded := [name for name in reversed(ports) if (name, ports[name]) not in seen]:
+            streams_to = Counter(stream.receiver for stream in streams)
+            receiver = min(not_yet_loaded, key=lambda name: (speeds[name], streams_to[name]))
+            senders = sorted((name for name in names if name != receiver), key=speeds.__getitem__, reverse=True)[
+                :SENDERS
+            ]
+            by_file = migration.known_by_file(nodes[receiver])
             for name in senders:
-                streams.append(Stream(name, peer, addresses[peer], by_file, nics_to(peer, addresses[name])))
+                streams.append(Stream(name, receiver, addresses[receiver], by_file, nics_to(receiver, addresses[name])))
         seen.update(ports.items())
     return tuple(streams)
 

@@ -58,7 +58,7 @@ def _available(module: str) -> Reading[bool]:
 
 
 def hooks(node: Node, flows: Sequence[tuple[str, Flow]], deadline: Deadline) -> tuple[Hook, ...]:
-    """Return where filters for these flows, each with its interface, can go.
+    """Return a hook for each interface and IP version of these (interface, flow) pairs, with a free filter priority.
 
     Raises:
         ProtocolError: an interface has an ingress qdisc, which takes the place of clsact.
@@ -66,22 +66,25 @@ def hooks(node: Node, flows: Sequence[tuple[str, Flow]], deadline: Deadline) -> 
     groups: dict[str, dict[int, list[Flow]]] = {}
     for interface, flow in flows:
         groups.setdefault(interface, {}).setdefault(ip_address(flow[0]).version, []).append(flow)
-    found: list[Hook] = []
+    result: list[Hook] = []
     for interface, versions in groups.items():
-        kinds = _qdiscs(node, interface, deadline)
-        if "ingress" in kinds:
+        qdiscs = _qdiscs(node, interface, deadline)
+        if "ingress" in qdiscs:
             raise ProtocolError(
                 f"{interface} of {node.name} has an ingress qdisc, beside which Linux allows no filter for outgoing "
                 f"packets; move its filters to a clsact qdisc"
             )
         taken = _priorities(node, interface, deadline)
         free = (number for number in count(FIRST_PRIORITY) if number not in taken)
-        found += [(interface, next(free), "clsact" not in kinds, tuple(group)) for group in versions.values()]
-    return tuple(found)
+        result += [(interface, next(free), "clsact" not in qdiscs, tuple(group)) for group in versions.values()]
+    return tuple(result)
 
 
 def add(node: Node, tag: str, at: Sequence[Hook], netem: Sequence[str], deadline: Deadline) -> None:
-    """Send the hooks' flows through netem with these options. The filters come last, so nothing is lost on the way."""
+    """Create our ifb device with these netem options, and redirect the hooks' flows to it.
+
+    The filters come last, because one that redirects to a device that isn't ready drops the packets.
+    """
     ifb = device(tag)
     lines = [
         ("ip", "link", "set", "dev", ifb, "up"),
@@ -127,7 +130,7 @@ def devices(node: Node, deadline: Deadline) -> list[str]:
 
 
 def left(node: Node, tag: str, at: Sequence[Hook], deadline: Deadline) -> list[str]:
-    """Return what is still on the node of that fault, in words."""
+    """Describe each of the fault's filters, and its device, that is still on the node."""
     filters = [
         f"filters with priority {priority} on {interface}"
         for interface, priority, _, _ in at

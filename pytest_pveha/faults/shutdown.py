@@ -90,7 +90,7 @@ class CleanReboot(Fault):
         return migrations(observer)
 
     def heal_stalled(self, observer: Observer) -> None:
-        _let_go(observer, self.node)
+        _stop_blocking_services(observer, self.node)
 
     def healed(self, observer: Observer) -> Answer:
         return _back(observer, self.node)
@@ -149,7 +149,7 @@ class CleanPowerOff(Fault):
         return migrations(observer)
 
     def heal_stalled(self, observer: Observer) -> None:
-        _let_go(observer, self.node)
+        _stop_blocking_services(observer, self.node)
 
     def healed(self, observer: Observer) -> Answer:
         return _back(observer, self.node)
@@ -163,7 +163,7 @@ def clean_power_off(faults: Faults, victim: Node, *, at_most: str = "45 min") ->
 
 
 def _ready(observer: Observer, name: str) -> None:
-    """Raise PreflightRefused unless the node is up, and HA says so."""
+    """Raise PreflightRefused unless HA calls the node online or in maintenance, and it isn't shutting down."""
     view = observer.look()
     if view.manager is None:
         raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
@@ -196,7 +196,7 @@ def _going_down(observer: Observer, name: str, boot_id: str) -> Answer:
     return no(f"systemd on {name} says {state}")
 
 
-def _let_go(observer: Observer, name: str) -> None:
+def _stop_blocking_services(observer: Observer, name: str) -> None:
     """Ask HA to stop services that keep the node from going down. ``heal_site`` starts them again.
 
     A shutdown can't be cancelled, and waits for ever for a guest that can't leave. While one long migration runs,
@@ -206,24 +206,24 @@ def _let_go(observer: Observer, name: str) -> None:
     if view.manager is None or view.membership is None or not view.membership.online.get(name):
         return
     node = observer.site.nodes[name]
-    holding = _holding(view.manager, name)
-    if not holding or system.state(node) != system.STOPPING:
+    blocking_services = _blocking_services(view.manager, name)
+    if not blocking_services or system.state(node) != system.STOPPING:
         return
     now = observer.site.clock.now().utc / SECOND
     tasks = [task for task in observer.site.cluster.recent_tasks(now) if task.node == name and task.took is None]
     if any(task.type in MIGRATIONS and now - task.began > STALLED for task in tasks):
         return
-    for sid in holding:
+    for sid in blocking_services:
         request(observer, sid, "stopped")
         note_repair(observer, f"{sid} keeps {name} from going down, so HA is asked to stop it")
 
 
-def _holding(manager: Manager, name: str) -> list[str]:
+def _blocking_services(manager: Manager, name: str) -> list[str]:
     return sorted(sid for sid, row in manager.services.items() if row.node == name and row.state in _HOLDING)
 
 
 def _back(observer: Observer, name: str) -> Answer:
-    """Whether the node is up again, and still is when no earlier command can be pending."""
+    """Whether the node is up, and still is after ``LINGERING`` seconds, when a pending shutdown would have begun."""
     for pause in (0.0, LINGERING):
         observer.pause(pause)
         answer = _up(observer, name)
@@ -240,7 +240,7 @@ def _up(observer: Observer, name: str) -> Answer:
     if not view.membership.online.get(name):
         return no(f"{name} is no member{_switched_off(observer, name)}")
     if system.state(observer.site.nodes[name]) == system.STOPPING:
-        if left := ", ".join(_holding(view.manager, name)):
+        if left := ", ".join(_blocking_services(view.manager, name)):
             return no(f"{name} is still going down, and waits for {left} to migrate or stop")
         return no(f"{name} is still going down")
     state = view.manager.nodes.get(name)

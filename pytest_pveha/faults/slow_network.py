@@ -112,6 +112,7 @@ class SlowNetwork(Fault):
         return News(anywhere=anywhere, most=STRAINED.most, any_nodes=True)
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse if a sending node lacks the kernel modules for netem, or still has another fault's ifb device."""
         site = observer.site
         for name, _ in self.hooks:
             with _refusing():
@@ -136,32 +137,32 @@ class SlowNetwork(Fault):
             shaping.add(site.nodes[name], self.tag, at, netem, site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:
-        """Whether corosync itself measures the delay on every way, and netem counts its packets.
+        """Whether netem gets corosync's packets on each node, and corosync's own pings show the delay on every path.
 
         A loss without a delay shows only when netem has dropped a packet.
         """
         site, ids = observer.site, dict(self.ids)
         before = self._each(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
-        site.clock.sleep(2 * (Timeouts(*self.timeouts).ping_interval + TICK) / 1000)
-        now = self._each(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
+        site.clock.sleep(2 * (Timeouts(*self.timeouts).ping_interval + TICK) / 1000)  # two of its pings
+        after = self._each(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
         observer.look()
-        counts = {name: shaping.counted(site.nodes[name], self.tag, site.clock.deadline(READ)) for name in now}
+        counts = {name: shaping.counted(site.nodes[name], self.tag, site.clock.deadline(READ)) for name in after}
         if idle := [name for name, counted in counts.items() if not any(counted)]:
             return no(f"no packet of corosync has reached netem on {', '.join(idle)}")
         passed, dropped = (sum(column) for column in zip(*counts.values(), strict=True))
         if not self.delay and not dropped:
             return no(f"netem has dropped none of {passed} packets")
-        seen = []
+        rtts = []
         for name, peer, link in self.ways:
-            old, new = (reading[name].links.get((ids[peer], link)) for reading in (before, now))
+            old, new = (reading[name].links.get((ids[peer], link)) for reading in (before, after))
             bounds = new.round_trip_since(old) if old and new else None
             if bounds is None and not self.excess:
                 return cant_tell(f"corosync on {name} got no answer from {peer} on link {link}")
             # half of the least round trip: a ping that is counted between two keys of a reading distorts the mean
             if bounds is not None and bounds[1] < self.delay - self.jitter:
                 return no(f"corosync on {name} measures only {bounds[1]:.1f} ms to {peer} on link {link}")
-            seen += [bounds[0]] if bounds else []
-        measured = f"round trips of {min(seen):.0f} to {max(seen):.0f} ms" if seen else "no answers to its pings"
+            rtts += [bounds[0]] if bounds else []
+        measured = f"round trips of {min(rtts):.0f} to {max(rtts):.0f} ms" if rtts else "no answers to its pings"
         return yes(f"corosync measures {measured}; netem has dropped {dropped} of {passed + dropped} packets")
 
     def _each(self, observer: Observer, ask: Callable[[Node], Stats]) -> dict[str, Stats]:
@@ -257,16 +258,20 @@ def _slowed(
     loss: float,
     at_most: str,
 ) -> Broken:
+    """Return the fault that delays and drops corosync's packets on each (node, peer, link) that ``is_slow`` selects.
+
+    If corosync may not tolerate the values, all nodes count as victims, and the fault ends before any watchdog expires.
+    """
     site, nodes = run.site, everybody(run, "a slow network")
-    numbers, rings = list(site.cluster.links()), site.cluster.ring_addresses()
+    link_numbers, rings = list(site.cluster.links()), site.cluster.ring_addresses()
     for name in nodes.names:
         check_addresses(name, rings.get(name, ()))
-    addresses = {name: dict(zip(numbers, rings[name], strict=False)) for name in nodes.names}
-    every = [(name, peer, link) for name in nodes.names for peer in nodes.names for link in addresses[peer]]
-    ways = tuple(way for way in every if way[0] != way[1] and is_slow(way))
+    addresses = {name: dict(zip(link_numbers, rings[name], strict=False)) for name in nodes.names}
+    all_ways = [(name, peer, link) for name in nodes.names for peer in nodes.names for link in addresses[peer]]
+    ways = tuple(way for way in all_ways if way[0] != way[1] and is_slow(way))
     if not ways:
         raise UsageError("no corosync link would be slowed; name some of the nodes, and not all of them as a room")
-    slowed, ids = {link for _, _, link in ways}, site.cluster.node_ids()
+    slowed_links, ids = {link for _, _, link in ways}, site.cluster.node_ids()
 
     def hooks(node: Node) -> tuple[shaping.Hook, ...]:
         flows = [(addresses[peer][link], KNET[0] + link) for name, peer, link in ways if name == node.name]
@@ -276,24 +281,28 @@ def _slowed(
         timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))
         values = impairment(timeouts.tolerated(len(ids)), delay, jitter, loss)
         senders = nodes.named(name for name, _, _ in ways)
-        places = tuple(senders.each(hooks).items())
-        has_spare = bool(loss) and all(spare(links, slowed) for links in senders.each(corosync.links).values())
-    why = excess(timeouts.tolerated(len(ids)), *values, has_spare=has_spare)
-    brief = corosync.ring(site.cluster).undone_by if why else 0.0
-    seconds = min(parse_duration(at_most), brief - SOON) if why else parse_duration(at_most)
-    times = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
+        hooks_by_node = tuple(senders.each(hooks).items())
+        has_spare = bool(loss) and all(spare(links, slowed_links) for links in senders.each(corosync.links).values())
+    too_much = excess(timeouts.tolerated(len(ids)), *values, has_spare=has_spare)
+    brief = corosync.ring(site.cluster).undone_by if too_much else 0.0
+    seconds = min(parse_duration(at_most), brief - SOON) if too_much else parse_duration(at_most)
+    timeout_fields = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
     return run.break_with(
-        lambda tag: SlowNetwork(tag, victims.names, ways, places, tuple(ids.items()), times, *values, why, brief),
+        lambda tag: SlowNetwork(
+            tag, victims.names, ways, hooks_by_node, tuple(ids.items()), timeout_fields, *values, too_much, brief
+        ),
         SlowNetwork.kind,
-        nodes.names if why else victims.names,
+        nodes.names if too_much else victims.names,
         seconds,
         dies=False,
-        grace=SOON if why else GRACE,
+        grace=SOON if too_much else GRACE,
     )
 
 
 def impairment(tolerated: float, delay: str | None, jitter: str | None, loss: float) -> tuple[float, float, float]:
     """Return delay and jitter in ms, and the loss in per cent.
+
+    The default delay and its jitter add up to the share ``GENTLE`` of the ``tolerated`` milliseconds.
 
     Raises:
         UsageError: a value is impossible.

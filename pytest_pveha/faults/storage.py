@@ -74,7 +74,7 @@ class Undone:
         return News(paths=tuple(device for _, device in self.disks + self.shared))
 
     def cut(self, observer: Observer, *more: rules.TrafficFilter) -> None:
-        """Drop the traffic to the servers' TCP ports, and fail the paths. Their other services stay reachable."""
+        """Drop the traffic to the servers' TCP ports and ``more``, and let multipathd fail the paths in ``failed``."""
         site, traffic = observer.site, [rules.TrafficFilter((address,), tcp=port) for address, port in self.servers]
         for name in self.nodes if traffic else ():
             rules.add(site.nodes[name], self.tag, *traffic, *more, deadline=site.clock.deadline(READ))
@@ -151,11 +151,14 @@ class StorageCut(Undone, Fault):
         return beyond_consent(consent, self.storage, self.lasting)
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse unless the cut ends before I/O fails, each node reaches the server, and all paths work."""
         self._check_patience()
         check_free(observer, self.tag, self.nodes if self.servers else ())
         for name in self.nodes:
             # a node may use only some of a SAN's portals
-            if self.servers and not any(storages.reaches(observer.site.nodes[name], *one) for one in self.servers):
+            if self.servers and not any(
+                storages.reaches(observer.site.nodes[name], *portal) for portal in self.servers
+            ):
                 server, port = self.servers[0]
                 raise refusal(
                     ALREADY_DOWN,
@@ -166,6 +169,7 @@ class StorageCut(Undone, Fault):
             raise refusal(ALREADY_DOWN, f"the path {dead[0]} is down already; look at `multipath -ll` there")
 
     def _check_patience(self) -> None:
+        """Raise RuledOut if a node would fail guests' requests before the undo timers have ended the cut."""
         if self.gives_up is not None and self.undone_by + MARGIN >= self.gives_up:
             raise RuledOut(
                 f"storage {self.storage}: a cut that the nodes undo by themselves after {self.undone_by:g} s + "
@@ -175,11 +179,12 @@ class StorageCut(Undone, Fault):
             )
 
     def inject(self, observer: Observer) -> None:
+        """Cut the storage off. For NFS, also drop the servers' rpcbind port, and both ports over UDP."""
         rpc = [rules.TrafficFilter((address,), tcp=RPCBIND) for address, _ in self.servers]
         udp = [
             rules.TrafficFilter((address,), udp=(port, port), incoming=False)
-            for address, own in self.servers
-            for port in (own, RPCBIND)
+            for address, nfs_port in self.servers
+            for port in (nfs_port, RPCBIND)
         ]
         self.cut(observer, *(rpc + udp if self.nfs else ()))
 
@@ -191,7 +196,7 @@ class StorageCut(Undone, Fault):
         """
         observer.look()
         nodes = observer.site.nodes
-        reached = [name for name in self.nodes for one in self.servers[:1] if storages.reaches(nodes[name], *one)]
+        reached = [name for name in self.nodes for server in self.servers[:1] if storages.reaches(nodes[name], *server)]
         reached += [node for node, path in paths_now(observer, self.failed) if path.works]
         if reached:
             return no(f"{', '.join(dict.fromkeys(reached))} still reaches the server of {self.storage}")
@@ -206,13 +211,13 @@ def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s", node:
     Soon after that the nodes undo it themselves, before the first of them fails a request.
     """
     nodes = (node.name,) if node else everybody(faults.run, "a storage").names
-    if boots := [name for name in nodes if name in storage.boots]:
+    if san_boot := [name for name in nodes if name in storage.boots]:
         raise RuledOut(
-            f"{boots[0]} has its own system on the SAN of {storage.name}, so it would hang and couldn't undo the cut"
+            f"{san_boot[0]} has its own system on the SAN of {storage.name}, so it would hang and couldn't undo the cut"
         )
     paths = [(name, path) for name, _, path in storage.paths(nodes)]
-    failed = tuple((name, path.device) for name, path in paths if not (path.session and path.session.filtered))
-    if not (storage.servers or failed):
+    paths_to_fail = tuple((name, path.device) for name, path in paths if not (path.session and path.session.filtered))
+    if not (storage.servers or paths_to_fail):
         raise RuledOut(f"storage {storage.name} is on no SAN that can be cut off")
     seconds = parse_duration(lasting)
     at_most = seconds + LOOKED_AT * (len(nodes) + bool(node))
@@ -228,7 +233,7 @@ def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s", node:
             undone_by,
             storage.gives_up,
             storage.gives_up_by,
-            failed,
+            paths_to_fail,
             tuple((name, path.device) for name, path in paths),
             storage.shared(nodes, storage.servers),
             storage.type == storages.NFS,

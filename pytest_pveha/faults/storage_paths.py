@@ -117,16 +117,17 @@ def storage_path_loss(
     Firewall rules cut an iSCSI portal off. Where they can't tell the paths apart or don't see them, as with Fibre
     Channel, multipathd fails the paths.
     """
-    among = (node.name,) if node else everybody(faults.run, "a storage's port").names
-    to_port = [(name, path) for name, _, path in storage.paths(among) if path.port == link.port]
+    candidates = (node.name,) if node else everybody(faults.run, "a storage's port").names
+    to_port = [(name, path) for name, _, path in storage.paths(candidates) if path.port == link.port]
     lost = [(name, path) for name, path in to_port if link.carries(path)]
     if not lost:
-        raise refusal(WRONG_TARGET, f"{', '.join(among)} has no path to {link.port} of storage {storage.name}")
+        raise refusal(WRONG_TARGET, f"{', '.join(candidates)} has no path to {link.port} of storage {storage.name}")
     portals = {path.session.portal if path.session and path.session.filtered else None for _, path in lost}
+    # rules cut a whole portal, so they serve only if all its paths are to go and all can be filtered
     servers = tuple(filter(None, portals)) if None not in portals and lost == to_port else ()
     nodes, disks = tuple(dict.fromkeys(name for name, _ in lost)), tuple((name, path.device) for name, path in lost)
-    if alone := [name for name, portal in storage.in_qemu.items() if portal in servers]:
-        raise RuledOut(f"storage {alone[0]} uses {link.port} too, and has no other path")
+    if single_path_storages := [name for name, portal in storage.in_qemu.items() if portal in servers]:
+        raise RuledOut(f"storage {single_path_storages[0]} uses {link.port} too, and has no other path")
     seconds, failed, shared = parse_duration(lasting), () if servers else disks, storage.shared(nodes, servers)
     return faults.run.break_with(
         lambda tag: StoragePathLoss(
@@ -177,13 +178,13 @@ class StorageFailover(Fault):
         return News(paths=tuple(device for _, device in self.disks + self.shared))
 
     def summon(self, observer: Observer) -> None:
-        if operator := self._means(observer).operator:
+        if operator := self._failover(observer).operator:
             text = f"log in to the server of storage {self.storage}, change nothing yet, and say when you are ready."
             ask_operator(observer, f"{self.name}-ready", text, operator)
 
     def preflight(self, observer: Observer) -> None:
-        """Refuse unless the other controller can be reached, and the nodes wait long enough for it."""
-        site, outage = observer.site, self._means(observer).outage
+        """Refuse unless all paths work, the nodes would wait out the failover, and the storage is healthy."""
+        site, outage = observer.site, self._failover(observer).outage
         storage = served(site, self.storage, lambda: site.clock.deadline(READ), machine=True)
         for node, lun in ((node, lun) for node, luns in storage.all_luns.items() for lun in luns):
             if dead := [path for path in lun.paths if not path.works]:
@@ -207,20 +208,23 @@ class StorageFailover(Fault):
         return DeadMan.on_every()
 
     def inject(self, observer: Observer) -> None:
-        means, clock = self._means(observer), observer.site.clock
-        if means.operator is None:
-            means.run(self.storage, "command", clock)
+        """Run the inventory's failover command, or ask the operator and wait until they say that it is done."""
+        failover, clock = self._failover(observer), observer.site.clock
+        if failover.operator is None:
+            failover.run(self.storage, "command", clock)
             return
         deed = f"fail storage {self.storage} over to its other controller or server"
         text = f"{deed} now, and leave it so until you are asked to give it back."
-        observer.questions.put(f"{self.name}-over", text, means.operator, means.operator.answer_within, harmful=True)
+        observer.questions.put(
+            f"{self.name}-over", text, failover.operator, failover.operator.answer_within, harmful=True
+        )
 
         def waiting(observer: Observer) -> Answer:
             if clock.now().mono - observer.looked >= LOOK:
                 observer.look()
             return no("no operator says that it is done")
 
-        until_done(observer, f"{self.name}-over", means.operator, deed, waiting)
+        until_done(observer, f"{self.name}-over", failover.operator, deed, waiting)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether a node noticed it. A command that does nothing must not prove a failover."""
@@ -229,6 +233,7 @@ class StorageFailover(Fault):
         return yes(sign) if sign else no(f"no node lost a path to {self.storage}, changed to another one, or waited")
 
     def _signs(self, observer: Observer) -> Iterator[str]:
+        """Yield signs of the failover: a lost or changed path, reads that stalled, or a server that doesn't respond."""
         for node, path in paths_now(observer, self.disks):
             if not path.works:
                 yield f"{node} lost the path {path}"
@@ -243,29 +248,30 @@ class StorageFailover(Fault):
                 yield f"{address} doesn't respond to {self.nodes[0]}"
 
     def heal(self, observer: Observer) -> None:
-        means, clock = self._means(observer), observer.site.clock
-        if means.operator is not None and owed(observer, f"{self.name}-over"):
+        """Ask the operator to fail back if they may have failed over. Otherwise run the command ``back``, if any."""
+        failover, clock = self._failover(observer), observer.site.clock
+        if failover.operator is not None and owed(observer, f"{self.name}-over"):
             text = f"give storage {self.storage} back to its first controller or server, and leave it so from now on."
-            observer.questions.remind(f"{self.name}-back", text, means.operator, means.operator.answer_within)
-        elif means.back:
+            observer.questions.remind(f"{self.name}-back", text, failover.operator, failover.operator.answer_within)
+        elif failover.back:
             asked = clock.now()
-            means.run(self.storage, "back", clock)
+            failover.run(self.storage, "back", clock)
             observer.note(f"failover/{self.name}", "back", asked, clock.now(), "command")
 
     def healed(self, observer: Observer) -> Answer:
         """Whether the operator or the command says that it is given back. The test waits for the paths."""
         observer.look()
-        means = self._means(observer)
-        if means.operator is not None and owed(observer, f"{self.name}-over"):
+        failover = self._failover(observer)
+        if failover.operator is not None and owed(observer, f"{self.name}-over"):
             answer = observer.questions.said(f"{self.name}-back")
             if answer is None or answer.word != "done":
                 return no(f"no operator has said that storage {self.storage} is given back")
             return yes(f"{answer.user} says that storage {self.storage} is given back")
-        if means.back and observer.last(f"failover/{self.name}") != "back":
+        if failover.back and observer.last(f"failover/{self.name}") != "back":
             return no(f"storages.{self.storage}.failover.back hasn't succeeded")
-        return yes(f"storage {self.storage} is given back" if means.back else "nothing is to be given back")
+        return yes(f"storage {self.storage} is given back" if failover.back else "nothing is to be given back")
 
-    def _means(self, observer: Observer) -> Failover:
+    def _failover(self, observer: Observer) -> Failover:
         if self.storage not in observer.site.failovers:
             raise SiteError(f"the inventory has no storages.{self.storage}.failover")
         return observer.site.failovers[self.storage]
@@ -278,21 +284,28 @@ def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min"
     Args:
         at_most: without the time that the operator has to do it.
     """
-    nodes, means = everybody(faults.run, "a storage").names, faults.run.site.failovers.get(storage.name)
-    if means is None:
+    nodes, failover = everybody(faults.run, "a storage").names, faults.run.site.failovers.get(storage.name)
+    if failover is None:
         raise refusal(
             INVENTORY_INCOMPLETE, f"nobody can fail storage {storage.name} over; add storages.{storage.name}.failover"
         )
     disks = tuple((node, path.device) for node, _, path in storage.paths())
     in_use = tuple((node, path.device) for node, _, path in storage.paths() if path.in_use)
     site = faults.run.site
-    whole = served(site, storage.name, lambda: site.clock.deadline(READ), machine=True)
+    whole_server = served(site, storage.name, lambda: site.clock.deadline(READ), machine=True)
     return faults.run.break_with(
         lambda tag: StorageFailover(
-            storage.name, tag.split("-", 2)[2], nodes, storage.servers, disks, in_use, whole.guests, whole.shared(nodes)
+            storage.name,
+            tag.split("-", 2)[2],
+            nodes,
+            storage.servers,
+            disks,
+            in_use,
+            whole_server.guests,
+            whole_server.shared(nodes),
         ),
         StorageFailover.kind,
         (storage.name,),
-        parse_duration(at_most) + (means.operator.answer_within if means.operator else 0.0),
+        parse_duration(at_most) + (failover.operator.answer_within if failover.operator else 0.0),
         dies=False,
     )

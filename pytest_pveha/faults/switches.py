@@ -92,9 +92,10 @@ class SwitchPulled(Fault):
         ask_operator(observer, self._step("ready"), text, self._operator(observer))
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse unless the loss would be visible, corosync and our SSH would survive it, and its BMCs respond."""
         seen_to_fail(self.switch, self.links, device=self.device)
         carried_elsewhere(observer, self.switch, self.nodes, self.links)
-        self._way_in_stays(observer)
+        self._require_other_way_in(observer)
         if silent := [name for name in self.bmcs if note_bmc(observer, observer.site.nodes[name]) == "silent"]:
             raise refusal(
                 POWER_CONTROL_UNUSABLE,
@@ -102,19 +103,19 @@ class SwitchPulled(Fault):
                 f"to touch it",
             )
 
-    def _way_in_stays(self, observer: Observer) -> None:
-        """Raise PreflightRefused if we reach a node over this switch alone."""
+    def _require_other_way_in(self, observer: Observer) -> None:
+        """Raise PreflightRefused if our SSH connection to a node uses a network that has no other switch."""
         layout = observer.site.layout
         ring = observer.site.cluster.ring_addresses()
-        gone = layout.on_switch(self.switch)
-        inside = {name: ip_network(layout.cidrs[name]) for name in gone if name in layout.cidrs}
+        lost_networks = layout.on_switch(self.switch)
+        lost_subnets = {name: ip_network(layout.cidrs[name]) for name in lost_networks if name in layout.cidrs}
         for name in self.nodes:
             try:
                 at = observer.site.nodes[name].way().at
             except SiteError as error:
                 raise refusal(SITE_UNREADABLE, f"over which switch we reach {name} cannot be told: {error}") from error
             over = [f"link {link}" for link in self.links if ring.get(name, ())[link : link + 1] == (at,)]
-            over += [network for network, cidr in inside.items() if ip_address(at) in cidr]
+            over += [network for network, cidr in lost_subnets.items() if ip_address(at) in cidr]
             if over:
                 raise refusal(
                     CUTS_US_OFF,
@@ -136,7 +137,7 @@ class SwitchPulled(Fault):
         observer.questions.put(self._step("take"), text, operator, operator.answer_within, harmful=True)
         next_look = 0
 
-        def gone(observer: Observer) -> Answer:
+        def is_off(observer: Observer) -> Answer:
             nonlocal next_look
             now = observer.site.clock.now().mono
             if now < next_look:
@@ -145,7 +146,7 @@ class SwitchPulled(Fault):
             observer.look()
             return self._off(observer)
 
-        until_done(observer, self._step("take"), operator, f"take switch {self.switch} off the network", gone)
+        until_done(observer, self._step("take"), operator, f"take switch {self.switch} off the network", is_off)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether every node calls its links over the switch and the quorum device behind it disconnected.
@@ -161,7 +162,7 @@ class SwitchPulled(Fault):
 
     def heal(self, observer: Observer) -> None:
         """Tell the operator to reconnect the switch."""
-        if self._owed(observer) or self._lacking(observer) is not None:
+        if self._operator_may_act(observer) or self._lacking(observer) is not None:
             operator = self._operator(observer)
             text = (
                 f"put switch {self.switch} back on the network as it was, its power and EVERY cable, and any other "
@@ -178,7 +179,7 @@ class SwitchPulled(Fault):
         observer.look()  # keeps watching the site while the operator is on the way
         if (lacking := self._lacking(observer)) is not None:
             return lacking
-        if not self._owed(observer):
+        if not self._operator_may_act(observer):
             return yes(f"what goes over switch {self.switch} is there again, on every node")
         answered = observer.questions.said(self._step("back"))
         if answered is None or answered.word != "done":
@@ -186,30 +187,32 @@ class SwitchPulled(Fault):
         return yes(f"all links are up, and {answered.user} says that switch {self.switch} is back")
 
     def _off(self, observer: Observer) -> Answer:
-        """Whether the nodes miss what depends on the switch. Records the answer, which bounds the time of its loss."""
+        """Whether the switch's corosync links and quorum device are down everywhere. Records that, to time the loss."""
         clock = observer.site.clock
         asked = clock.now()
-        known = {name: self._links(observer, name) for name in self.nodes if self.links}
-        up = [
+        links_by_node = {name: self._links(observer, name) for name in self.nodes if self.links}
+        still_up = [
             f"{name} calls link {link} to node {peer} connected"
-            for name, links in known.items()
+            for name, links in links_by_node.items()
             for link in self.links
             for peer, connected in links[link].items()
             if connected
         ]
-        if not up and self.device:
-            up = [
-                f"{name} is still connected to the quorum device" for name in self.nodes if self._voted(observer, name)
+        if not still_up and self.device:
+            still_up = [
+                f"{name} is still connected to the quorum device"
+                for name in self.nodes
+                if self._is_connected_to_device(observer, name)
             ]
-        observer.note(f"switch/{self.switch}", UP if up else DOWN, asked, clock.now(), "ssh")
-        if up:
-            instead = [
+        observer.note(f"switch/{self.switch}", UP if still_up else DOWN, asked, clock.now(), "ssh")
+        if still_up:
+            wrong_links = [
                 str(link)
                 for link in self.others
-                if known and not any(any(links[link].values()) for links in known.values())
+                if links_by_node and not any(any(links[link].values()) for links in links_by_node.values())
             ]
-            hint = f"; link {', '.join(instead)} is down instead: is it the wrong switch?" if instead else ""
-            return no(f"{up[0]}{hint}")
+            hint = f"; link {', '.join(wrong_links)} is down instead: is it the wrong switch?" if wrong_links else ""
+            return no(f"{still_up[0]}{hint}")
         lost = [f"link {link}" for link in self.links]
         if self.device:
             lost.append("the quorum device")
@@ -221,17 +224,18 @@ class SwitchPulled(Fault):
         return next(self._all_lacking(observer), None)
 
     def _all_lacking(self, observer: Observer) -> Iterator[Answer]:
+        """Yield each corosync link, quorum device connection and BMC that is still down, or can't be checked."""
         for name in self.nodes:
             try:
                 links = self._links(observer, name)
-                voted = not self.device or self._voted(observer, name)
+                has_device = not self.device or self._is_connected_to_device(observer, name)
             except SiteError as error:
                 yield cant_tell(str(error))
                 continue
             for link in (*self.links, *self.others):
                 if down := [str(peer) for peer, connected in links[link].items() if not connected]:
                     yield no(f"{name} calls link {link} to node {', '.join(down)} disconnected")
-            if not voted:
+            if not has_device:
                 yield no(f"{name} is not connected to the quorum device")
         for name in self.bmcs:
             if note_bmc(observer, observer.site.nodes[name]) == "silent":
@@ -244,7 +248,7 @@ class SwitchPulled(Fault):
             raise SiteError(f"{name} tells of no link {min(missing)}")
         return links
 
-    def _voted(self, observer: Observer, name: str) -> bool:
+    def _is_connected_to_device(self, observer: Observer, name: str) -> bool:
         state = corosync.device_state(observer.site.nodes[name])
         return state == "Connected"
 
@@ -255,7 +259,7 @@ class SwitchPulled(Fault):
     def _operator(self, observer: Observer) -> RackOperator:
         return observer.site.switch_operators.get(self.switch, NOBODY)
 
-    def _owed(self, observer: Observer) -> bool:
+    def _operator_may_act(self, observer: Observer) -> bool:
         return owed(observer, self._step("take"))
 
 
@@ -269,17 +273,17 @@ def switch_pulled(faults: Faults, switch: str, *, at_most: str = "20 min") -> Br
         at_most: without the time that the operator has to do it.
     """
     site = faults.run.site
-    gone, operator = site.layout.on_switch(switch), site.switch_operators.get(switch)
-    every = range(len(next(iter(site.cluster.ring_addresses().values()), ())))
-    links = links_of(gone)
+    lost_networks, operator = site.layout.on_switch(switch), site.switch_operators.get(switch)
+    all_links = range(len(next(iter(site.cluster.ring_addresses().values()), ())))
+    links = links_of(lost_networks)
     pulled = SwitchPulled(
         switch,
         "",
         site.nodes.names,
         links,
-        tuple(link for link in every if link not in links),
+        tuple(link for link in all_links if link not in links),
         site.layout.device_switch == switch,
-        tuple(node.name for node in site.nodes if node.bmc is not None) if "bmc" in gone else (),
+        tuple(node.name for node in site.nodes if node.bmc is not None) if "bmc" in lost_networks else (),
     )
     return faults.run.break_with(
         lambda tag: replace(pulled, name=tag.split("-", 2)[2]),

@@ -74,6 +74,7 @@ class NodeUpdated(CleanReboot):
         return no(work) if work else yes(f"nothing updates {self.node}")
 
     def inject(self, observer: Observer) -> None:
+        """Start the user's update command for the node on this machine, and list it in the transcript."""
         words = for_node(observer.site.nodes[self.node])
         request = f"the update's command {transcript.without_arguments(words)}"
         try:
@@ -137,7 +138,10 @@ class NodeUpdated(CleanReboot):
         return ending
 
     def _ended_well(self, observer: Observer) -> Answer:
-        """A reboot cuts SSH off, but so does a crash in the middle of dpkg."""
+        """Answer yes if the command ended with 0, or lost its SSH connection because the node rebooted cleanly.
+
+        A crash in the middle of dpkg cuts SSH off too, so the node's log must show which it was.
+        """
         code, node = self.command.exit_code, observer.site.nodes[self.node]
         how = "was killed" if code is None else f"ended with exit code {code}"
         if code == 0:

@@ -71,6 +71,7 @@ class UpdateCommand:
 
     @property
     def runs(self) -> bool:
+        """Whether the command runs. Its shell holds the lock file until it ends."""
         try:
             with (self.folder / "lock").open() as lock:
                 fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -368,7 +368,7 @@ class DeadMen:
             raise _OutOfReach(str(error)) from None
 
     def postpone(self, fault: str, armed: Armed) -> None:
-        """Restart the fault's timers. Only for timers that outlive a reboot: a stopped transient timer is gone.
+        """Restart the fault's timers. Only timers that outlive a reboot allow this: a stopped transient one is gone.
 
         Raises:
             SiteError: a dead-man may still fire at its old time.

@@ -59,7 +59,10 @@ class QuorumGuard:
         self._was_quorate = False
 
     def __call__(self, view: View) -> None:
-        """Raise HarmSeen at the second such answer in a row, because one may mix an old membership with a new one."""
+        """Raise HarmSeen if the cut-off node says twice in a row that it is quorate without the other nodes.
+
+        A single answer may mix an old membership with a new one.
+        """
         if not self._was_quorate and not self._is_due():
             return
         votes = self._votes()
@@ -82,7 +85,7 @@ class QuorumGuard:
         return self._observer.site.clock.now().mono >= self._due
 
     def _votes(self) -> corosync.Quorum | None:
-        """Return None while it boots. SSH to a dead node would hold up the looks that time the failover."""
+        """Return the node's own quorum state; None if it is silent. Probe first: SSH to a dead node would delay us."""
         clock = self._observer.site.clock
         if not responding(clock, self._node, CONNECT_TIMEOUT):
             return None

@@ -64,7 +64,7 @@ class RingGuard:
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """While open, any look at the site may raise what ``read`` raises."""
+        """Read the counters before, during and after the block. Any poll of the site may raise what ``read`` does."""
         self._read_before_fault()
         heed_interrupt(self._observer.site.clock)
         self._observer.add_listener(self._look)
@@ -77,15 +77,15 @@ class RingGuard:
     def _read_before_fault(self) -> None:
         """Read the counters, twice if a node doesn't answer. Without them we would miss the first lost tokens."""
         answers = self._ask()
-        if not all(isinstance(now, Stats) for now in answers.values()):
-            answers |= {name: now for name, now in self._ask().items() if isinstance(now, Stats)}
-        for name, now in answers.items():
-            if isinstance(now, Stats):
-                self._last[name] = now
+        if not all(isinstance(reading, Stats) for reading in answers.values()):
+            answers |= {name: reading for name, reading in self._ask().items() if isinstance(reading, Stats)}
+        for name, reading in answers.items():
+            if isinstance(reading, Stats):
+                self._last[name] = reading
             elif self._stops:
-                raise StopAsked(f"we didn't inject the fault, because we can't watch corosync's margin ({now})")
+                raise StopAsked(f"we didn't inject the fault, because we can't watch corosync's margin ({reading})")
             else:
-                self._tolerate(name, now)
+                self._tolerate(name, reading)
 
     def _tolerate(self, node: str, error: SiteError) -> None:
         self._observer.tolerate(f"we may miss that corosync's margin shrinks on {node}", error)
@@ -95,7 +95,7 @@ class RingGuard:
             self.read()
 
     def read(self) -> None:
-        """Write what happened on each node since the last reading.
+        """Write each node's counters since the last reading to the journal. Raise only if the fault must be tolerated.
 
         Raises:
             HarmSeen: corosync's margin has shrunk.
@@ -103,21 +103,21 @@ class RingGuard:
         """
         findings: list[Finding] = []
         silent = {}
-        for name, now in self._ask().items():
-            if isinstance(now, SiteError):
-                silent[name] = now
-                self._tolerate(name, now)
+        for name, reading in self._ask().items():
+            if isinstance(reading, SiteError):
+                silent[name] = reading
+                self._tolerate(name, reading)
                 continue
-            before, self._last[name] = self._last.get(name), now
-            if before is not None:
-                line = self._line(name, before, now)
+            previous, self._last[name] = self._last.get(name), reading
+            if previous is not None:
+                line = self._line(name, previous, reading)
                 line.write_to(self._observer.write)
-                findings += self._dangers(line, now)
-        blind, self._silent = sorted(self._silent & silent.keys()), set(silent)
+                findings += self._dangers(line, reading)
+        silent_twice, self._silent = sorted(self._silent & silent.keys()), set(silent)
         if self._stops and findings:
             raise harm_seen(*findings)
-        if self._stops and blind:
-            raise StopAsked(f"we undid the fault, because we can't watch corosync's margin ({silent[blind[0]]})")
+        if self._stops and silent_twice:
+            raise StopAsked(f"we undid the fault, because we can't watch corosync's margin ({silent[silent_twice[0]]})")
 
     def _ask(self) -> dict[str, Stats | SiteError]:
         site = self._observer.site
@@ -126,7 +126,10 @@ class RingGuard:
             return site.nodes.tried(lambda node: stats(node, site.clock.deadline(PATIENCE)))
 
     def _line(self, name: str, before: Stats, now: Stats) -> RingLine:
-        """Return the node's line. Only links that corosync used count: a spare one may share its NIC."""
+        """Return the node's journal line: its token figures, and its slowest round trip between the two readings.
+
+        Only links that corosync used count, because a spare one may share its NIC with the load.
+        """
         line = RingLine(
             name,
             self._timeouts.token,
@@ -135,17 +138,18 @@ class RingGuard:
             max(0, now.retransmits - before.retransmits),
         )
         used = [
-            (bounds, self._names[peer], number)
-            for peer, number in now.used_since(before)
+            (bounds, self._names[peer], link_number)
+            for peer, link_number in now.used_since(before)
             if self._names.get(peer, name) != name
-            and (bounds := now.links[peer, number].round_trip_since(before.links[peer, number]))
+            and (bounds := now.links[peer, link_number].round_trip_since(before.links[peer, link_number]))
         ]
         if not used:
             return line
-        (least, most), other, number = max(used)
-        return replace(line, peer=other, link=number, least=round(least, 3), most=round(most, 3))
+        (least, most), peer_name, link_number = max(used)
+        return replace(line, peer=peer_name, link=link_number, least=round(least, 3), most=round(most, 3))
 
     def _dangers(self, line: RingLine, now: Stats) -> Iterator[Finding]:
+        """Yield a finding for a lost or late token, a slow link, and each peer to which no link is up."""
         if line.tokens_lost or line.token_wait > TOKEN_WARNING * line.token:
             waited = f"it had waited {line.token_wait:.0f} ms of {line.token:.0f}"
             yield TOKEN_LATE(line.node, "the token timed out" if line.tokens_lost else waited)

@@ -125,6 +125,7 @@ class Sentinel:
         self._forget()
 
     def _forget(self) -> None:
+        """Reset all that we remember of the site."""
         self._online: set[str] = set()
         """Nodes that were members before the fault."""
         self._running: dict[str, GuestRow] = {}
@@ -143,7 +144,7 @@ class Sentinel:
     # --- active faults -------------------------------------------------------------------------------------------
 
     def learn(self, view: View, guests: Mapping[str, GuestRow]) -> None:
-        """Remember the site before the next fault. Nested faults add to what is known."""
+        """Remember the members, failed services and running guests before a fault. A nested fault adds to them."""
         if not self._standing:
             self._forget()
         if view.membership is not None:
@@ -172,7 +173,7 @@ class Sentinel:
         return any(fault.name == name and self.site.clock.now().mono >= fault.until for fault in self._standing)
 
     def end(self, name: str) -> None:
-        """Note that a fault was healed. While others are active, what it took may still be returning."""
+        """Mark a fault as healed. While others are active, the guests that it may have taken down stay excused."""
         for fault in self._standing:
             if fault.name == name and fault.undone is None:
                 fault.fallen = {sid for sid, was in self._running.items() if fault.fells(sid, was.node)}
@@ -193,7 +194,7 @@ class Sentinel:
     # --- looking -------------------------------------------------------------------------------------------------
 
     def __call__(self, view: View) -> None:
-        """Return if the site lost no more than predicted. Parts that don't answer are no reason to stop.
+        """Check that the site has lost no more than predicted. A part that doesn't respond is no reason to stop.
 
         Raises:
             HarmSeen: another node or quorum was lost; another guest went down, or HA gave one up; Ceph serves no data.
@@ -206,17 +207,18 @@ class Sentinel:
             if fault.undone is None and now >= fault.until:
                 what = _names([fault.reach])
                 raise StopAsked(f"{what} has been broken for longer than was declared, so we heal it at once")
-        self._returned(view, now)
-        self._membership(view)
-        self._services(view)
+        self._note_returned_nodes(view, now)
+        self._check_membership(view)
+        self._check_services(view)
+        # at most one of these two extra requests for each view, to spare the API
         if now - self._guests_at >= GUESTS_EVERY:
             self._guests_at = now
-            self._bystanders()
+            self._check_other_guests()
         elif self.site.has_ceph and not self._may_lose_data and now - self._pgs_at >= PGS_EVERY:
             self._pgs_at = now
-            self._data(now)
+            self._check_ceph(now)
 
-    def _returned(self, view: View, now: int) -> None:
+    def _note_returned_nodes(self, view: View, now: int) -> None:
         """Stop excusing a healed fault's losses once its nodes are members again, and the cluster is quorate."""
         if view.membership is None or not view.membership.quorate:
             return
@@ -233,39 +235,41 @@ class Sentinel:
         """Whether nodes are meant to be reset because they lose quorum. Then consent includes their storage."""
         return any(reach.lasting_quorum_loss for reach in self.active_faults)
 
-    def _membership(self, view: View) -> None:
+    def _check_membership(self, view: View) -> None:
+        """Raise HarmSeen if a node or the quorum is lost that no active fault was meant to take."""
         if view.membership is None:
             return
         gone, reaches = self._gone(view.membership), self.active_faults
-        ways = product(*(reach.sides or (reach.nodes,) for reach in reaches))
-        lost = min((sorted(gone - frozenset().union(*way)) for way in ways), key=len)
+        # a split may cost either side, so assume the sides that explain the most missing nodes
+        possible_losses = product(*(reach.sides or (reach.nodes,) for reach in reaches))
+        unexplained = min((sorted(gone - frozenset().union(*losses)) for losses in possible_losses), key=len)
         # if the cluster decides which side loses, the answer may come from the losing side
-        meant = any(reach.quorum.intended or reach.sides for reach in reaches)
-        quorum = not view.membership.quorate and not meant
-        if lost:
+        may_lose_quorum = any(reach.quorum.intended or reach.sides for reach in reaches)
+        lost_quorum = not view.membership.quorate and not may_lose_quorum
+        if unexplained:
             meant_for = f"the fault was meant to take down {_names(reaches)}"
-            findings = [NODE_LOST(node, meant_for) for node in lost]
-            if quorum:
+            findings = [NODE_LOST(node, meant_for) for node in unexplained]
+            if lost_quorum:
                 findings.append(QUORUM_LOST())
             raise harm_seen(*findings)
-        if quorum and not self._undecided(reaches):
+        if lost_quorum and not self._awaits_device_vote(reaches):
             raise harm_seen(QUORUM_LOST())
-        if not quorum:
+        if not lost_quorum:
             self._unquorate_since = None
 
-    def _undecided(self, reaches: tuple[Reach, ...]) -> bool:
+    def _awaits_device_vote(self, reaches: tuple[Reach, ...]) -> bool:
         """Whether the remaining nodes may still be waiting for the quorum device's vote.
 
         Half of the nodes aren't quorate until it has voted (corosync-qdevice(8), sync_timeout).
         """
-        away = frozenset().union(*(reach.nodes for reach in reaches))
+        lost_nodes = frozenset().union(*(reach.nodes for reach in reaches))
         now = self.site.clock.now().mono
         if self._unquorate_since is None:
             self._unquorate_since = now
-        by_the_device = 2 * len(self._online - away) <= len(self._online)
-        return by_the_device and now - self._unquorate_since < DECIDES
+        needs_device = 2 * len(self._online - lost_nodes) <= len(self._online)
+        return needs_device and now - self._unquorate_since < DECIDES
 
-    def _services(self, view: View) -> None:
+    def _check_services(self, view: View) -> None:
         if view.manager is None:
             return
         given_up = sorted(sid for sid, row in view.manager.services.items() if row.state == "error")
@@ -273,76 +277,76 @@ class Sentinel:
         if ours:
             raise harm_seen(*map(GIVEN_UP, ours))
 
-    def _bystanders(self) -> None:
-        """Raise HarmSeen if a guest went down that the faults weren't meant to take.
+    def _check_other_guests(self) -> None:
+        """Raise HarmSeen if a guest went down that no fault was meant to take, and that nobody stopped on purpose.
 
         The API's list may be old, so this asks the node about each guest that seems to be down.
         """
         protected = {
-            sid: was
-            for sid, was in self._running.items()
-            if not any(fault.fells(sid, was.node) for fault in self._standing)
+            sid: before
+            for sid, before in self._running.items()
+            if not any(fault.fells(sid, before.node) for fault in self._standing)
         }
         try:
             guests = self.site.cluster.guests()
         except SiteError as error:
             self._tolerate("we look for the other guests' processes instead", error)
-            self._unlisted(protected)
+            self._check_processes(protected)
             return
         self.site.clock.sleep(A_READ)
         self._recovered(guests)
-        hidden = {}
-        for sid, was in sorted(protected.items()):
-            there = guests.get(sid)
-            if there is None and self._wished(sid):
+        state_unknown = {}
+        for sid, before in sorted(protected.items()):
+            row = guests.get(sid)
+            if row is None and self._is_stopped_on_purpose(sid):
                 continue
-            if there is None:
-                raise harm_seen(GUEST_DOWN(sid, "the cluster no longer lists it", node=was.node))
-            if there.status == "unknown":
-                hidden[sid] = was
-            elif there.status == "stopped" and not there.lock:
-                if (down := self._is_down(sid, there.node)) is None:
-                    hidden[sid] = was
-                elif down and not self._wished(sid) and not self._powered_off(sid, there.node):
-                    raise harm_seen(GUEST_DOWN(sid, f"it is stopped on {there.node}", node=was.node))
-        self._unlisted(hidden)
+            if row is None:
+                raise harm_seen(GUEST_DOWN(sid, "the cluster no longer lists it", node=before.node))
+            if row.status == "unknown":
+                state_unknown[sid] = before
+            elif row.status == "stopped" and not row.lock:
+                if (down := self._is_down(sid, row.node)) is None:
+                    state_unknown[sid] = before
+                elif down and not self._is_stopped_on_purpose(sid) and not self._powered_off(sid, row.node):
+                    raise harm_seen(GUEST_DOWN(sid, f"it is stopped on {row.node}", node=before.node))
+        self._check_processes(state_unknown)
 
-    def _unlisted(self, guests: Mapping[str, GuestRow]) -> None:
+    def _check_processes(self, guests: Mapping[str, GuestRow]) -> None:
         """Raise HarmSeen if a guest that the API doesn't show has no process on any node, twice in a row.
 
         Once isn't enough, because a guest that is being moved may be missing on both nodes. Does nothing if a node's
         process table can't be read. A guest that runs but doesn't answer us is no harm: maybe our own way to it is cut.
         """
-        missed, self._missed = self._missed, set()
+        missed_before, self._missed = self._missed, set()
         if not guests or any(reach.sides for reach in self.active_faults):
             return
-        here: set[str] = set()
+        with_process: set[str] = set()
         for node in self.site.nodes:
             if node.name in self.lost:
                 continue
             try:
-                here |= set(node.processes().ages)
+                with_process |= set(node.processes().ages)
             except SiteError as error:
                 self._tolerate("the fault goes on, and we may miss that another guest is down", error)
                 return
-        self._missed = {sid for sid in guests if sid not in here}
-        if gone := sorted(self._missed & missed):
+        self._missed = {sid for sid in guests if sid not in with_process}
+        if gone := sorted(self._missed & missed_before):
             saw = "no remaining node has its process"
             raise harm_seen(*(GUEST_DOWN(sid, saw, node=guests[sid].node) for sid in gone))
 
     def _recovered(self, guests: Mapping[str, GuestRow]) -> None:
-        """Stop excusing a guest that went down once we see its process. The API's list alone may be old."""
+        """Watch a healed fault's guests again once their nodes show their processes. The API's list may be old."""
         for fault in self._standing:
             if fault.away or not fault.fallen:
                 continue
             listed = {sid: row for sid in fault.fallen if (row := guests.get(sid)) and row.status == "running"}
             for name in {row.node for row in listed.values()} & {*self.site.nodes.names}:
                 try:
-                    seen = self.site.nodes[name].processes().ages
+                    processes = self.site.nodes[name].processes().ages
                 except SiteError:
                     continue
-                fault.fallen -= {sid for sid, row in listed.items() if row.node == name and sid in seen}
-                self._running |= {sid: row for sid, row in listed.items() if row.node == name and sid in seen}
+                fault.fallen -= {sid for sid, row in listed.items() if row.node == name and sid in processes}
+                self._running |= {sid: row for sid, row in listed.items() if row.node == name and sid in processes}
 
     def _is_down(self, sid: str, node: str) -> bool | None:
         """Whether the guest's node says that it is stopped; None if the node doesn't answer."""
@@ -353,8 +357,8 @@ class Sentinel:
         self.site.clock.sleep(A_READ)
         return status == "stopped"
 
-    def _wished(self, sid: str) -> bool:
-        """Whether HA is to keep the guest stopped, or other people's tasks took it down."""
+    def _is_stopped_on_purpose(self, sid: str) -> bool:
+        """Whether the guest is down on purpose: HA is to keep it stopped, or somebody else's task stopped it."""
 
         def ask() -> bool:
             wanted = self.site.cluster.wanted().get(sid, "ignored")
@@ -374,7 +378,8 @@ class Sentinel:
 
         return bool(with_second_try(ask, self._tolerate, f"we can't tell whether {sid} has powered itself off"))
 
-    def _data(self, now: int) -> None:
+    def _check_ceph(self, now: int) -> None:
+        """Raise HarmSeen if Ceph is full, or if placement groups have been inactive for ``PGS_PATIENCE``."""
         try:
             status = self.site.ceph.status()
         except SiteError as error:

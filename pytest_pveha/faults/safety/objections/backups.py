@@ -34,27 +34,27 @@ class RestoreSurvey(FaultSurvey):
 
     @cached_property
     def source(self) -> RestoreSource | None:
-        """The backup; None where nothing is to be restored."""
-        copy = self.reach.restoring
-        if copy is None:
+        """The state of the backup, its key and the target storage; None if the fault restores nothing."""
+        restoring = self.reach.restoring
+        if restoring is None:
             return None
         site = self.site
         if site.backups is None:
             return RestoreSource(None, None, None, None)
-        room = site.backups.room(copy.storage, copy.node, self.deadline())
-        storage = site.storages.backups(copy.volume.partition(":")[0])
-        backups = storage.of(copy.sid, copy.node)
-        backup = next((backup for backup in backups if backup.volume == copy.volume), None)
-        key: bool | None = True
+        usage = site.backups.room(restoring.storage, restoring.node, self.deadline())
+        storage = site.storages.backups(restoring.volume.partition(":")[0])
+        backups = storage.of(restoring.sid, restoring.node)
+        backup = next((backup for backup in backups if backup.volume == restoring.volume), None)
+        has_key: bool | None = True
         if backup is not None and backup.key:
-            key = None
+            has_key = None
             with suppress(SiteError):
-                key = storage.key_on(site.nodes[copy.node], self.deadline())
+                has_key = storage.key_on(site.nodes[restoring.node], self.deadline())
         return RestoreSource(
             backup.verification if backup is not None else None,
-            key,
-            room.total if room.active else None,
-            room.used if room.active else None,
+            has_key,
+            usage.total if usage.active else None,
+            usage.used if usage.active else None,
         )
 
 
@@ -73,7 +73,7 @@ NO_SPACE = objection(
 
 
 def space(survey: RestoreSurvey, reach: Reach) -> Objections:
-    """The storage must not become nearly full: beyond that storages begin to refuse writes."""
+    """Object if the copy would make its storage nearly full, where storages begin to refuse writes."""
     if (copy := reach.restoring) is None:
         return
     source = survey.source
@@ -121,14 +121,15 @@ NO_KEY = objection(
 
 
 def restorable(survey: RestoreSurvey, reach: Reach) -> Objections:
-    if (copy := reach.restoring) is None:
+    """Object if the backup is gone, has failed its verification, or lacks its encryption key."""
+    if (restoring := reach.restoring) is None:
         return
     source = survey.source
     if source is None or source.verification is None:
-        yield GONE(copy.sid, volume=copy.volume)
+        yield GONE(restoring.sid, volume=restoring.volume)
     elif source.verification == "failed":
-        yield BROKEN(copy.sid, volume=copy.volume)
+        yield BROKEN(restoring.sid, volume=restoring.volume)
     elif source.key_there is None:
-        yield KEY_UNKNOWN(copy.node, volume=copy.volume)
+        yield KEY_UNKNOWN(restoring.node, volume=restoring.volume)
     elif not source.key_there:
-        yield NO_KEY(copy.node, volume=copy.volume)
+        yield NO_KEY(restoring.node, volume=restoring.volume)

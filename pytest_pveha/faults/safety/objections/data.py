@@ -72,6 +72,7 @@ class CephSurvey(FaultSurvey):
 
     @cached_property
     def ceph_routes(self) -> CephRoutes:
+        """The nodes' routes to Ceph's OSDs. Without the OSD map, all members count as unread."""
         if not self.site.runs_ceph():
             return CephRoutes()
         deadline = self.site.clock.deadline
@@ -82,18 +83,19 @@ class CephSurvey(FaultSurvey):
         return read_routes(Nodes(self.members()), osd_map)
 
     def _ask_ceph(self, reach: Reach) -> CephState:
+        """Return Ceph's state, and what ``ok-to-stop`` and its maps say about losing the OSDs of this reach."""
         site = self.site
-        others = [node for node in self.members() if node.name not in reach.nodes] or list(site.nodes)
-        status, whole = settled(self.observer, lambda: site.ceph.status(self.deadline()))
-        daemons = site.ceph.daemons([node.name for node in others], self.deadline())
+        survivors = [node for node in self.members() if node.name not in reach.nodes] or list(site.nodes)
+        status, is_clean = settled(self.observer, lambda: site.ceph.status(self.deadline()))
+        daemons = site.ceph.daemons([node.name for node in survivors], self.deadline())
         osds = tuple(sorted({osd for node in reach.nodes for osd in daemons.osds.get(node, ())} | reach.ceph.osds))
         stoppable: tuple[bool | None, str] | None = None
         if osds:
-            stoppable = self.ask_first(others, lambda node: node.ceph_ok_to_stop(osds, self.deadline()))
+            stoppable = self.ask_first(survivors, lambda node: node.ceph_ok_to_stop(osds, self.deadline()))
         maps = self._steady_maps(reach, osds) if osds else None
         return CephState(
-            clean=whole.verdict == "yes",
-            unsure=whole.saw if whole.verdict == "cant_tell" else "",
+            clean=is_clean.verdict == "yes",
+            unsure=is_clean.saw if is_clean.verdict == "cant_tell" else "",
             pgs=status.pgs,
             flags=site.ceph.flags(self.deadline()),
             ok_to_stop=stoppable[0] if stoppable else None,
@@ -147,6 +149,7 @@ COPIES_UNKNOWN = objection(
 
 
 def clean(survey: CephSurvey, reach: Reach) -> Objections:
+    """Object if Ceph isn't active+clean. If our own active fault has degraded it, the data only has to stay served."""
     ceph = survey.ceph_without(reach)
     if ceph is None or ceph.clean:
         return
@@ -208,7 +211,7 @@ TOO_FULL = objection(
 
 
 def room(survey: CephSurvey, reach: Reach) -> Objections:
-    """The rebuild must not fill the OSDs that are left: at the full ratio Ceph refuses all writes."""
+    """Object if the rebuild would fill a remaining OSD to the backfillfull ratio, or if we can't tell."""
     ceph = survey.ceph_without(reach)
     if ceph is None or not ceph.osds or reach.quorum.intended:
         return
@@ -228,16 +231,17 @@ FEW_MONS = objection(
 
 
 def mons(survey: CephSurvey, reach: Reach) -> Objections:
+    """Object if the remaining mons would have no quorum, unless the test is meant to lose the cluster's quorum."""
     ceph = survey.ceph_without(reach)
     if ceph is None or reach.quorum.intended:
         return
-    lost = reach.nodes | reach.ceph.mons
-    every = {mon for mons in ceph.mons.values() for mon in mons}
-    hit = {mon for node, mons in ceph.mons.items() if node in lost for mon in mons}
-    left, needed = len(ceph.in_quorum - hit), max(len(every), len(ceph.in_quorum)) // 2 + 1
-    if hit and left < needed:
-        figures = f"{left} of {len(every)} would be left, and quorum takes {needed}"
-        yield FEW_MONS(only(lost), figures, nodes=sorted(lost), left=left, needed=needed)
+    lost_nodes = reach.nodes | reach.ceph.mons
+    all_mons = {mon for mons in ceph.mons.values() for mon in mons}
+    lost_mons = {mon for node, mons in ceph.mons.items() if node in lost_nodes for mon in mons}
+    left, needed = len(ceph.in_quorum - lost_mons), max(len(all_mons), len(ceph.in_quorum)) // 2 + 1
+    if lost_mons and left < needed:
+        figures = f"{left} of {len(all_mons)} would be left, and quorum takes {needed}"
+        yield FEW_MONS(only(lost_nodes), figures, nodes=sorted(lost_nodes), left=left, needed=needed)
 
 
 ROUTES_UNKNOWN = objection(
@@ -254,18 +258,18 @@ FORWARDS = objection(
 
 
 def routes(survey: CephSurvey, reach: Reach) -> Objections:
-    """The nodes that are left must still reach each other's OSDs."""
+    """Object if the remaining nodes reach each other's OSDs only through a victim, or their routes are unknown."""
     if not reach.nodes or reach.quorum.intended:
         return
-    found = survey.ceph_routes
-    unread = found.unread
+    ceph_routes = survey.ceph_routes
+    unread = ceph_routes.unread
     if reach.ceph.degraded:  # the victim of an active fault may still be listed as a member
         unread -= reach.nodes
     if unread:
         yield ROUTES_UNKNOWN(nodes=sorted(unread))
-    for pair in found.cut_by(reach.nodes):
+    for pair in ceph_routes.cut_by(reach.nodes):
         hints = []
         for node in pair:
-            if nics := found.without_carrier.get(node):
+            if nics := ceph_routes.without_carrier.get(node):
                 hints.append(f"{node} has no carrier on {', '.join(nics)}")
         yield FORWARDS(only(reach.nodes), "; ".join(hints), nodes=sorted(reach.nodes), **pair._asdict())

@@ -92,7 +92,7 @@ class GuestSurvey(FaultSurvey):
         return failover(replace(cluster.state, replicas=lambda sid: self.replicas.get(sid, ())), loss)
 
     def without_failover(self) -> set[str]:
-        """Return the guests for which HA may find no node if only their own fails."""
+        """Return the HA guests for which the rules may leave no other node if their own node fails."""
         cluster = self.cluster_state
         return {
             sid
@@ -108,18 +108,19 @@ class GuestSurvey(FaultSurvey):
         The jobs only say what they did. A target may have lost its snapshot since, and a guest may have returned from
         it.
         """
-        falling = self.reach.nodes.union(*self.reach.sides)
-        numbers = {GuestId.of(sid).vmid: sid for sid, guest in self.guests.items() if guest.node in falling}
-        if not numbers or not self.proxmox:
+        lost_nodes = self.reach.nodes.union(*self.reach.sides)
+        sid_by_vmid = {GuestId.of(sid).vmid: sid for sid, guest in self.guests.items() if guest.node in lost_nodes}
+        if not sid_by_vmid or not self.proxmox:
             return {}
-        replicated = numbers.keys() & {job.vmid for job in self.site.replication.jobs(self.deadline()).values()}
+        replicated = sid_by_vmid.keys() & {job.vmid for job in self.site.replication.jobs(self.deadline()).values()}
         if not replicated:
             return {}
         snapshots = self.ask_each(
             self.members(), lambda node: {snapshot.vmid for snapshot in replication.snapshots(node, self.deadline())}
         )
         return {
-            numbers[vmid]: frozenset(node for node, vmids in snapshots.items() if vmid in vmids) for vmid in replicated
+            sid_by_vmid[vmid]: frozenset(node for node, vmids in snapshots.items() if vmid in vmids)
+            for vmid in replicated
         }
 
 
@@ -181,28 +182,32 @@ CANNOT_START = objection(
 
 
 def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
-    """Each HA guest must start elsewhere. The consent can only accept one that waits for its node: any other would end
-    in state ``error``, or take the memory of others."""
+    """Object for each HA guest of the victims that couldn't start on another node, or of which we can't tell.
+
+    The consent (``stay_down``) can accept only a guest that waits for its own node. Any other would end in state
+    ``error``, or take the memory of others.
+    """
     outcomes = survey.outcomes(reach)
-    untold = survey.ha_rules.untold() if outcomes and not reach.guests.moved_by_operator else {}
-    waiting = {sid for sid, one in outcomes.items() if one.fate == "no-node"}
-    for sid, one in sorted(outcomes.items()):
-        if sid in untold and one.fate != "not-recovered":
-            yield RULE_UNKNOWN(sid, untold[sid])
-        elif sid in waiting and (one.home not in reach.nodes or _waits_for_guests(survey, reach)):
-            yield RULED_OUT(why=f"{one.home} can't be emptied, because HA's rules leave {sid} no other node")
-        elif sid in waiting and sid not in survey.stay_down:
-            accepting = sorted(survey.stay_down | waiting | survey.without_failover())
-            yield NO_NODE(sid, node=one.home, stay_down=accepting)
-        elif unsafe := sorted({*one.options} - survey.safe.get(sid, {*one.options})):
+    unknown_rules = survey.ha_rules.untold() if outcomes and not reach.guests.moved_by_operator else {}
+    without_node = {sid for sid, outcome in outcomes.items() if outcome.fate == "no-node"}
+    for sid, outcome in sorted(outcomes.items()):
+        if sid in unknown_rules and outcome.fate != "not-recovered":
+            yield RULE_UNKNOWN(sid, unknown_rules[sid])
+        elif sid in without_node and (outcome.home not in reach.nodes or _shutdown_waits_for_guests(survey, reach)):
+            yield RULED_OUT(why=f"{outcome.home} can't be emptied, because HA's rules leave {sid} no other node")
+        elif sid in without_node and sid not in survey.stay_down:
+            suggested = sorted(survey.stay_down | without_node | survey.without_failover())
+            yield NO_NODE(sid, node=outcome.home, stay_down=suggested)
+        elif unsafe := sorted({*outcome.options} - survey.safe.get(sid, {*outcome.options})):
             yield RULED_OUT(why=f"{sid} is only built for one failure, and may not work on {', '.join(unsafe)}")
-        elif one.fate == "no-memory":
-            yield NO_MEMORY(sid, one.why, node=one.home)
-        elif one.fate == "cannot-start" and sid not in survey.checked and not _bare(survey, one):
-            yield CANNOT_START(sid, one.why, node=one.home)
+        elif outcome.fate == "no-memory":
+            yield NO_MEMORY(sid, outcome.why, node=outcome.home)
+        # the gate judges the inventory's guests, and the rule ``replicas`` those without a replica
+        elif outcome.fate == "cannot-start" and sid not in survey.checked and not _lacking_replica(survey, outcome):
+            yield CANNOT_START(sid, outcome.why, node=outcome.home)
 
 
-def _waits_for_guests(survey: GuestSurvey, reach: Reach) -> bool:
+def _shutdown_waits_for_guests(survey: GuestSurvey, reach: Reach) -> bool:
     """Return whether the fault is a shutdown that never ends while the node has an HA guest.
 
     Source: pve-ha-manager 5.2, LRM.pm, shutdown_request and work.
@@ -212,12 +217,12 @@ def _waits_for_guests(survey: GuestSurvey, reach: Reach) -> bool:
 
 
 def left_down(survey: GuestSurvey, reach: Reach) -> frozenset[str]:
-    """Return the guests that stay down with the consent's leave, so that nobody waits for them."""
+    """Return the guests that no other node may take, and that the consent lets stay down. Nobody waits for them."""
     if reach.act.undone_by or not survey.stay_down:
         return frozenset()
     sides = [replace(reach, nodes=nodes) for nodes in reach.sides] or [reach]
     return survey.stay_down & {
-        sid for one in sides for sid, its in survey.outcomes(one).items() if its.fate == "no-node"
+        sid for side in sides for sid, outcome in survey.outcomes(side).items() if outcome.fate == "no-node"
     }
 
 
@@ -230,12 +235,16 @@ NO_REPLICA = objection(
 
 def replicas(survey: GuestSurvey, reach: Reach) -> Objections:
     """A guest whose configuration is on a node without its disks can only be moved away by an operator."""
-    for sid, one in sorted(survey.outcomes(reach).items()):
-        if one.fate == "cannot-start" and (bare := _bare(survey, one)) and sid not in survey.ha_rules.untold():
-            yield NO_REPLICA(sid, node=one.home, targets=bare)
+    for sid, outcome in sorted(survey.outcomes(reach).items()):
+        if (
+            outcome.fate == "cannot-start"
+            and (targets := _lacking_replica(survey, outcome))
+            and sid not in survey.ha_rules.untold()
+        ):
+            yield NO_REPLICA(sid, node=outcome.home, targets=targets)
 
 
-def _bare(survey: GuestSurvey, outcome: GuestOutcome) -> list[str]:
+def _lacking_replica(survey: GuestSurvey, outcome: GuestOutcome) -> list[str]:
     """Return the nodes without a replica on which HA may start a replicated guest."""
     return [node for node in outcome.options if node not in survey.replicas.get(outcome.sid, outcome.options)]
 

@@ -143,20 +143,23 @@ def stale_lock(guest: GuestRow, tasks: Sequence[RunningTask]) -> Finding | None:
     number = GuestId.of(guest.sid).number
     for task in tasks:
         # a backup of several guests names none, and a clone only its original
-        of_several = not task.id and task_type(task.type).busy
-        clones = guest.lock in ("clone", "create") and task.type.endswith("clone")
-        if task.id == number or of_several or clones:
+        may_cover_it = not task.id and task_type(task.type).busy
+        may_be_cloning = guest.lock in ("clone", "create") and task.type.endswith("clone")
+        if task.id == number or may_cover_it or may_be_cloning:
             return None
     tool = "qm" if GuestId.of(guest.sid).is_vm else "pct"
     return STALE_LOCK(guest.sid, lock=guest.lock, tool=tool, number=number, node=guest.node)
 
 
 def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
-    """Work that is under way refuses every fault. A lock without a task endangers only its own guest."""
+    """Object to running tasks, locked guests, and services that HA is still working on.
+
+    A lock without a task counts only if the fault touches that guest or its node.
+    """
     tasks = filter(survey.terms.waits_for, survey.tasks)
     yield from (TASK(task.node, task=f"{task.type} {task.id}".strip()) for task in tasks)
     for sid, guest in survey.locked.items():
-        if survey.terms.finishing not in ("", guest.node):
+        if survey.terms.finishing not in ("", guest.node):  # an updated node's reboot doesn't wait for other nodes
             continue
         stale = stale_lock(guest, survey.tasks)
         if stale is None:
@@ -194,6 +197,7 @@ CLOCKS_APART = objection(
 
 
 def clocks(survey: ManagerSurvey, reach: Reach) -> Objections:
+    """Object if two clocks, of the nodes or this machine, certainly differ too much, or if one is unknown."""
     unsure = [
         *map(CLOCK_UNKNOWN, sorted(survey.online - survey.clocks.keys())),
         *(CLOCK_VAGUE(node, error=clock.error) for node, clock in survey.clocks.items() if clock.error > CLOCKS),
@@ -201,11 +205,12 @@ def clocks(survey: ManagerSurvey, reach: Reach) -> Objections:
     if unsure:
         yield from unsure
         return
+    # the least and the greatest possible offset of each clock from ours
     bounds = {"this machine": (0.0, 0.0)} | {
         node: (clock.offset - clock.error, clock.offset + clock.error) for node, clock in survey.clocks.items()
     }
-    first = min(bounds, key=lambda name: bounds[name][1])
-    last = max(bounds, key=lambda name: bounds[name][0])
-    apart = bounds[last][0] - bounds[first][1]  # without the errors of both readings
+    slowest = min(bounds, key=lambda name: bounds[name][1])
+    fastest = max(bounds, key=lambda name: bounds[name][0])
+    apart = bounds[fastest][0] - bounds[slowest][1]  # without the errors of both readings
     if apart > CLOCKS:
-        yield CLOCKS_APART(ahead=last, behind=first, seconds=round(apart, 1), limit=CLOCKS)
+        yield CLOCKS_APART(ahead=fastest, behind=slowest, seconds=round(apart, 1), limit=CLOCKS)

@@ -54,14 +54,14 @@ class OwnSurvey(FaultSurvey):
 
     @cached_property
     def controller_guest(self) -> str | None:
-        """The guest of this cluster in which we run."""
+        """The guest of this cluster in which this process runs; None if it runs elsewhere."""
         if not self.proxmox:
             return None
         # guests of a node that is lost already were compared before it was
-        reached = {sid: guest for sid, guest in self.guests.items() if guest.node in self.online}
-        identities = self.site.cluster.guest_identities(self.deadline, reached)
-        own = own_marks()
-        return next((sid for mark, sid in sorted(identities.items()) if mark in own), None)
+        on_members = {sid: guest for sid, guest in self.guests.items() if guest.node in self.online}
+        identities = self.site.cluster.guest_identities(self.deadline, on_members)
+        our_marks = own_marks()
+        return next((sid for mark, sid in sorted(identities.items()) if mark in our_marks), None)
 
     @cached_property
     def api_answered(self) -> frozenset[str]:
@@ -81,14 +81,15 @@ class OwnSurvey(FaultSurvey):
     @cached_property
     def addresses(self) -> Mapping[str, frozenset[str]]:
         """Node → its own addresses, without loopback, which every machine has."""
-        own, ways = self.readings(ADDRESSES), self.readings(WAY)
-        every = {
-            node.name: own.get(node.name, frozenset()) | ({ways[node.name].at} if node.name in ways else set())
+        listed, connections = self.readings(ADDRESSES), self.readings(WAY)
+        with_loopback = {
+            node.name: listed.get(node.name, frozenset())
+            | ({connections[node.name].at} if node.name in connections else set())
             for node in self.members()
         }
         return {
             node: frozenset(address for address in addresses if not ip_address(address).is_loopback)
-            for node, addresses in every.items()
+            for node, addresses in with_loopback.items()
         }
 
     @cached_property
@@ -97,6 +98,7 @@ class OwnSurvey(FaultSurvey):
         return self.site.cluster.privileges_on((path for path, _ in needs(self.guests, self.reach)), self.guests)
 
     def _api_outside(self, lost: frozenset[str]) -> frozenset[str]:
+        """Return the first node outside ``lost`` whose own API responds, as a set; empty if none does."""
         for endpoint in self.site.cluster.endpoints:
             if endpoint in lost:
                 continue
@@ -126,6 +128,7 @@ BLIND = objection(
 
 
 def sight(survey: OwnSurvey, reach: Reach) -> Objections:
+    """Object unless we reach a surviving node by the API, and one by SSH."""
     if not survey.online - reach.nodes:
         return  # all nodes are lost: that is for the votes to judge, and the BMCs still answer
     for protocol, answered in (("API", survey.api_answered), ("SSH", survey.ssh_answered)):
@@ -150,7 +153,7 @@ ROUTE_LOST = objection(
 
 
 def way(survey: OwnSurvey, reach: Reach) -> Objections:
-    """A node may be our jump host, or this very machine. Then the other nodes see us come from its address."""
+    """Object if a survivor sees our SSH come from a victim's address. That victim is our jump host, or this machine."""
     for node in sorted((survey.ssh_answered & survey.online) - reach.nodes):
         if (address := survey.seen_from.get(node)) is None:
             yield ROUTE_UNKNOWN(node)
@@ -193,9 +196,9 @@ def _missing(held: Mapping[str, Mapping[str, bool]], needed: frozenset[tuple[str
     """Return each privilege that is lacking, with its paths. Of several with ``|`` between them one is enough."""
     missing: dict[str, list[str]] = {}
     for path, privilege in sorted(needed):
-        below = [held.get(path, {}).get(name) for name in privilege.split("|")]
+        propagation = [held.get(path, {}).get(name) for name in privilege.split("|")]  # None: not held at all
         # on /vms it must also hold on the paths below: a guest that the API hides from us could fall unnoticed
-        if all(holds is None or (path == "/vms" and not holds) for holds in below):
+        if all(propagates is None or (path == "/vms" and not propagates) for propagates in propagation):
             missing.setdefault(privilege, []).append(path)
     return dict(sorted(missing.items()))
 

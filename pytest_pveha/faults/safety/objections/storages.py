@@ -57,21 +57,22 @@ class StorageSurvey(FaultSurvey):
 
     @cached_property
     def unasked_storages(self) -> Mapping[str, str]:
-        """The storages on the nodes that guests use and that have no command, each with what shows where it is."""
+        """The used storages that live on the nodes and have no health command, each with the evidence for its place."""
         site = self.site
         if not self.proxmox:
             return {}
         defined = site.storages.defined(self.deadline())
-        unasked = [storage for name, storage in defined.items() if name not in site.storage_health]
+        without_command = [storage for name, storage in defined.items() if name not in site.storage_health]
         addresses = self.readings(ADDRESSES)
         hosts = set(site.nodes.names).union(*addresses.values())
-        on_nodes = storages_on_nodes(unasked, site.nodes.named(addresses), hosts)
+        on_nodes = storages_on_nodes(without_command, site.nodes.named(addresses), hosts)
         if not on_nodes:
             return {}
         used = self._used_storages()
-        return {name: sign for name, sign in on_nodes.items() if name in used}
+        return {name: evidence for name, evidence in on_nodes.items() if name in used}
 
     def _used_storages(self) -> set[str]:
+        """Return the storages with a disk of a running guest. CD images don't count."""
         homes = {
             sid: row.node for sid, row in self.guests.items() if row.status != "stopped" and row.node in self.online
         }

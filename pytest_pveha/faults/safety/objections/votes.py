@@ -104,18 +104,19 @@ TOO_FEW = objection(
 
 
 def enough(survey: VoteSurvey, reach: Reach) -> Objections:
-    if reach.quorum.intended or _undescribed_device(survey):
+    """Object unless the cluster is quorate now, and keeps enough votes without the victims."""
+    if reach.quorum.intended or _undescribed_device(survey):  # ``override`` objects to such a device
         return
     if not survey.counted:
         yield VOTES_UNKNOWN(command="pvecm status" if survey.proxmox else "corosync-quorumtool -s")
         return
     present, needed, expected = _present(survey), _needed(survey), _expected(survey)
-    device = survey.device_votes if reach.quorum.device and survey.qdevice_connected else 0
-    left = present - device - sum(survey.votes.get(node, 0) for node in reach.nodes & survey.online)
+    lost_device_votes = survey.device_votes if reach.quorum.device and survey.qdevice_connected else 0
+    left = present - lost_device_votes - sum(survey.votes.get(node, 0) for node in reach.nodes & survey.online)
     if not survey.quorate:
         yield NOT_QUORATE(present=present, expected=expected)
-    elif reach.quorum.device and present - device < needed:
-        yield DEVICE_NEEDED(left=present - device, needed=needed)
+    elif reach.quorum.device and present - lost_device_votes < needed:
+        yield DEVICE_NEEDED(left=present - lost_device_votes, needed=needed)
     elif left < needed:
         figures = f"{left} of {expected} votes would be left, and quorum takes {needed}"
         yield TOO_FEW(only(reach.nodes), figures, nodes=sorted(reach.nodes), left=left, needed=needed)
@@ -181,6 +182,7 @@ CONFIG_DIFFERS = objection(
 
 
 def config(survey: VoteSurvey, reach: Reach) -> Objections:
+    """Object to each member whose corosync.conf differs from the cluster's, or can't be read."""
     if survey.shared_config is None:
         yield SHARED_UNKNOWN()
         return
@@ -199,14 +201,15 @@ SLOW_MEMBERSHIP = objection(
 
 
 def membership_time(survey: VoteSurvey, reach: Reach) -> Objections:
+    """Object if corosync would need so long for a new membership that the survivors' watchdogs could fire."""
     if not reach.costs_membership:
         return
     ring = corosync.Ring.of(survey.totem)
-    waits = QDEVICE_WAIT if survey.device_votes and not survey.qdevice_connected else 0.0
-    needed = ring.token + ring.consensus + MEMBERSHIP_EXTRA + waits
+    device_wait = QDEVICE_WAIT if survey.device_votes and not survey.qdevice_connected else 0.0
+    needed = ring.token + ring.consensus + MEMBERSHIP_EXTRA + device_wait
     if needed < MEMBERSHIP_LIMIT:
         return
-    qdevice = f" + {waits:g} s for the quorum device, which isn't connected" if waits else ""
+    qdevice = f" + {device_wait:g} s for the quorum device, which isn't connected" if device_wait else ""
     figures = f"token {ring.token:g} s + consensus {ring.consensus:g} s + {MEMBERSHIP_EXTRA:g} s{qdevice}"
     setting = "totem.token_coefficient" if ring.agreement is None else "totem.token or totem.consensus"
     yield SLOW_MEMBERSHIP("", figures, seconds=round(needed, 1), limit=MEMBERSHIP_LIMIT, setting=setting)
@@ -220,7 +223,7 @@ CUT_TOO_LONG = objection(
 
 
 def brief(survey: VoteSurvey, reach: Reach) -> Objections:
-    """A cut that is to reset no node must end before the first watchdog expires, even if only the nodes undo it."""
+    """Object to a short cut if a watchdog could fire before the nodes have undone it and rejoined."""
     ring = corosync.Ring.of(survey.totem)
     if reach.act.undone_by and not ring.harmless(reach.act.undone_by):
         figures = (

@@ -11,7 +11,7 @@ def only(names: frozenset[str]) -> str:
 
 
 def target(reach: Reach) -> str:
-    """Name what the fault would hit."""
+    """Name what the fault would hit: its nodes and OSDs or, if it takes no node, all the smaller things."""
     osds = [f"osd.{osd}" for osd in sorted(reach.ceph.osds)]
     if nodes := sorted(reach.nodes):
         return ", ".join([*nodes, *osds])
