@@ -116,7 +116,7 @@ class Alerted:
 
     @property
     def answer(self) -> tuple[str, str]:
-        """The verdict on ``QUESTION``, and its reason."""
+        """The verdict on whether each failure raised an alert in time, and its reason. The worst fault counts."""
         needed = [result for result in self.faults if result.verdict != "not applicable"]
         if not needed:
             return "not proven", "no fault of this run needed an alert"
@@ -165,6 +165,7 @@ class _AlertsOfFault:
         self._within = within
         self._effect_low, self._effect_high = effect
         self._begin = self._effect_low if fault.before is None else fault.before
+        # the earliest moment at which the fault may have been over
         self._end = max(self._effect_high, min(self._possible_ends(facts)))
         allowed = round(within * SECOND)
         self._due = self._effect_high + allowed
@@ -177,7 +178,7 @@ class _AlertsOfFault:
         """From when on an alert belongs to something else."""
 
     def _possible_ends(self, facts: RunFacts) -> Iterator[int]:
-        """Yield moments after which the fault may have been over. A node that has reset itself is back unasked."""
+        """Yield each moment at which the fault may have ended: by our heal, an undo timer, or the site itself."""
         fault = self._fault
         yield self._begin if fault.heal_at is None else fault.heal_at
         if self._target.lasts is not None:
@@ -187,32 +188,41 @@ class _AlertsOfFault:
         test = facts.tests.get(fault.test or "") or facts.events.get(fault.test or "")
         if test is None:
             return
+        # a node that has reset itself rejoins without our heal
         for node in fault.down:
             for seen in test.told(f"membership/{node}"):
                 if (seen.old, seen.new) == ("offline", "online") and seen.high > self._begin:
                     yield seen.low
 
     def result(self) -> AlertResult:
-        """Judge the first new alert that certainly is about the fault's target."""
+        """Return whether an alert came in time. The first new alert counts that certainly is about the target."""
         new = [alert for alert in self._monitoring.alerts.values() if self._is_new(alert)]
-        first = next((alert for alert in new if self._is_about_target(alert) and not self._doubt(alert)), None)
-        after, came, was_in_time = None, "", False
-        if first is not None:
-            earliest, latest = after = self._seconds_after_fault(first)
-            came = f"alert after {length((earliest + latest) / 2)}"
+        first_alert = next((alert for alert in new if self._is_about_target(alert) and not self._doubt(alert)), None)
+        seconds_after, when_in_words, was_in_time = None, "", False
+        if first_alert is not None:
+            earliest, latest = seconds_after = self._seconds_after_fault(first_alert)
+            when_in_words = f"alert after {length((earliest + latest) / 2)}"
             was_in_time = latest <= self._within
 
-        result = AlertResult(self._fault.test or "", self._fault.proves, self._subject, "accepted", came, first, after)
+        result = AlertResult(
+            self._fault.test or "",
+            self._fault.proves,
+            self._subject,
+            "accepted",
+            when_in_words,
+            first_alert,
+            seconds_after,
+        )
         if not self._target.needed:
-            words = f"{came}, none needed" if came else "needs no alert"
+            words = f"{when_in_words}, none needed" if when_in_words else "needs no alert"
             return replace(result, verdict="not applicable", result=words)
         if was_in_time:
             return result
-        words, finding = self._why_not_in_time(new, first, came)
+        words, finding = self._why_not_in_time(new, first_alert, when_in_words)
         return replace(result, result=words, finding=finding)
 
     def _why_not_in_time(self, new: Sequence[AlertLine], first: AlertLine | None, came: str) -> tuple[str, Finding]:
-        """Return why no alert is known to have come in time: in a few words, and as a finding.
+        """Return why no alert came in time, in a few words and as a finding. Each doubt outranks a failure.
 
         Args:
             first: the first of the ``new`` alerts that counts; ``came`` says in words when it appeared.
@@ -271,14 +281,14 @@ class _AlertsOfFault:
         return None if may_mean_node or may_be_by_neighbour else False
 
     def _other_topic(self, alert: AlertLine) -> str:
-        """Return what else the alert seems to be about, even if it names the target's node; empty if nothing."""
+        """Return what the alert seems to be about instead of the fault, such as "another storage"; else empty."""
         target, named = self._target, set(alert.subjects)
         if UPKEEP in alert.topics and not target.alerts:
             return "space, load or chores"
         if target.topic != "storage" or not named.isdisjoint(target.subjects):
             return ""
-        names_part_of_node = named.intersection(target.nodes) and named.difference(target.nodes)
-        return "another storage" if ONE_STORAGE in alert.topics or names_part_of_node else ""
+        names_node_and_more = named.intersection(target.nodes) and named.difference(target.nodes)
+        return "another storage" if ONE_STORAGE in alert.topics or names_node_and_more else ""
 
     def _doubts(self, alerts: Sequence[AlertLine]) -> list[str]:
         """Return a sentence for each of the alerts that may be about the target, but may not count."""
@@ -291,7 +301,7 @@ class _AlertsOfFault:
         return doubts
 
     def _doubt(self, alert: AlertLine) -> str:
-        """Return why a new alert may not count; empty if it does."""
+        """Return why a new alert may not be the one for this fault; empty if it certainly is."""
         if topic := self._other_topic(alert):
             return f"seems to be about {topic}"
         if not self._is_about_target(alert):

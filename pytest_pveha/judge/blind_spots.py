@@ -50,7 +50,10 @@ class BlindSpots:
     seen: Mapping[str, Sequence[Seen]]
 
     def corrected(self, without_network: Sequence[tuple[int, int]]) -> dict[str, list[Samples]]:
-        """Return each probe's streaks. Those of guests and services are unknown where we couldn't ask."""
+        """Return each probe's streaks, with "bad" changed to "unknown" where we couldn't ask a guest or service.
+
+        That is while the test machine had no network, and while a probe that needs the guest's node couldn't reach it.
+        """
         offline = []
         for begin, end in without_network:
             reconnected = end + RECONNECTS if end - begin >= RECONNECTS else end
@@ -103,16 +106,16 @@ class BlindSpots:
         return kind in _DIRECT and (run.answer == "good" or run.saw == "ECONNREFUSED")
 
     def _fell_silent_without_cause(self, node: str, begin: int, end: int) -> bool:
-        """Return whether the node fell silent in that time, though no fault took it down and it didn't reboot."""
-        was_there = missed_a_question = False
+        """Return whether the node answered until ``begin`` and then fell silent, without a fault or a reboot."""
+        answered_before = missed_a_question = False
         for streak in self.runs[f"node:{node}"]:
             if streak.last_end < begin - RECONNECTS or streak.first >= end:
                 continue
             if self._came_from_the_site(streak):
-                was_there = was_there or streak.first <= begin
+                answered_before = answered_before or streak.first <= begin
             elif streak.last > begin:
                 missed_a_question = True
-        return was_there and missed_a_question and not self._had_cause_for_silence(node, begin, end)
+        return answered_before and missed_a_question and not self._had_cause_for_silence(node, begin, end)
 
     def _had_cause_for_silence(self, node: str, begin: int, end: int) -> bool:
         """Return whether the node rebooted in that time, or a fault was aimed at it."""
@@ -136,30 +139,36 @@ class BlindSpots:
             if start.new != "running":
                 continue
             node = node_in(start.what)
+            # "gone" before means that a new process began, on any node
             later_starts = [seen.high for seen in changes if seen.old == "gone" and seen.high > start.high]
-            ended = min([self._ended_by(start, node), *later_starts])
-            for begin, end in self._out_of_reach(node, ended):
-                since, until = max(begin, start.low), min(end, ended)
+            process_ended = min([self._ended_by(start, node), *later_starts])
+            for begin, end in self._out_of_reach(node, process_ended):
+                since, until = max(begin, start.low), min(end, process_ended)
                 if since < until:
                     yield since, until
 
     def _out_of_reach(self, node: str, ran_until: int) -> Iterator[tuple[int, int]]:
-        """Yield the times in which a fault hid the node's API, or the cluster missed the node while it still ran."""
+        """Yield the times in which we couldn't ask through the node, although it still ran.
+
+        Either a fault hid its API, or the cluster lost the node before ``ran_until`` while the node still answered us.
+        """
         for fault in self.faults:
             if node in fault.down and _hides_agents(fault):
                 yield _in_force(fault)
 
         membership = self.seen.get(f"membership/{node}", ())
-        for left in membership:
-            if left.new != "offline" or left.high >= ran_until:
+        for departure in membership:
+            if departure.new != "offline" or departure.high >= ran_until:
                 continue
-            still_answered = any(streak.first <= left.high <= streak.last for streak in self._of_node(node, "good"))
+            still_answered = any(
+                streak.first <= departure.high <= streak.last for streak in self._of_node(node, "good")
+            )
             if still_answered:
-                returns = [seen.high for seen in membership if seen.new == "online" and seen.high > left.high]
-                yield left.low, min(returns, default=NEVER)
+                returns = [seen.high for seen in membership if seen.new == "online" and seen.high > departure.high]
+                yield departure.low, min(returns, default=NEVER)
 
     def _ended_by(self, start: Seen, node: str) -> int:
-        """Return by when that process had ended, or its node had died; ``NEVER`` if it may still run."""
+        """Return by when the process seen in ``start`` had ended, or its node had died; ``NEVER`` if it may run on."""
         end = next((seen for seen in self.seen[start.what] if seen.new == "gone" and seen.high >= start.high), None)
         if end is None:
             readings = [streak.last for streak in self.runs.get(f"processes:{node}", ()) if streak.answer == "good"]
@@ -170,6 +179,7 @@ class BlindSpots:
             died_with_node = any(boot.low <= ended and lived_until <= boot.high for boot in boots)
             if not died_with_node:
                 return ended
+        # a process that is missed only after its node's boot, or never, ended when that node fell silent
         node_silences = [streak.first_end for streak in self._of_node(node, "bad") if streak.first_end >= lived_until]
         return min([ended, *node_silences])
 

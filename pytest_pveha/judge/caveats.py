@@ -31,7 +31,10 @@ _OF_CONTENT: Final = frozenset({"same-content", "copy-command-failed"})
 
 
 def content_checked(test: TestFacts) -> bool:
-    """Return whether the test restored guests, and checked the data of each. A copy's checks precede its time."""
+    """Return whether the test restored at least one guest, and checked the data of each restored copy.
+
+    The claims come in order: first a copy's checks, then its ``restore_time``.
+    """
     has_restored = is_checked = False
     for claim in test.claims:
         if not _OF_CONTENT.isdisjoint(strings(claim.params.get("audits"))):
@@ -50,14 +53,14 @@ def content_checks(test: TestFacts) -> tuple[str, ...]:
 
 
 def caveat(test: Mapping[str, Any]) -> str:
-    """Return the caveat of a test in a verdict.json of any version; empty if it has none, or isn't accepted."""
+    """Return what an accepted test of verdict.json didn't prove, in sentences; empty if nothing, or if not accepted."""
     if test["verdict"] != "accepted":
         return ""
     if test["id"] == COME_BACK and test["findings"]:
         return NO_HA if test["findings"][0]["code"] == NOTHING_UNDER_HA.name else MAYBE_LATE
     if _claims(test, "restore_time") and not test.get("content_checked"):
         return NO_CONTENT
-    moves = _claims(test, "stopped_by_policy", "not_moved")
+    moves = _claims(test, "stopped_by_policy", "not_moved")  # these count guests that didn't migrate
     maybe_stopped = [claim for claim in moves if claim["high"] != 0]
     if maybe_stopped:
         return STOPPED if any(claim["low"] for claim in maybe_stopped) else NO_MIGRATION

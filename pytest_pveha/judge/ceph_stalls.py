@@ -42,7 +42,7 @@ class WriteStall:
 
 
 def ceph_stalls(facts: RunFacts) -> list[dict[str, Any]]:
-    """Return the rows of verdict.json, in the order of time. They decide no verdict."""
+    """Return a row of verdict.json for each time that writes to Ceph waited, in order. They decide no verdict."""
     stalls = []
     for name, test in broken_tests(facts).items():
         has_ceph = any(guest.stall is not None for guest in test.scene.guests.values())  # no other site sets that
@@ -70,7 +70,7 @@ def _stalls_of(test: TestFacts, test_guests: frozenset[str]) -> list[WriteStall]
 
 
 def _measured(test: TestFacts) -> list[WriteStall]:
-    """Return the canaries' stalls. Of those at the same time, the longest counts."""
+    """Return the stalls of the canaries that no fault hit. Of several at the same time, only the longest is kept."""
     stalls: list[WriteStall] = []
     for sid in scene.canaries_on_ceph(test):
         own_trouble = _own_trouble(test, sid)
@@ -84,9 +84,9 @@ def _measured(test: TestFacts) -> list[WriteStall]:
 
 
 def _gaps(test: TestFacts, sid: str) -> Iterator[WriteStall]:
-    """Yield the canary's gaps of a second or more, and one that wasn't over at its last reading."""
+    """Yield the canary's gaps of a second or more between two writes, and one still open at its last reading."""
     for life in lives_of(test, sid):
-        if not life.seen:
+        if not life.seen:  # without its uptime, this boot's times can't be related to our clock
             continue
         for reading in life.readings:
             for start, stop in reading.long:  # by the guest's clock, which counts in steps
@@ -120,7 +120,7 @@ def _unmeasured(test: TestFacts) -> Iterator[WriteStall]:
 
 
 def _wrote_during(test: TestFacts, sid: str, fault: FaultRecord) -> bool:
-    """Return whether the canary was read before and after the fault, and had no trouble of its own meanwhile."""
+    """Return whether one boot of the canary was read before and after the fault, and nothing hit it meanwhile."""
     begin, end = _in_force(fault)
     if touches((begin, end), _own_trouble(test, sid)):
         return False
@@ -132,14 +132,18 @@ def _wrote_during(test: TestFacts, sid: str, fault: FaultRecord) -> bool:
 
 
 def _until_noticed(test: TestFacts, fault: FaultRecord) -> WriteStall:
-    """Return how long writes surely waited: a write needs all of its OSDs until Ceph calls the lost ones down."""
+    """Return the stall that a loss of OSDs surely caused: from the fault until Ceph noticed the loss.
+
+    A write needs all of its OSDs until Ceph calls the lost ones down. If that time is unknown, the length is 0.
+    """
     begin, end = _in_force(fault)
     unknown = WriteStall(begin, 0, None, "nothing")
+    # a power cut or crash, or a cut of Ceph's network
     silences_osds_at_once = fault.ends_feeding or fault.proves == _CUT
     if not silences_osds_at_once or fault.bounds is None:
         return unknown
     _, lost_by = fault.bounds
-    for spell in spells_of(test, "ceph/hurt", "yes", NEVER):
+    for spell in spells_of(test, "ceph/hurt", "yes", NEVER):  # Ceph reports OSDs down or groups inactive
         unnoticed_until, _ = spell.begin
         if lost_by < unnoticed_until < end:
             return replace(unknown, low=unnoticed_until - lost_by, observed="ceph")
@@ -156,8 +160,8 @@ def _on_inactive_groups(test: TestFacts, of_all_guests: list[WriteStall]) -> Ite
         begin, end = spell.possibly
         if end <= first_fault:
             continue
-        leading = [stall.begin for stall in of_all_guests if touches(stall.span, [(begin - _STATUS_LAG, end)])]
-        begin = max(first_fault, min([begin, *leading]))
+        earlier_begins = [stall.begin for stall in of_all_guests if touches(stall.span, [(begin - _STATUS_LAG, end)])]
+        begin = max(first_fault, min([begin, *earlier_begins]))
         yield WriteStall(begin, 0, None if end == NEVER else end - begin, "groups")
 
 

@@ -22,6 +22,7 @@ UNMEASURED: Final = define(
 
 
 def _is_unmeasured(test: TestFacts) -> bool:
+    """Return whether the test is about Ceph and claims write stalls, but of no guest with a disk on Ceph."""
     writers = scene.claimed(test, "write_stall")
     is_about_ceph = bool(scene.claimed(test, "unserved"))
     on_ceph = [sid for sid in writers if sid != EVERYBODY and test.scene.canary(sid).ceph is not False]

@@ -194,10 +194,10 @@ def results(tests: Iterable[Mapping[str, Any]]) -> tuple[ClassicOutcome, ...]:
 
 
 def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
-    """Return the six results of one verdict.json, from the tests that a record would count.
+    """Return the results of the six classic tests in one verdict.json.
 
-    A test that didn't run on one node is no result, and takes nothing from its pass on another. The coverage map, if
-    there is one, tells which faults the run injected.
+    A pass doesn't count if the coverage map shows that the test's fault was never injected. A test that didn't run on
+    one node takes nothing from its result on another.
     """
     cells = (verdict.get("coverage") or {}).get("cells") or ()
     injected = {cell["fault"] for cell in cells if cell["here"]}
@@ -220,6 +220,7 @@ def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutc
     own = _named(classic.tests, tests)
     main = _main_tests(classic, own)
     related = [test for test in _named(classic.related, tests) if test not in own and _was_judged(test)]
+    # the forecast for the production guests is about a power cut too
     if classic.id == "power-cut":
         related += [test for test in tests if test["id"] == verdicts.COME_BACK]
     if not main:
@@ -239,7 +240,7 @@ def _about_its_fault(test: Mapping[str, Any]) -> str:
 
 
 def _main_tests(classic: Classic, own: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """Return those of its own tests that count. An alternative that couldn't run takes nothing from one that did."""
+    """Return the tests that show the classic test. If one of its alternatives ran, the others are left out."""
     judged = [test for test in own if _was_judged(test)]
     paths_that_ran = [path for path in classic.tests if _named([path], judged)]
     candidates = _named(paths_that_ran or classic.tests, own)
@@ -250,6 +251,7 @@ def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> ClassicOutc
     """Return the result of a classic test of which no test counts: waived, not applicable, or else not tested."""
     if waived := [test for test in own if test["verdict"] == "waived"]:
         return ClassicOutcome(classic, "waived", note=waived[0]["reason"])
+    # the run lists each of its alternatives
     if all(_named([path], own) for path in classic.tests if path != _WITHOUT_DEVICE):
         return ClassicOutcome(classic, NOT_APPLICABLE, note=own[0]["reason"])
     return ClassicOutcome(classic, NOT_TESTED)

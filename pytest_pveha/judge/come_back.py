@@ -67,13 +67,16 @@ class GuestRecovery:
     def latest(self) -> float:
         """The longest expected recovery: the lost node is CRM master. A boot that was never measured adds nothing."""
         failovers = [ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]]
-        for lost, timed in self.failovers.items():
-            failovers.append(timed.high if lost == RecoveryTimes.MASTER else timed.high + _ELECTION)
+        for role, timed in self.failovers.items():
+            failovers.append(timed.high if role == RecoveryTimes.MASTER else timed.high + _ELECTION)
         return max(failovers) + self.guest.waits + (self.boot.high if self.boot else 0.0)
 
     @property
     def in_time(self) -> InTime:
-        """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no"."""
+        """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no".
+
+        "agent" means that its agent would respond in time, but nobody saw the end of its boot.
+        """
         rto = self.guest.rto
         if rto is None or not self.guest.restarts:
             return "unknown"
@@ -92,6 +95,7 @@ class GuestRecovery:
             return "not applicable"
         if self.in_time == "no" or FAILED in self.shown.values():
             return "rejected"
+        # ``why`` is a reason why it may not restart
         if self.in_time == "maybe" or self.guest.why or not self.guest.restarts:
             return "warning"
         if self.in_time == "unknown":
@@ -99,6 +103,7 @@ class GuestRecovery:
         return IN_PART if self.in_time == "agent" or UNSEEN in self.shown.values() else "accepted"
 
     def findings(self) -> Iterator[Finding]:
+        """Yield a failure if the guest would surely miss its RTO, and a warning if it may."""
         if self.in_time == "no":
             yield WOULD_MISS_RTO(self.sid, rto=self.guest.rto, least=round(self._surely, 1))
         elif self.in_time == "maybe":
@@ -136,9 +141,10 @@ class GuestRecovery:
 
 
 def _doubts(facts: RunFacts, tests: Sequence[TestVerdict], guests: Collection[str]) -> dict[str, str]:
-    """Return for each guest a failure that concerns it: its own, its restored copy's, or any failover's.
+    """Return guest → the headline of a failure in this run that casts doubt on the guest's recovery.
 
-    Of a test's failures the first counts, because causes come first.
+    That is its own failure, its restored copy's, or that of any failover. Of a test's failures the first counts,
+    because causes come first.
     """
     doubts: dict[str, str] = {}
     for update in facts.updated_nodes.values():
@@ -164,6 +170,7 @@ class ComeBack:
     """The answers of one run. A journal without the line ``outlook`` has none."""
 
     def __init__(self, facts: RunFacts, tests: Sequence[TestVerdict]) -> None:
+        """Combine the times that this run and earlier ones measured into an answer for each production guest."""
         self._tests = tuple(tests)
         self._answers: list[GuestRecovery] = []
         if facts.outlook is None:

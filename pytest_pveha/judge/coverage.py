@@ -101,22 +101,22 @@ class CoveringTest(Protocol):
 
 
 def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> Coverage:
-    """Return the map as it is after this run."""
+    """Return the coverage map after this run: each cell with its newest proof, and with this run's worst verdict."""
     history = facts.history or HistoryLine()
     wanted = _wanted(history, facts)
     all_proofs = [*earlier_proofs(facts), *proofs(tests, facts)]
     unlisted = {proof.cell for proof in all_proofs if not _is_listed(proof.cell, wanted)}
     tried = [(cell, test.verdict) for cell, test in _tried(tests, facts) if test.verdict in WORST_FIRST]
 
-    squares = []
+    cells = []
     for cell in sorted(wanted | unlisted):
         fitting_proofs = [proof for proof in all_proofs if _fits(proof.cell, cell)]
         newest = max(fitting_proofs, key=lambda proof: proof.at, default=None)
         age = None if newest is None else _age(newest.at, facts.finished or "")
         verdicts = [verdict for tried_cell, verdict in tried if _fits(tried_cell, cell)]
-        squares.append(CoverageCell(cell, newest, age, worst(verdicts) if verdicts else None))
+        cells.append(CoverageCell(cell, newest, age, worst(verdicts) if verdicts else None))
     uncounted = [(row.run, row.reason) for row in history.earlier.uncounted]
-    return Coverage(tuple(squares), tuple(uncounted))
+    return Coverage(tuple(cells), tuple(uncounted))
 
 
 def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:
@@ -128,7 +128,7 @@ def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:
 
 
 def _tried(tests: Sequence[CoveringTest], facts: RunFacts) -> list[tuple[Cell, CoveringTest]]:
-    """Return the cells of the injected faults, and of the clean reboots that were seen during an update."""
+    """Return each test with each cell that it tried: by an injected fault, or by a clean reboot during an update."""
     tried = []
     for test in tests:
         record = facts.tests.get(test.id)
@@ -157,12 +157,12 @@ def plain_role(role: str) -> str:
 
 
 def _wanted(history: HistoryLine, facts: RunFacts) -> set[Cell]:
-    """Return the cells that can be proven: those that the run named, and those for everything else on the site."""
+    """Return the cells that can be proven: for the subjects that the run named, and for each node or HA guest found."""
     site = facts.found or {}
-    present = {"nodes": mapping(site.get("nodes")), "guests": mapping(site.get("services"))}
+    found_on_site = {"nodes": mapping(site.get("nodes")), "guests": mapping(site.get("services"))}
     cells = set()
     for row in history.wanted:
-        for subject in {*row.subjects, *present.get(row.of, ())}:
+        for subject in {*row.subjects, *found_on_site.get(row.of, ())}:
             cells.add(Cell(row.fault, row.role, subject))
     # a cell for any role is redundant beside one for a particular role
     redundant = {Cell(cell.fault, "", cell.subject) for cell in cells if cell.role}

@@ -44,21 +44,24 @@ def lines_that_count(lines: Sequence[Line]) -> Sequence[Line]:
     crash = of_the_run[-1]
     unchecked_tests = RunClose.from_json(lines[-1].data).unchecked or ()
 
-    counting = _without_unfinished_passes(of_the_run, unchecked_tests)
+    kept_lines = _without_unfinished_passes(of_the_run, unchecked_tests)
     for line in filter(is_by_healer, lines):
         at_the_crash = replace(line, mono=crash.mono, utc=crash.utc, test=None)
         if line.kind in _RESULTS_OF_A_HEAL:
-            counting.append(at_the_crash)
+            kept_lines.append(at_the_crash)
         elif line.kind == AuditLine.KIND:
-            counting += _as_return(at_the_crash)
-    return counting
+            kept_lines += _as_return(at_the_crash)
+    return kept_lines
 
 
-def _without_unfinished_passes(own: Sequence[Line], unchecked: Collection[str]) -> list[Line]:
-    """Leave out the good end of each unchecked test, and what a trial had passed before it was cut off."""
-    finished = {line.test for line, _ in of_kind(own, TestClose)}
+def _without_unfinished_passes(lines: Sequence[Line], unchecked: Collection[str]) -> list[Line]:
+    """Drop the lines that would let unfinished work pass.
+
+    Those are the good end of each ``unchecked`` test, and the passed results of a trial that the crash cut off.
+    """
+    finished = {line.test for line, _ in of_kind(lines, TestClose)}
     kept = []
-    for line in own:
+    for line in lines:
         if line.kind == TestClose.KIND and line.test in unchecked and not TestClose.from_json(line.data).error:
             continue
         if line.kind == Trial.KIND and line.test not in finished and Trial.from_json(line.data).outcome == Trial.PASSED:
@@ -68,7 +71,10 @@ def _without_unfinished_passes(own: Sequence[Line], unchecked: Collection[str]) 
 
 
 def _as_return(audit: Line) -> list[Line]:
-    """Return the audit as a step of its own, so that harm on the heal's way home counts against that return."""
+    """Turn a heal's audit with findings into the lines of a step ``return[NODE]``; none without findings.
+
+    So harm to guests that the heal moved home counts against that step.
+    """
     findings = AuditLine.from_json(audit.data).findings
     if not findings:
         return []

@@ -81,7 +81,7 @@ def death_if_seen(test: TestFacts, node: str, *, by_api: bool = True) -> Death |
 
 
 def _silences(test: TestFacts, node: str) -> list[_Silence]:
-    """Return when the node fell silent at all its addresses, as far as somebody asked there while it still answered."""
+    """Return each time in which the node, after it had answered, fell silent at all its addresses."""
     silences = []
     answering = changes(test, f"answering/{node}")
     for seen, following in zip_longest(answering, answering[1:]):
@@ -93,16 +93,16 @@ def _silences(test: TestFacts, node: str) -> list[_Silence]:
 
 def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
     """Return each time in which the probe of a node's API got only bad answers."""
-    has_patience = test.watch(probe).patience_ms is not None  # older journals keep the verdict that they had
+    is_new_journal = test.watch(probe).patience_ms is not None  # older journals keep the verdict that they had
     silences = []
-    before: Samples | None = None
+    previous_streak: Samples | None = None
     for answer, group in groupby(known(test.sampled(probe)), key=lambda streak: streak.answer):
         streaks = list(group)
         first, last = streaks[0], streaks[-1]
         if answer == "bad":
-            low = begin if before is None else before.last
-            high = away_by(before, first) if has_patience else first.first_end
+            low = begin if previous_streak is None else previous_streak.last
+            high = away_by(previous_streak, first) if is_new_journal else first.first_end
             gap = first.first - low
             silences.append(_Silence(low, high, last.last_end, unasked=gap if gap > test.limit(probe) else 0))
-        before = last
+        previous_streak = last
     return silences

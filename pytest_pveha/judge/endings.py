@@ -106,6 +106,7 @@ def was_cut_short(test: TestFacts) -> bool:
         error = close.error or ""
         if close.outcome in ("skipped", "interrupted") or error in _NOT_RUN:
             return True
+        # such as a refusal before the fault
         if _BY_ERROR.get(error, ERROR)().verdict == "not proven" and not _broke_something(test):
             return True
     return False

@@ -53,7 +53,7 @@ MARKED_OUT: Final = define(
 
 
 def explained(test: TestFacts, finding: Finding) -> Finding:
-    """Name ``resets_node`` in a finding about a node or guest that a shell fault was declared to leave running."""
+    """Return the finding; reworded if a site's shell fault with ``resets_node=False`` took that node or guest down."""
     if finding.code == "other-node-lost":
         node, what = finding.subject, "dropped out of the cluster"
     elif finding.code == "bystander-down":
@@ -73,7 +73,7 @@ def explained(test: TestFacts, finding: Finding) -> Finding:
 
 
 def of_long_absence(test: TestFacts) -> list[Finding]:
-    """Return a warning if a node was without power, or booting, for longer than Ceph waits for its OSDs."""
+    """Return a warning if Ceph marked OSDs out while a node was without power, or still booting."""
     if not test.faults or not all(fault.means for fault in test.faults):  # another fault may mark OSDs out on purpose
         return []
     fault = test.faults[0]
@@ -92,7 +92,7 @@ def _has_fallen(count: Seen) -> bool:
 
 
 def of_heal(fault: FaultRecord) -> list[Finding]:
-    """Return the finding that the fault wasn't seen to be undone."""
+    """Return a finding if an injected fault wasn't healed, or nobody saw that it was; else nothing."""
     name = fault.fault or "a fault"
     if fault.outcome == "not_injected":
         return []
@@ -102,7 +102,7 @@ def of_heal(fault: FaultRecord) -> list[Finding]:
 
 
 def of_dead_men(test: TestFacts) -> list[Finding]:
-    """Return a finding for each time that nodes may have undone a fault too early."""
+    """Return a finding for each time that the nodes' undo timers may have undone a fault too early."""
     findings = []
     for fault in test.faults:
         for fired in fault.fired:
@@ -112,17 +112,18 @@ def of_dead_men(test: TestFacts) -> list[Finding]:
 
 
 def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -> bool:
-    """Return whether the node surely acted after its fault was undone and while no other fault was in force.
+    """Return whether an undo timer did no harm: it surely fired after our own undo, and during no other fault.
 
-    It may go on for a while, and could then undo a later fault too.
+    Its undo may go on for ``_SELF_HEAL_TIME``, and could then undo a later fault too.
     """
     if fired.low is None or fired.high is None or fired.low > fired.high or fault.healed_at is None:
         return False
     undone_at = fault.healed_at
     others = [other for other in test.faults if other is not fault and other.was_injected]
+    # our "on" undoes a power cut at once, though the heal is seen only after the boot
     if fault.means in SWITCHED_POWER and fault.heal_at is not None:
         undone_at = fault.heal_at
-        # to an outer fault, a further "on" does no more than ours has done
+        # to a fault that was in force then, the timer's "on" does no more than ours has done
         others = [other for other in others if other.before is None or other.before > undone_at]
     if fired.low <= undone_at:
         return False
@@ -136,7 +137,7 @@ def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -
 
 
 def of_effect(test: TestFacts, fault: FaultRecord) -> list[Finding]:
-    """Return the finding that the fault wasn't seen to take effect."""
+    """Return a finding unless the fault was planned, injected, and seen to take effect at a known time."""
     name = fault.fault or "a fault"
     if "fault.plan" not in fault.kinds:
         return [NO_PLAN(fault=name)]

@@ -47,7 +47,7 @@ class GuestCheck:
 
     @property
     def _results(self) -> dict[str, Result]:
-        """Each observation, in the words for a miss → whether the forecast contains it."""
+        """For the node, the start and the response: the sentence to print on a miss → whether the forecast held."""
         results: dict[str, Result] = {}
         if self.node:
             expected = " or ".join(self.nodes) or "no node"
@@ -142,7 +142,7 @@ class _Loss:
         self._valid_until, self._why_invalid = min(self._upsets(), default=(1 << 63, ""))
 
     def _upsets(self) -> Iterable[tuple[int, str]]:
-        """Yield the moments from which on the cluster is no longer the one of the forecast.
+        """Yield each moment, with a reason, from which on the forecast no longer applies.
 
         A node that is back may keep or take guests, or delay the expiry of a lock.
         """
@@ -160,15 +160,15 @@ class _Loss:
         return [seen for seen in self._test.told(what) if seen.high >= self._begin]
 
     def check(self, sid: str, forecast: ForecastGuest) -> GuestCheck:
-        """Return the guest's forecast beside what was seen. Without a recovery, only a start that is overdue counts."""
+        """Return the guest's forecast beside what was seen. Without a recovery, only an overdue start is a miss."""
         expected = GuestCheck(sid, tuple(forecast.nodes), forecast.starts, forecast.responds)
         changes = self._since(f"service/{sid}")
-        placed = next((seen for seen in changes if Placement.of(seen.new).node not in ("", *self._lost)), None)
-        if placed is not None and placed.high <= self._valid_until:
-            node = Placement.of(placed.new).node
+        new_placement = next((seen for seen in changes if Placement.of(seen.new).node not in ("", *self._lost)), None)
+        if new_placement is not None and new_placement.high <= self._valid_until:
+            node = Placement.of(new_placement.new).node
             return replace(expected, node=node, started=self._started(sid), responded=self._responded(sid))
 
-        waited_until = self._still_on_lost_node(placed)
+        waited_until = self._still_on_lost_node(new_placement)
         if waited_until is not None and changes:
             overdue = replace(expected, started=self._seconds(min(waited_until, self._valid_until), None))
             if overdue.misses:
@@ -176,7 +176,10 @@ class _Loss:
         return replace(expected, why_unchecked=self._why_invalid or "HA wasn't seen to recover it")
 
     def _still_on_lost_node(self, placed: Seen | None) -> int | None:
-        """Return the last moment at which HA surely hadn't given the guest another node; None if that is unknown."""
+        """Return the last moment at which HA surely hadn't given the guest another node; None if that is unknown.
+
+        ``placed`` is the change in which HA did so; None if there was none.
+        """
         if placed is not None:
             return None if placed.old is None else placed.low
         # the run heals the fault right after it has watched HA in vain

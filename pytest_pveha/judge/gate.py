@@ -102,7 +102,7 @@ def judge_end(facts: RunFacts, earlier: Sequence[TestVerdict], levels: Levels) -
         findings = levels.of([*findings, *facts.left.findings])
 
     verdicts = {test.verdict for test in earlier if test.verdict not in UNCOUNTED}
-    if "dirty" not in verdicts:
+    if "dirty" not in verdicts:  # otherwise a test has already reported that
         findings += [DIRTY(message=message) for message in facts.unhealed]
     if verdicts == {"accepted"} and not any(finding.counts for finding in findings):
         findings += _against_acceptance(facts, findings)
@@ -112,9 +112,10 @@ def judge_end(facts: RunFacts, earlier: Sequence[TestVerdict], levels: Levels) -
 
 
 def _against_acceptance(facts: RunFacts, warnings: Sequence[Finding]) -> list[Finding]:
-    """Return why a run with faults can't be accepted: its last look is missing, or found an unreported difference.
+    """Return a finding if a finished run with faults didn't compare the site at its end, or found it changed.
 
-    Earlier versions recorded such differences without a finding.
+    A difference that one of the ``warnings`` names doesn't count. Earlier versions recorded differences without a
+    finding.
     """
     has_finished = facts.close is not None and facts.close.exit_reason == "finished"
     if not has_finished or not facts.faults or facts.changes or facts.opened.scope == WATCH:

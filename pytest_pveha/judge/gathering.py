@@ -67,7 +67,7 @@ def gather(lines: Sequence[Line]) -> RunFacts:
         facts.last = lines[-1]
     _add_changes(facts, lines)
     faults_by_name: dict[str, FaultRecord] = {}
-    moves: dict[str, tuple[str, str]] = {}
+    moves: dict[str, tuple[str, str]] = {}  # id of an open move → its guest, and that guest's own node
     for line in lines:
         model = KINDS.get(line.kind)
         if model is None:
@@ -112,7 +112,7 @@ def _track_move(moves: dict[str, tuple[str, str]], change: kinds.ChangeLine) -> 
 
 
 def _share_events(facts: RunFacts) -> None:
-    """Move the events from the tests to ``facts.events``, and give every test the records of its event.
+    """Move the events from ``facts.tests`` to ``facts.events``, and give every test the records of its event.
 
     An event is one fault and its recovery, which several tests judge. The journal records it like a test.
     """

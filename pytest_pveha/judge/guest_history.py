@@ -1,4 +1,7 @@
-"""What happened to a guest during a test, and what of that was asked for. ``judge.rules`` judges it."""
+"""What happened to a guest during a test, and what of that was asked for. ``judge.rules`` judges it.
+
+``test.told(NAME)`` returns the observed changes of a value, each between ``low`` and ``high`` (mono ns).
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ def ends(test: TestFacts, sid: str) -> list[Seen]:
 
 
 def unseen_ends(test: TestFacts, sid: str) -> list[Seen]:
-    """Return the ends that a node's journal tells of, though no process of the guest was seen there at that time."""
+    """Return the ends of the guest's processes that only a node's journal shows: we never saw them run there."""
     unseen = []
     for end in test.told(seen_name("ended", sid)):
         stays = spells_of(test, seen_name("runs", sid, node_of(end)), "running", NEVER)
@@ -72,7 +75,10 @@ def places(test: TestFacts, sid: str, until: int) -> set[str]:
 
 
 def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Span]:
-    """Return when HA may have been moving the guest: in these states, or between two looks at its places."""
+    """Return the spans in which HA may have been moving the guest.
+
+    Either its service was in one of these ``states``, or two readings in a row showed it started on different nodes.
+    """
     spans: list[Span] = []
     moving_since: int | None = None
     for seen in changes(test, f"service/{sid}"):
@@ -103,7 +109,7 @@ def _end_of_move(test: TestFacts, sid: str, begin: int, arrival: Seen) -> int:
 
 
 def failback_spans(test: TestFacts, sid: str) -> list[Span]:
-    """Return the moves after HA recovered the guest from a fenced node."""
+    """Return the spans of the guest's moves that began after HA had recovered it from a fenced node."""
     recovered = NEVER
     for seen in test.told(f"service/{sid}"):
         if Placement.of(seen.old).state in ("fence", "recovery"):
@@ -112,21 +118,21 @@ def failback_spans(test: TestFacts, sid: str) -> list[Span]:
 
 
 def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
-    """Yield each node that ran the VM during a live migration between two other nodes, with those two.
+    """Yield each third node that ran the VM during a live migration, with the migration's two nodes.
 
     Several migrations in a row yield nothing, because HA doesn't show the target of one that failed.
     """
     for move in live_migrations(test, sid):
         begin, end = move
-        parties = _nodes_during(test, sid, move)
+        source_and_target = _nodes_during(test, sid, move)
         migrations = [task for task in tasks(test, sid, ChangeKind.MOVED) if touches(task, [(begin - SOON, end)])]
-        if len(parties) != 2 or len(migrations) > 1:
+        if len(source_and_target) != 2 or len(migrations) > 1:
             continue
         process_starts = [seen for seen in test.told(seen_name("runs", sid)) if seen.old == "gone"]
         signs_of_life = [*process_starts, *unseen_ends(test, sid)]
         nodes = {node_of(seen) for seen in signs_of_life if touches(seen.span, [move])}
-        for node in sorted(nodes - parties):
-            yield node, parties
+        for node in sorted(nodes - source_and_target):
+            yield node, source_and_target
 
 
 def _nodes_during(test: TestFacts, sid: str, span: Span) -> set[str]:
@@ -149,9 +155,9 @@ def departures(test: TestFacts, sid: str) -> int:
 
 
 def causes(test: TestFacts, sid: str, what: ChangeKind) -> list[tuple[ChangeAuthor, PveTask]]:
-    """Return the test's tasks that may have done that to the guest, or to any if ``sid`` is empty, and whose they are.
+    """Return author and task for each of the test's tasks that may have done ``what`` to the guest.
 
-    A guest that the scene doesn't know may be under HA.
+    An empty ``sid`` means any guest. A guest that we didn't record before the fault may be under HA.
     """
     change = Change(what, sid, managed=sid not in test.scene.guests or test.scene.guest(sid).ha)
     traces = ChangeClues([PveTask(task.type, task.id, task.node, task.begin, task.end) for task in test.tasks or ()])
@@ -212,7 +218,7 @@ def asked_for(test: TestFacts, sid: str) -> list[Span]:
 
 
 def live_migrations(test: TestFacts, sid: str) -> list[Span]:
-    """Return when HA was surely live-migrating the VM, and not for a colleague."""
+    """Return the spans in which HA surely live-migrated the VM, without those that a colleague asked for."""
     if not GuestId.of(sid).is_vm:
         return []
     by_people = [*requested_moves(test, sid), *held_up_by_others(test, sid)]
@@ -225,7 +231,7 @@ def live_migrations(test: TestFacts, sid: str) -> list[Span]:
 
 
 def reboots(test: TestFacts, sid: str) -> int:
-    """Return how often the guest surely rebooted from inside, and so by its own people's doing."""
+    """Return how often the guest surely rebooted from inside. For a container, that needs the cluster's tasks."""
     if GuestId.of(sid).is_vm:
         return len(test.told(f"reboots/{sid}"))
     if test.tasks is None:
@@ -236,19 +242,19 @@ def reboots(test: TestFacts, sid: str) -> int:
 
 
 def silences(test: TestFacts, probe: str) -> list[ValuePeriod]:
-    """Return the probe's outages. Good answers for less than ten seconds end none.
+    """Return the probe's outages. Two count as one if it responded for less than ten seconds between them.
 
     The first bound is 0 if the first answer was bad already, and the last one is ``NEVER`` if no good answer came.
     """
-    spells: list[ValuePeriod] = []
+    merged: list[ValuePeriod] = []
     for outage in outages_of(test, probe):
-        spell = outage.period
-        if spells:
-            _, back_since = spells[-1].surely
+        period = outage.period
+        if merged:
+            _, back_since = merged[-1].surely
             if outage.start_high - back_since < LASTING:
-                spell = ValuePeriod(spells.pop().begin, spell.end)
-        spells.append(spell)
-    return spells
+                period = ValuePeriod(merged.pop().begin, period.end)
+        merged.append(period)
+    return merged
 
 
 def surely_down(test: TestFacts, probe: str, silence: ValuePeriod) -> int:
@@ -257,9 +263,10 @@ def surely_down(test: TestFacts, probe: str, silence: ValuePeriod) -> int:
 
 
 def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
-    """Yield, for each probe that times the guest, its outages since the first fault that nobody asked for.
+    """Yield a list for each of the guest's ``timing_probes``: its outages since the first fault that nobody asked for.
 
-    An outage counts by itself if it lasted five seconds without a break, or ten seconds in all.
+    An outage counts by itself if it lasted five seconds without a break, or ten seconds in all. Briefer ones count
+    only if they recur.
     """
     for probe in timing_probes(test, sid):
         kind = _kind_in_words(test, probe)
@@ -303,9 +310,10 @@ def _unexplained_silences(test: TestFacts, sid: str, probe: str) -> list[ValuePe
 
 
 def _repeated_brief_outages(test: TestFacts, probe: str, brief: Sequence[Span]) -> list[Interruption]:
-    """Return what the ``brief`` silences amount to: nothing, unless they have three outages or ten seconds in all.
+    """Return interruptions for the ``brief`` silences if they have three outages, or ten seconds in all; else none.
 
-    Then the first silence is one interruption, and all later ones together are a second.
+    The first silence becomes one interruption, and all later ones a second, because a fault or a reboot may explain
+    one.
     """
     counted = [outage for outage in outages_of(test, probe) if outage.low >= SECOND and touches(outage.surely, brief)]
     total = sum(outage.low for outage in counted)

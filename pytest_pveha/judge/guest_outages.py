@@ -1,6 +1,9 @@
 """Every outage of every guest in a run, with and without HA, whether or not a claim is about it. It decides no verdict.
 
 Method: docs/explanation/method.md, "Downtime of each guest".
+
+A *stay* is the time for which one process of a guest ran on a node. A *spell* is a time in which a value lasted. Both
+have bounds for their begin and their end (mono ns).
 """
 
 from __future__ import annotations
@@ -54,7 +57,10 @@ class Downtime:
 
 
 def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
-    """Return the rows of verdict.json, in the order of time. An event's outages are listed once, under its id."""
+    """Return a row of verdict.json for each outage of a production guest, in the order of time.
+
+    If several tests share one fault (an event), its outages are listed once, under the event's id.
+    """
     rows = []
     for name, test in broken_tests(facts).items():
         for sid in scene.running(test).keys() - production.own(facts):
@@ -86,7 +92,10 @@ def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:
 
 
 def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage: Downtime) -> Downtime:
-    """Return the whole outage of a guest that was shut down to empty its node. It lasts beyond that step."""
+    """Extend an outage that outlasted the emptying of a node, until the guest ran again in a later test or step.
+
+    A guest that the run has left down counts as down until the run's last line.
+    """
     _, ended_by = outage.spell.end
     if ended_by < NEVER:
         return outage
@@ -106,7 +115,7 @@ def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage:
 
 
 def _with_shutdown(test: TestFacts, sid: str, begin: Span) -> Span:
-    """Return the bounds of an outage's begin. A guest may stop responding long before its shutdown ends."""
+    """Widen the bounds of an outage's begin to the start of the guest's shutdown, during which it may be silent."""
     earliest, latest = begin
     for task in test.tasks or ():
         is_its_stop = task.id == GuestId.of(sid).number and ChangeKind.STOPPED in task_type(task.type).does
@@ -126,7 +135,7 @@ def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None
 
 
 def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
-    """Yield the outages that the guest's probes saw, and then the gaps between its processes that they didn't see."""
+    """Yield the outages that the guest's probes saw, and then each gap between its processes that they missed."""
     gaps = list(_without_process(test, sid))
     probed = _confirmed_outages(test, sid, gaps)
     yield from probed
@@ -137,16 +146,21 @@ def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
         its_migrations = [task for task in migrations if has_restarted and touches(gap.end, [task])]
         if any(touches(outage.spell.possibly, [gap.possibly, *its_migrations]) for outage in probed):
             continue
-        if its_migrations:
+        if its_migrations:  # the pause of a live migration, too short for the probes
             yield Downtime(gap, 0, _longest_unseen(test, sid, its_migrations[0]), "migration")
         else:
             yield Downtime(gap, max(0, gap.shortest), max(0, gap.longest) if has_restarted else None, "process")
 
 
 def _confirmed_outages(test: TestFacts, sid: str, gaps: Sequence[ValuePeriod]) -> list[Downtime]:
-    """Return the probes' outages. A single lost probe counts only during a move, or a gap between two processes."""
-    suspect = [gap.possibly for gap in gaps] + history.moves(test, sid)
-    probed = [outage for outage in probed_outages(test, sid) if outage.low or touches(outage.spell.possibly, suspect)]
+    """Return the probes' outages. A single lost probe counts only during a move, or in one of these process ``gaps``.
+
+    If none of them surely lasted, those that the run saw while it moved the guest take their place.
+    """
+    risky_times = [gap.possibly for gap in gaps] + history.moves(test, sid)
+    probed = [
+        outage for outage in probed_outages(test, sid) if outage.low or touches(outage.spell.possibly, risky_times)
+    ]
     if any(outage.low for outage in probed):
         return probed
     return _seen_in_move(test, sid) or probed
@@ -168,23 +182,30 @@ def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
 
 
 def _seen_in_move(test: TestFacts, sid: str) -> list[Downtime]:
-    """Return what only the watch on the guest's move saw: a container's restart, and outages that counted as harm."""
-    codes = {finding.code for finding in test.audit_findings() if finding.subject == sid}
-    if GuestId.of(sid).is_vm and codes.isdisjoint((CRASHED.name, SILENCED.name)):
+    """Return the outages that the run noted while it moved the guest, and checked that it still responds.
+
+    A container restarts in each move, so its outages always count. A VM's count only if an audit found that the move
+    crashed or silenced it.
+    """
+    finding_codes = {finding.code for finding in test.audit_findings() if finding.subject == sid}
+    if GuestId.of(sid).is_vm and finding_codes.isdisjoint((CRASHED.name, SILENCED.name)):
         return []
-    last_look = max((streak.last for streak in test.runs), default=0)
+    last_probed_at = max((streak.last for streak in test.runs), default=0)  # ``runs`` has the answers of all probes
     downtimes = []
-    for spell in spells_of(test, f"responds/{sid}", "no", NEVER):
-        _, began_by = spell.begin
-        if not spell.has_ended:
-            downtimes.append(Downtime(spell, max(0, last_look - began_by), None, "move"))
-        elif spell.shortest > 0:
-            downtimes.append(Downtime(spell, spell.shortest, spell.longest, "move"))
+    for silence in spells_of(test, f"responds/{sid}", "no", NEVER):
+        _, began_by = silence.begin
+        if not silence.has_ended:
+            downtimes.append(Downtime(silence, max(0, last_probed_at - began_by), None, "move"))
+        elif silence.shortest > 0:
+            downtimes.append(Downtime(silence, silence.shortest, silence.longest, "move"))
     return downtimes
 
 
 def _without_process(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
-    """Yield the time between each of the guest's processes and the next one. In a live migration they overlap."""
+    """Yield the time from the end of each of the guest's processes to the start of the next, or to our last probe.
+
+    In a live migration the two overlap, and the period has no length.
+    """
     stays = [stay for _, stay in without_doubles(stays_of(test, sid))]
     for stay, following in zip_longest(stays, stays[1:]):
         if not stay.has_ended:
@@ -221,7 +242,7 @@ def without_doubles(stays: Sequence[tuple[str, ValuePeriod]]) -> list[tuple[str,
 
 
 def _died_with_node(test: TestFacts, node: str, end: Span) -> Span:
-    """Return closer bounds for the end of a process that was only missed after its node's boot."""
+    """Narrow the bounds of a process's ``end`` if its node rebooted then: it had ended when the node fell silent."""
     if not touches(end, [boot.span for boot in test.told(f"boots/{node}")]):
         return end
     low, high = end
@@ -233,7 +254,7 @@ def _died_with_node(test: TestFacts, node: str, end: Span) -> Span:
 
 
 def live_migrations(test: TestFacts, sid: str) -> list[Span]:
-    """Return when a VM's migration started its process on the target. A relocation starts it afterwards."""
+    """Return the spans of the VM's migration tasks, without those that moved it while it was stopped."""
     number = GuestId.of(sid).number
     migrations = [task for task in test.tasks or () if (task.type, task.id) == ("qmigrate", number)]
     tasks = [(task.begin, task.end) for task in migrations if not _follows_a_shutdown(test, sid, task)]
@@ -256,7 +277,7 @@ def _follows_a_shutdown(test: TestFacts, sid: str, migration: TaskRecord) -> boo
 
 
 def _longest_unseen(test: TestFacts, sid: str, span: Span) -> int | None:
-    """Return the longest outage (ns) that the guest's probes can have missed in that time; None if unknown.
+    """Return the longest outage (ns) that can hide between two of the guest's probes in that span; None if unknown.
 
     A paused VM keeps its process, so a probe of the process misses every pause.
     """
@@ -270,7 +291,7 @@ def _longest_unseen(test: TestFacts, sid: str, span: Span) -> int | None:
 
 
 def _cause(test: TestFacts, sid: str, home: str, outage: ValuePeriod) -> str:
-    """Return which of ``CAUSES`` explains the outage, by what went on when it began."""
+    """Return what caused the outage, by what went on when it began: "evacuation", "fault", "healing" or "other"."""
     if test.moves:
         return "evacuation"
     during_fault = touches(outage.begin, _in_force(test))

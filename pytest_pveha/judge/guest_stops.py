@@ -1,6 +1,8 @@
 """How often each guest crashed, restarted cleanly and migrated live in a run. It decides no verdict.
 
 Method: docs/explanation/method.md, "Downtime of each guest".
+
+A *stay* is the time for which one process of a guest ran on a node, with bounds for its begin and end (mono ns).
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ _AGE_ERROR: Final = 2 * SECOND
 
 
 def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
-    """Return the rows of verdict.json: one for each production guest that ran, if the run tried to inject a fault.
+    """Return a row of verdict.json with the stops of each production guest that ran during a fault or a move.
 
     A row isn't ``complete`` if the guest may have stopped more often than it says.
     """
@@ -57,7 +59,7 @@ def _tried(test: TestFacts) -> list[FaultRecord]:
 def _row(
     facts: RunFacts, sid: str, running: Sequence[tuple[TestFacts, set[str]]], harm: Sequence[Finding]
 ) -> dict[str, Any]:
-    """Return the guest's row. Process tables show that a process ended, and the watch on its move that it crashed.
+    """Return the guest's row: how often it crashed, restarted and migrated, and whether these counts are complete.
 
     Args:
         running: each test, with the guests that ran when it began.
@@ -65,7 +67,8 @@ def _row(
     """
     stops, by_others = _count_stops(facts, sid, running)
     codes = Counter(finding.code for finding in harm if finding.subject == sid and finding.level != "unknown")
-    further_crashes = max(0, codes[CRASHED.name] - stops[CRASH])  # they explain as many of the unknown ends
+    # crashes that only the audits of moves saw; each explains one end of unknown cause
+    further_crashes = max(0, codes[CRASHED.name] - stops[CRASH])
     # a later look may show that it crashed, but not how often, nor for how long
     ended_unwatched = facts.left is not None and sid in (facts.left.unwatched_ends or ())
     row = {
@@ -108,7 +111,7 @@ def _running(facts: RunFacts, test: TestFacts) -> list[str]:
 
 
 def _stops(test: TestFacts, sid: str) -> Iterator[tuple[str, Span]]:
-    """Yield how and when each of the guest's processes ended."""
+    """Yield how and when each of the guest's processes ended, and ``UNKNOWN`` for each end that we may have missed."""
     stays = without_doubles(stays_of(test, sid))
     if not stays or history.unseen_ends(test, sid) or _may_have_died_on_arrival(test, sid, stays):
         yield UNKNOWN, (0, NEVER)
@@ -118,7 +121,7 @@ def _stops(test: TestFacts, sid: str) -> Iterator[tuple[str, Span]]:
                 yield UNKNOWN, stay.end
             continue
         next_start = next((later.begin for _, later in stays[index + 1 :]), None)
-        how = _how(test, sid, node, stay, next_start)
+        how = _how_it_ended(test, sid, node, stay, next_start)
         yield how, stay.end
         if how == UNKNOWN and _was_leaving(test, sid, stay):  # it may have arrived, and died before we saw it
             yield UNKNOWN, stay.end
@@ -154,7 +157,7 @@ def _next_loss(test: TestFacts, node: str, since: int) -> int | None:
 
 
 def _watched_to_the_end(test: TestFacts, node: str) -> bool:
-    """Return whether the node's processes were read after all faults were healed, or all guests had moved."""
+    """Return whether the node's processes were still read after the last heal, or at the end of a step with moves."""
     readings = test.sampled(PROCESSES + node)
     if test.moves:
         return bool(readings) and readings[-1].answer == "good"
@@ -162,10 +165,10 @@ def _watched_to_the_end(test: TestFacts, node: str) -> bool:
     return any(streak.answer == "good" and streak.last_end >= healed for streak in readings)
 
 
-def _how(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_start: Span | None) -> str:
+def _how_it_ended(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_start: Span | None) -> str:
     """Return how that process ended: by a crash, a clean restart, a live migration, or in an unknown way.
 
-    A node lists only its last tasks, so HA's states and the faults tell what the tasks don't.
+    Tasks decide first. But a node lists only its last tasks, so the faults and HA's states decide the rest.
     """
     faults = _faults_in_force(test, stay.end)
     if any(fault.proves == "guest-killed" and sid in fault.of for fault in faults):

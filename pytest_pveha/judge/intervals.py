@@ -88,7 +88,10 @@ def changes(test: TestFacts, what: str) -> list[Seen]:
 
 
 def shared(sides: Sequence[Sequence[ValuePeriod]], *, surely: bool) -> int:
-    """Return for how long (ns) both of two sides had a spell at the same time: at least if ``surely``, else at most."""
+    """Return for how long (ns) a period of the first list and one of the second lasted at the same time.
+
+    ``sides`` has these two lists. The result is the lower bound if ``surely``, and otherwise the upper bound.
+    """
     first, second = (_union(spell.surely if surely else spell.possibly for spell in side) for side in sides)
     total = 0
     for (begin, end), (other_begin, other_end) in product(first, second):

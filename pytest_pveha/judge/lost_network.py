@@ -21,7 +21,10 @@ NETWORK_LOST: Final = define(
 
 
 def findings(test: TestFacts) -> list[Finding]:
-    """Return the finding for a test with faults. It names the guests that may still be down."""
+    """Return a finding if the test machine had no network for five seconds or more in a test with faults.
+
+    If the network never came back, the finding names the guests that the fault may have left down.
+    """
     last_look = max((streak.last_end for streak in test.runs), default=0)
     lost = sum(min(end, last_look) - begin for begin, end in test.without_network)
     if lost < NOTICED or not test.injection_times():

@@ -29,16 +29,16 @@ _LEFT_OUT: Final = {
 
 
 def why_left_out(listed: str, row: ListedTest) -> Finding:
-    """Return why a test is in that list of the opening line."""
+    """Return why a test was left out, from its sentence. ``listed`` names its list in the run's opening line."""
     reason = row.reason or ""
     if listed == "waived" and (waiver := _WAIVER.fullmatch(reason)):
         return left_out.WAIVED(**waiver.groupdict())
-    whole_lists = {
+    code_by_list = {
         "waived": left_out.WAIVED,
         "not_applicable": left_out.NOT_APPLICABLE,
         "unprovable": left_out.UNPROVABLE,
     }
-    code = whole_lists.get(listed)
+    code = code_by_list.get(listed)
     if code is None:
         code = next((known for begin, known in _LEFT_OUT.items() if reason.startswith(begin)), left_out.DESELECTED)
     finding = code()

@@ -26,7 +26,7 @@ _NUMBERED: Final = re.compile(r"(.+?)(-trial)?-\d+(-trial)?")
 
 
 def about(plan: FaultPlan) -> AboutFault:
-    """Return what today's plan line would have as ``about``."""
+    """Derive what today's plan line has as ``about``, from an older line's name, type and parameters."""
     match = _NUMBERED.fullmatch(plan.fault)
     name = match[1] if match else plan.fault  # without its number, and without "-trial"
     targets = next((plan.params[key] for key in HITS if plan.params.get(key)), "the site")

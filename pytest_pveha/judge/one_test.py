@@ -146,6 +146,7 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     if test.is_trial:
         return _judge_trial(test, levels)
 
+    # from here on, the test's audits have their answers at the site's levels
     test, audit_findings = _judge_audits(test, levels)
     claims = []
     for claim in test.claims:
@@ -411,7 +412,7 @@ def _discount_early_end(test: TestFacts, findings: list[Finding], audit_findings
 
 
 def _without_moot(findings: Sequence[Finding], claims: Sequence[ClaimVerdict]) -> list[Finding]:
-    """Drop the warnings about unmeasured claims of guests that already have a finding that counts."""
+    """Drop the warning that a claim couldn't be measured if its guest has another finding that counts."""
     failed_subjects = {finding.subject for finding in _counting(findings)}
     moot: list[Finding] = []
     for claim in claims:

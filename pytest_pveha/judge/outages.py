@@ -1,6 +1,9 @@
 """When a probe's subject gave no good answer, with bounds for begin and end.
 
 Method: docs/explanation/method.md, "Outages".
+
+A *streak* (``Samples``, often ``run``) is a series of equal answers of one probe. ``first`` and ``last`` are when its
+first and last question were sent, and ``first_end`` and ``last_end`` when these were answered (mono ns).
 """
 
 from __future__ import annotations
@@ -83,18 +86,18 @@ def outages(runs: Sequence[Samples], limit: int) -> list[Outage]:
         limit: the longest gap (ns) that still counts as watching.
     """
     outages_seen: list[Outage] = []
-    group: list[Samples] = []
-    before: Samples | None = None
-    for run in known(runs):
-        if run.answer == "bad":
-            group.append(run)
+    bad_streaks: list[Samples] = []
+    last_good: Samples | None = None
+    for streak in known(runs):
+        if streak.answer == "bad":
+            bad_streaks.append(streak)
             continue
-        if group:
-            outages_seen.append(_outage(before, group, run, runs, limit))
-            group = []
-        before = run
-    if group:
-        outages_seen.append(_outage(before, group, None, runs, limit))
+        if bad_streaks:
+            outages_seen.append(_outage(last_good, bad_streaks, streak, runs, limit))
+            bad_streaks = []
+        last_good = streak
+    if bad_streaks:
+        outages_seen.append(_outage(last_good, bad_streaks, None, runs, limit))
     return outages_seen
 
 
@@ -117,7 +120,7 @@ def _outage(
         start_high=away_by(before, first),
         end_low=last.last,
         end_high=None if after is None else after.first_end,
-        low=_certain(bad, runs, limit, away_by(before, first)),
+        low=_surely_down_for(bad, runs, limit, away_by(before, first)),
         covered_start=before is not None and kept_asking(runs, before, first, limit),
         covered_end=after is None or kept_asking(runs, last, after, limit),
         noticed=first.first_end,
@@ -131,7 +134,7 @@ def kept_asking(runs: Sequence[Samples], earlier: Samples, later: Samples, limit
 
 
 def unasked(runs: Sequence[Samples]) -> list[Span]:
-    """Return the times (mono ns) in which the probe couldn't ask, each from one answer to the next or to the end."""
+    """Return each span (mono ns) of "unknown" answers: from the last real answer to the next, or to the probe's end."""
     spans: list[Span] = []
     last_answer: int | None = None
     for streak, following in zip_longest(runs, runs[1:]):
@@ -156,18 +159,18 @@ def seen_down(runs: Sequence[Samples], span: Span) -> int:
 
 
 def away_by(before: Samples | None, first: Samples) -> int:
-    """Return by when the subject was away, after the last good streak and the first bad one.
+    """Return by when the subject was surely down, given its last good streak and its first bad one.
 
-    That is the end of the bad answer. If no answer came, it is the moment by which the question had arrived: that takes
-    no longer than the last good question took with its answer.
+    That is when the first bad answer came. If the question only timed out, it is earlier: when the question had reached
+    the subject, which takes no longer than the last good round trip.
     """
     if before is None or first.first_out is None:
         return first.first_end
     return min(first.first_end, first.first_out + before.last_end - before.last)
 
 
-def _certain(bad: Sequence[Samples], runs: Sequence[Samples], limit: int, away_by: int) -> int:
-    """Return how long (ns) the subject was away for certain: the stretches of bad answers without a gap.
+def _surely_down_for(bad: Sequence[Samples], runs: Sequence[Samples], limit: int, away_by: int) -> int:
+    """Return how long (ns) the subject was surely down: the sum of the stretches of bad answers without a gap.
 
     A streak with a gap inside doesn't count at all, since nobody knows where the gap was.
     """
@@ -196,18 +199,16 @@ def _has_gap_inside(run: Samples, limit: int) -> bool:
 
 
 def hidden(runs: Sequence[Samples], limit: int) -> list[tuple[int, int]]:
-    """Return the spans (mono ns) without an answer between good ones that are longer than the limit.
+    """Return the spans (mono ns) in which an outage could hide: gaps longer than ``limit`` between good answers.
 
-    An outage could hide there.
-
-    If the worst gap within a streak is longer than the limit, the whole streak counts, since nobody knows where it was.
+    If such a gap lies within a streak, the whole streak counts, since nobody knows where it was.
     """
     spans = []
-    good = known(runs)
-    for run in good:
+    answers = known(runs)
+    for run in answers:
         if run.answer == "good" and _has_gap_inside(run, limit):
             spans.append((run.first, run.last_end))
-    for left, right in pairwise(good):
+    for left, right in pairwise(answers):
         if left.answer == right.answer == "good" and right.first - left.last_end > limit:
             spans.append((left.last, right.first_end))
     return sorted(spans)
@@ -236,10 +237,10 @@ def only_its_process_returned(test: TestFacts, subject: str) -> bool:
 
 
 def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:
-    """Return the probes that time the guest, each with its streaks: those whose failure its users would notice.
+    """Return the probes that time the guest's outages, each with its streaks.
 
-    Users don't notice a late agent, so it counts only if no port or page of the guest is probed, or if these answered
-    on while the guest was gone.
+    Users don't notice a late agent. So beside a probe of a port or an application, the agent counts only if that probe
+    went on responding while the guest's process was gone.
     """
     probes = test.probes(sid)
     of_services = []
@@ -262,11 +263,11 @@ def downtime_probes(test: TestFacts, probes: Mapping[str, Sequence[Samples]]) ->
     """
     counted = {}
     for name, runs in probes.items():
-        away = outages(runs, test.limit(name))
+        all_outages = outages(runs, test.limit(name))
         if not is_secondary(test, name, probes):
-            counted[name] = away
-        elif long := [outage for outage in away if outage.low >= NOTICED]:
-            counted[name] = long
+            counted[name] = all_outages
+        elif long_outages := [outage for outage in all_outages if outage.low >= NOTICED]:
+            counted[name] = long_outages
     return counted
 
 
@@ -289,7 +290,7 @@ def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequ
 
 
 def readdressed(test: TestFacts, sid: str, outage: tuple[int, int]) -> bool:
-    """Return whether a new address explains the outage (mono ns), except for less than five seconds."""
+    """Return whether a change of the guest's IP address explains all but less than five seconds of the outage."""
     begin, end = outage
     for change in test.told(f"address/{sid}"):
         if not touches(change.span, [outage]):

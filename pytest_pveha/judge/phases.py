@@ -125,7 +125,7 @@ def _services_of(test: TestFacts, victims: Sequence[str], begin: int) -> list[st
 
 
 def _victims(test: TestFacts, fault: FaultRecord, begin: int) -> list[str]:
-    """Return the nodes that the cluster missed, of those that the fault was aimed at; else the fault's own node."""
+    """Return the fault's target nodes that the cluster lost; if it lost none, the node that the fault names."""
     aimed_at = {fault.node or ""}
     for key in AIMED_AT:
         aimed_at.update(strings(fault.params.get(key)))
@@ -151,7 +151,7 @@ def _since(test: TestFacts, what: str, begin: int) -> list[Seen]:
 
 
 def _first(seen: Iterable[Seen], fits: Callable[[Seen], bool]) -> _Moment | None:
-    """Return the first such change. If several sources saw it, return the one with the closest bounds."""
+    """Return when the first change that ``fits`` happened, by the most exact source; None if none fits."""
     changes = sorted((change for change in seen if fits(change)), key=lambda change: (change.high, change.low))
     if not changes:
         return None
@@ -194,13 +194,16 @@ def _placed(seen: Seen, victims: Sequence[str]) -> bool:
 
 
 def _was_left_to_people(test: TestFacts, service: str, begin: int) -> bool:
-    """Return whether HA ignored the service during the fault: the manager's status was read, and didn't list it."""
-    looks = []
+    """Return whether HA ignored the service during the fault, as it does in the state "ignored".
+
+    HA's status doesn't list such a service. So the status was read in a time in which the service wasn't seen.
+    """
+    status_readings = []
     for name in _names(test, "node_status/"):
-        looks += [seen.low for seen in test.told(name) if seen.source == "api"]
+        status_readings += [seen.low for seen in test.told(name) if seen.source == "api"]
     for change in _since(test, service, begin):
         was_unseen_since_before_fault = change.low < begin
-        if was_unseen_since_before_fault and any(change.low < look < change.high for look in looks):
+        if was_unseen_since_before_fault and any(change.low < look < change.high for look in status_readings):
             return True
     return False
 
@@ -232,9 +235,9 @@ def first_start(test: TestFacts, subject: str, begin: int, *victims: str) -> Pro
     ``process_start/SID@NODE`` lines have bounds from the process's own age. ``process/SID@NODE`` lines give a lower
     bound only if the process was seen to be absent before.
     """
-    by_age = _first_on_each_node(test.told(seen_name("process_start", subject)), begin)
+    starts_by_age = _first_on_each_node(test.told(seen_name("process_start", subject)), begin)
     sightings = [seen for seen in test.told(seen_name("process", subject)) if seen.new == "running"]
-    by_node = _first_on_each_node(sightings, begin) | by_age
+    by_node = _first_on_each_node(sightings, begin) | starts_by_age
     starts = [by_node[node] for node in sorted(by_node) if node not in ("", *victims)]
     if not starts:
         return None
@@ -253,7 +256,7 @@ def _first_on_each_node(lines: Iterable[Seen], begin: int) -> dict[str, Seen]:
 
 
 def _application(test: TestFacts) -> _Moment | None:
-    """Return when the last guest that went away gave lasting good answers again; None if one of them never did."""
+    """Return when the last guest that was down responded again for good; None if one of them never did."""
     moments = []
     for subject in sorted({run.subject for run in test.runs if not run.subject.startswith("node:")}):
         try:
@@ -276,7 +279,7 @@ def _back(seen: Sequence[Seen]) -> _Moment | None:
 
 
 def _quorum_whole(test: TestFacts, begin: int) -> _Moment | None:
-    """Return when quorum was regained; if it was never lost, when the test saw every node quorate with all others."""
+    """Return when the cluster regained quorum; if that wasn't seen, when the test saw all nodes quorate together."""
     changes = _since(test, "quorate", begin)
     lost = _first(changes, lambda seen: seen.new != "yes")
     if lost is not None:

@@ -36,10 +36,12 @@ def findings(facts: RunFacts) -> list[Finding]:
     if node := awaited_node(facts.changes):
         return [KEPT_AWAY(node)]
     try:
-        end = datetime.fromisoformat(facts.last.utc).timestamp()
+        run_ended_at = datetime.fromisoformat(facts.last.utc).timestamp()
     except (ValueError, OverflowError):
-        end = 0.0
-    return [LEFT(change.guest, what=change.told(end)).advising(change.by_hand or HEAL) for change in facts.changes]
+        run_ended_at = 0.0
+    return [
+        LEFT(change.guest, what=change.told(run_ended_at)).advising(change.by_hand or HEAL) for change in facts.changes
+    ]
 
 
 def as_json(facts: RunFacts) -> dict[str, Any] | None:

@@ -29,7 +29,7 @@ class RebuildTimeline:
 
 
 def rebuild_timeline(test: TestFacts, zero: int) -> RebuildTimeline | None:
-    """Return the test's rebuild; None if it asked for no load. What wasn't measured is left out."""
+    """Return the chart data of the test's rebuild, in seconds since ``zero`` (mono ns); None without a load."""
     if test.load is None:
         return None
     windows = []

@@ -51,7 +51,10 @@ def of_expectation(row: ExpectLine) -> list[Finding]:
 
 
 def _at_worst(findings: Iterable[Finding], failure_was_seen: bool) -> list[Finding]:
-    """Return the findings with a verdict that fits the line's answer, whatever a damaged line says."""
+    """Return the findings so that none contradicts the line's answer, as those of a damaged line may.
+
+    Each is inconclusive, or rejected if the line says that a failure was seen.
+    """
     expected = "rejected" if failure_was_seen else "inconclusive"
     corrected = []
     for finding in findings:

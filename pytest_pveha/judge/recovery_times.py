@@ -1,6 +1,9 @@
 """The two parts of a recovery that a run measured: the cluster's failover, and each guest's own boot.
 
 Method: docs/explanation/come-back.md.
+
+A *stay* is the time for which one process of a guest ran, with bounds for its begin and end (mono ns). A *copy* is a
+guest that was restored from its backup.
 """
 
 from __future__ import annotations
@@ -31,7 +34,11 @@ _RESTARTS: Final = SUDDEN_LOSSES | {"guest-killed", "guest-moved", "clean-reboot
 
 
 def measured(facts: RunFacts) -> RecoveryTimes:
-    """Return what this run measured. Several measurements of one thing become one range."""
+    """Return the failover times and the guests' boot times that this run measured, each as one range.
+
+    A guest's own restart outranks the boot of its copy, unless only the copy showed the system's start. Test guests are
+    left out.
+    """
     guests = facts.outlook.guests if facts.outlook else {}
     serving = {sid for sid, guest in guests.items() if guest.serves}
     failovers = _timings(facts, _failovers)
@@ -51,7 +58,10 @@ def measured(facts: RunFacts) -> RecoveryTimes:
 
 
 def _timings(facts: RunFacts, measure: Callable[[TestFacts], Iterator[tuple[str, Timed]]]) -> dict[str, list[Timed]]:
-    """Return by subject what ``measure`` finds in the intact tests, each with this run and its guest's settings."""
+    """Run ``measure`` on each intact test, and group its timings by guest or role.
+
+    Each timing gets this run's id and its guest's settings. One that was measured with other hardware is dropped.
+    """
     guests = facts.outlook.guests if facts.outlook else {}
     timings: dict[str, list[Timed]] = {}
     for test in undamaged(facts):
@@ -78,14 +88,16 @@ def undamaged(facts: RunFacts) -> list[TestFacts]:
 
 
 def _newest_boot(old: Timed | None, new: Timed) -> Timed:
-    """Return the new boot, unless the old one showed more. Then the new one can still cast doubt on it.
+    """Merge a guest's boot time from earlier runs with a new one. The new one wins, unless the old one showed more.
 
-    The guest itself shows more than a copy, and the end of a boot shows more than an agent.
+    A restart of the guest shows more than a copy, and the end of a boot more than an agent's response. A new time that
+    shows less can only widen the old range.
     """
     if old is None or changed_settings(old.settings, new.settings):
         return new
     is_copy_after_restart = old.by == Timed.RESTART and new.by != Timed.RESTART
     if not is_copy_after_restart:
+        # the new boot wasn't timed to its end, so the old upper bound stays
         if old.shows_system and not new.ended:
             return replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
         return new
@@ -99,7 +111,7 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     ranges_overlap = new.low <= old.high and old.low <= new.high
     copy_ended_later = new.ended and new.high > old.high
     if ranges_overlap and not copy_ended_later:
-        return replace(old, nodes=both.nodes)
+        return replace(old, nodes=both.nodes)  # the copy confirms the restart's time
     return both
 
 
@@ -126,7 +138,10 @@ def _between(start: Span, end: Span) -> Timed:
 
 
 def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
-    """Yield the time from a single node's sudden loss until HA had started the first of its guests elsewhere."""
+    """Yield the lost node's role, and the time from its sudden loss until the first of its guests started elsewhere.
+
+    Only a test with one fault that cost one node yields anything.
+    """
     faults = [fault for fault in test.faults if not fault.trial]
     if len(faults) != 1 or faults[0].proves not in SUDDEN_LOSSES:
         return
@@ -149,7 +164,7 @@ def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
 
 
 def _boots(test: TestFacts, serving: Collection[str]) -> Iterator[tuple[str, Timed]]:
-    """Yield the boot of each cold start of a guest.
+    """Yield the guest and its boot time for each cold start in the test, unless a fault may have hindered the boot.
 
     Args:
         serving: the guests with a probe of a port or an application. A move watches them by that probe.
@@ -163,16 +178,17 @@ def _boots(test: TestFacts, serving: Collection[str]) -> Iterator[tuple[str, Tim
 
 
 def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> Timed | None:
-    """Return the time from a process's start until the guest responded, or until its system told that it had started.
+    """Return the time from the start of a guest's process to its first response, or to the end of its boot if later.
 
-    A port or an application that responds shows the end of the boot. An agent or a ping doesn't.
+    A port or an application that responds shows the end of the boot. An agent or a ping doesn't, so then the state
+    that the guest's system reported decides. Returns None if no response was seen.
     """
     responded = _first_response(test, sid, stay)
     if responded is None:
         return None
     low, high = responded
-    levels = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
-    has_ended = levels != {"process"} if levels else is_serving
+    observed_layers = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
+    has_ended = observed_layers != {"process"} if observed_layers else is_serving
     states = [state for state in test.told(system_state(sid)) if stay.begin[0] <= state.low < stay.end[0]]
     if states and not has_ended:
         high = max(high, states[-1].high)
@@ -193,13 +209,13 @@ def _boot_probes(test: TestFacts, sid: str) -> list[str]:
 
 
 def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None:
-    """Return when all probes that need a booted guest got an answer from that process; None if that wasn't seen."""
+    """Return when the last of the probes that need a booted guest first got a response; None if one never did."""
     (start_low, start_high), (_, ended_by) = stay.begin, stay.end
     probes = _boot_probes(test, sid)
     if probes:
         silences_by_probe = [guest_history.silences(test, name) for name in probes]
     else:
-        silences_by_probe = [spells_of(test, f"responds/{sid}", "no", NEVER)]
+        silences_by_probe = [spells_of(test, f"responds/{sid}", "no", NEVER)]  # noted while the run moved the guest
 
     responses = []
     for silences in silences_by_probe:
@@ -215,7 +231,7 @@ def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None
 
 
 def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
-    """Yield the time from the start of each restored copy until its system had started, or else its agent responded.
+    """Yield each restored guest, with the time from its copy's start until its system was up or its agent responded.
 
     Services may wait long for the network that a copy lacks. So the lower bound rests on the first response alone.
     """
@@ -237,7 +253,7 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
             unfinished=bool(states) and not has_ended,
             settings=_pairs(fault.params.get("boot_settings")),
         )
-        if fault.params.get("live"):
+        if fault.params.get("live"):  # a live restore boots while its disks are still being copied
             yield sid, replace(boot, by=Timed.LIVE_COPY, low=0.0)
         else:
             yield sid, replace(boot, by=Timed.COPY, low=max(0.0, boot.low - NETWORK_WAIT))

@@ -95,6 +95,7 @@ class Definition:
         return Code(name, headline, self.remedy, self.level, disproves=self.disproves)
 
     def __call__(self, claimed: Callable[P, Measure]) -> Callable[P, Measure]:
+        """Register the function as this measure. Return a wrapper that fills in the measure's name and unit."""
         name = claimed.__name__
         if name in MEASURES:
             raise ValueError(f"two measures have the name {name}")

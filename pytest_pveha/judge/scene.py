@@ -69,7 +69,7 @@ def reach_is_known(test: TestFacts) -> bool:
 
 
 def bystanders(test: TestFacts) -> dict[str, str]:
-    """Return the running guests that no fault was meant to take down and no reset took down, with their nodes."""
+    """Return guest → node for the running guests that neither a fault nor a node's reset was to take down."""
     if not reach_is_known(test):
         return {}
     rebooted = reset(test)

@@ -49,7 +49,10 @@ class ShownOnNodes:
                 self._note_responses(test, sid)
 
     def of(self, sid: str, guest: GuestOutlook) -> dict[str, str]:
-        """Return each need of the guest with its outcome. If HA has a choice of nodes, the worst one counts."""
+        """Return whether the guest's hardware, network and storage were seen to work on its recovery nodes.
+
+        Each is "passed", "failed" or "unknown". If HA has a choice of nodes, the worst one counts.
+        """
         if not (guest.restarts and guest.nodes):
             return {}
         needs = {"hardware": self._hardware, "network": self._network, "storage": self._storage}
@@ -87,7 +90,10 @@ class ShownOnNodes:
         return PASSED if needed and needed <= self._in_use else UNSEEN
 
     def _by_trials(self, what: str, sid: str, node: str, *, by_itself: bool) -> str:
-        """Return the outcome of the trials for that guest and node. ``by_itself``: the guest itself has shown it."""
+        """Return "failed" if a trial of ``what`` failed for the guest on that node, or else "passed" or "unknown".
+
+        It has passed if all these trials did, or if the guest has shown it ``by_itself``.
+        """
         outcomes = set()
         for trial in self._trials:
             is_about_node = trial.node in (node, "")  # a trial without a node couldn't be made anywhere

@@ -36,7 +36,7 @@ _REMEDIES: Final = {
 
 
 def explained(test: TestFacts, finding: Finding) -> Finding:
-    """Return the finding with its slow phase, if it is about a late guest and the journal shows the phase."""
+    """Return the finding about a late guest with a remedy that names the slow phase; any other finding unchanged."""
     if finding.code not in _LATE or finding.verdict != "rejected" or finding.fields.get("op") == "at_least":
         return finding
     try:
@@ -50,7 +50,10 @@ def explained(test: TestFacts, finding: Finding) -> Finding:
 
 
 def only_late(findings: Iterable[Finding]) -> set[str]:
-    """Return the slow phases, if late guests and their services are all that counts against a test; else nothing."""
+    """Return the slow phases if late guests are the only failures among these findings; otherwise an empty set.
+
+    A service's downtime is ignored, because it follows from its late guests.
+    """
     phases = set()
     for finding in findings:
         if finding.counts and finding.code != "service_downtime":
@@ -60,17 +63,17 @@ def only_late(findings: Iterable[Finding]) -> set[str]:
 
 
 def _slowest(test: TestFacts, finding: Finding) -> tuple[str, float]:
-    """Return the phase that is furthest above its usual length, with its seconds.
+    """Return the phase that is furthest above its usual length, and its seconds. ``NONE`` comes with those of fencing.
 
     Raises:
         Inconclusive: the journal doesn't show the phases of the outage that was too long.
     """
     guest = finding.subject
-    _, _, broken = effect_of(test)
+    _, _, fault_at = effect_of(test)
     failover = reassigned(test, guest)
-    started, responded = _start_and_response(test, guest, broken, failover)
+    started, responded = _start_and_response(test, guest, fault_at, failover)
     limit = finding.fields.get("objective") or test.scene.guest(guest).rto
-    outage, boot = (responded - broken) / SECOND, (responded - started) / SECOND
+    outage, boot = (responded - fault_at) / SECOND, (responded - started) / SECOND
     if not isinstance(limit, int | float) or outage <= limit:
         raise Inconclusive("another outage was too long")
     if failover is None:
@@ -78,19 +81,19 @@ def _slowest(test: TestFacts, finding: Finding) -> tuple[str, float]:
             raise Inconclusive("without a failover only the boot is known")
         return BOOT, boot
 
-    took = {FENCING: (failover.by - broken) / SECOND, START: (started - failover.by) / SECOND, BOOT: boot}
+    took = {FENCING: (failover.by - fault_at) / SECOND, START: (started - failover.by) / SECOND, BOOT: boot}
     phase = max(took, key=lambda name: took[name] - _USUAL[name])
     if took[phase] > _USUAL[phase]:
         return phase, took[phase]
     return NONE, took[FENCING]
 
 
-def _start_and_response(test: TestFacts, guest: str, broken: int, failover: Reassignment | None) -> tuple[int, int]:
+def _start_and_response(test: TestFacts, guest: str, fault_at: int, failover: Reassignment | None) -> tuple[int, int]:
     """Return by when the guest had started again, and by when it responded on that node (mono ns)."""
     responded = recovery(test, guest).high
     lost_nodes = [failover.lost_node] if failover else []
     start = first_start(test, guest, begin_of(test), *lost_nodes)
-    if responded is None or start is None or start.low is None or not broken < start.high < responded:
+    if responded is None or start is None or start.low is None or not fault_at < start.high < responded:
         raise Inconclusive("its start or its response wasn't seen")
     for seen in test.told(f"service/{guest}"):
         has_moved = seen.old and Placement.of(seen.old).node != Placement.of(seen.new).node

@@ -59,7 +59,10 @@ def needs_note(test: TestFacts, test_guests: Collection[str]) -> bool:
 
 
 def notes_on_production(test: TestFacts, claims: Collection[ClaimVerdict], test_guests: Collection[str]) -> list[str]:
-    """Return a sentence for each thing that an own test's accepted claims about production guests don't show."""
+    """Return notes on what a site's own test didn't prove of production guests, although their claims are accepted.
+
+    Either no fault hit the guest, or no probe timed its application.
+    """
     if not is_own(test.id):
         return []
     guests_by_note: dict[str, set[str]] = {}
@@ -75,7 +78,7 @@ def notes_on_production(test: TestFacts, claims: Collection[ClaimVerdict], test_
 
 
 def explained(test: TestFacts, claim: ClaimVerdict, test_guests: Collection[str]) -> ClaimVerdict:
-    """Name the cause if an own test couldn't time a production guest's recovery because no fault hit the guest."""
+    """Return the claim. If a site's own test timed no recovery because no fault hit the guest, its findings say so."""
     is_recovery = claim.measure in OUTAGE_MEASURES and claim.measure != "downtime"
     is_unmeasured = claim.verdict == "inconclusive" and claim.measured is None
     if not is_recovery or not is_unmeasured or not is_own(test.id) or claim.subject in test_guests:
@@ -97,7 +100,7 @@ def _why_not_hit(test: TestFacts, sid: str) -> str:
     node = Placement.of(guest.was).node if guest else ""
     if sid in hit or node in hit:
         return ""
-    if any(fault.evacuated.get(sid) in hit for fault in test.faults):
+    if any(fault.evacuated.get(sid) in hit for fault in test.faults):  # the run had moved it off a node that was hit
         return MOVED_AWAY
     a_node_failed = any(fault.node in (*fault.of, *fault.down) and not fault.restores for fault in test.faults)
     return ELSEWHERE if node and a_node_failed else ""

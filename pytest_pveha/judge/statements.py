@@ -340,7 +340,7 @@ def answers(
 
     answered = []
     for requirement in asked:
-        # a slow phase is excused here only if another requirement is rejected for it
+        # of the slow phases that it may excuse, keep those for which another requirement is rejected
         excusing = replace(requirement, not_about=tuple(slow_phases.intersection(requirement.not_about)))
         answered.append(_RequirementInRun(_with_stand_in(excusing, tests), tests, facts, left_out).answer())
     return tuple(answered)
@@ -357,7 +357,10 @@ def _left_out(facts: RunFacts) -> dict[str, Finding]:
 
 
 def _asked(table: Sequence[Requirement], tests: Sequence[Judged], left_out: Collection[str]) -> list[Requirement]:
-    """Return the requirements that this run is asked, each without the added tests that its version lacked."""
+    """Return the requirements that apply to this run, without tests that the run's version didn't have yet.
+
+    A newer one applies only if the run lists one of its tests, and an optional one only if such a test fits the site.
+    """
     listed = [*left_out, *(test.id for test in tests)]
     applicable = [*left_out, *(test.id for test in tests if test.verdict != NOT_APPLICABLE)]
     asked = []
@@ -390,7 +393,7 @@ def _is_among(paths: Iterable[str], test: str) -> bool:
 
 
 def _with_stand_in(requirement: Requirement, tests: Sequence[Judged]) -> Requirement:
-    """Return the requirement with the power loss in place of the physical power cut, if that cut the mains itself.
+    """Let the power-loss tests stand for the physical power cut, if they cut the mains by a PDU or an operator.
 
     A site without BMCs does so, and then leaves out the test that would repeat it.
     """
@@ -425,6 +428,7 @@ class _RequirementInRun:
         """Return the verdict: the worst objection if there is one, else a warning if there is one, else accepted."""
         tests = list(self._ran.values())
         findings = list(chain.from_iterable(test.findings for test in tests))
+        # tests that the site's design rules out
         limits = [finding for finding in findings if finding.code == RULED_OUT.name]
         none_applies = {test.verdict for test in tests} == {NOT_APPLICABLE}
         if none_applies and not limits and not self._absent_paths():
@@ -491,9 +495,9 @@ class _RequirementInRun:
         return f"{sentence}: {why}" if why else sentence
 
     def _left_out_beside_others(self) -> Iterator[str]:
-        """Yield why tests were left out of the run though others of the same path ran.
+        """Yield a sentence for each test that was left out, although another test of the same file or name ran.
 
-        If the path needs a result for each node or guest, ``_without_result`` names those that a test left out.
+        A test that only lacks some nodes or guests gets none here, if ``_without_result`` names these.
         """
         ran_somewhere = {without_target(name) for name in self._ran}
         for name, why in self._left_out.items():
@@ -505,9 +509,9 @@ class _RequirementInRun:
                 yield f"{_short(name)}: {why.text}"
 
     def _without_result(self) -> Iterator[str]:
-        """Yield, for each test that needs them, the nodes or guests without a result in this run or an earlier one.
+        """Yield a sentence for each test that lacks a result for some nodes or guests, in this run and earlier ones.
 
-        Journals under older rules are judged as before: only the guests of this run were looked for.
+        This applies only to a requirement about each node or guest. Older rules didn't ask for each node.
         """
         each = self._requirement.each
         if not each or (each == "nodes" and self._rules < SINCE):
@@ -542,7 +546,7 @@ class _RequirementInRun:
         return subjects
 
     def _without_speed(self) -> Iterator[str]:
-        """Yield why accepted tests measured no speed. Journals under older rules are judged as before."""
+        """Yield a sentence for each accepted test that claims a speed but measured none. Older rules allowed that."""
         if self._rules < MEASURED_SINCE:
             return
         for test in self._ran.values():
@@ -590,7 +594,7 @@ def _own_tests(requirement: Requirement, tests: Sequence[Judged]) -> dict[str, J
 
 
 def _failed_by(requirement: Requirement, tests: Sequence[Judged]) -> set[str]:
-    """Return the slow phases for which this requirement is rejected."""
+    """Return the slow phases, such as fencing or boot, that made a guest late in this requirement's rejected tests."""
     phases = set()
     for test in tests:
         if test.verdict != "rejected" or not _is_among(requirement.tests, test.id) or _is_only_late(test, requirement):

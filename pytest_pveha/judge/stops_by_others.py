@@ -11,7 +11,7 @@ from pytest_pveha.terms.tasks import HARD_STOPS, POWER_OFF, ChangeKind, task_typ
 
 
 def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) -> bool:
-    """Return whether a task of somebody else stopped the guest at that moment. In doubt, the stop counts as ours."""
+    """Return whether somebody else's task stopped the guest at that moment. In doubt, the stop counts as ours."""
     if _may_have_touched(facts, test, sid):
         return False
     our_changes = facts.changed_guests.get(sid)
@@ -24,11 +24,12 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
         # A run never stops production by force. HA changes the guest's state first, and an aborted migration stops
         # the process on its target.
         is_forced_by_others = task.type in HARD_STOPS and author.by != "node" and not touches(moment, moves)
+        # otherwise it must be a task of people or of the guest itself, outside our own moves
         if not is_forced_by_others and (author.by not in STAYS or may_be_our_move):
             continue
         if our_changes and task.type == POWER_OFF:  # our move may have made it power off
             continue
-        end = task.end + history.SOON if author.asked_ha else task.end
+        end = task.end + history.SOON if author.asked_ha else task.end  # HA acts some time after a request
         if touches(moment, [(task.begin, end)]):
             return True
     return False

@@ -34,7 +34,11 @@ def node_verdicts(tests: Sequence[CoveringTest], facts: RunFacts) -> dict[str, s
 
 
 def _concerned(test: TestFacts, verdict: str) -> set[str]:
-    """Return the nodes, and perhaps guests, for which the test's verdict counts."""
+    """Return the nodes, and perhaps guests, for which the test's verdict counts.
+
+    A failure counts for all that a fault was to take down. A pass counts only for nodes that were lost suddenly, and
+    have rebooted.
+    """
     aimed_at, lost_suddenly = set[str](), set[str]()
     for fault in test.faults:
         if fault.was_injected and not fault.trial:

@@ -36,7 +36,7 @@ def watched_since(test: TestFacts, *names: str) -> int:
 
 
 def _require_answers(test: TestFacts, name: str, begin: int, heal: int | None) -> None:
-    """Raise Inconclusive if it never answered, or not for longer than ``BLIND`` between the fault and its heal."""
+    """Raise Inconclusive if the node or API never answered, or had a gap above ``BLIND`` between fault and heal."""
     good = [streak for streak in inside(test, name) if streak.answer == "good"]
     if not good:
         raise Inconclusive(f"{name} was not asked")

@@ -89,6 +89,7 @@ def _reboot(test: TestFacts, node: str, boot: Seen) -> Reboot:
         if touches((outage.start_low, outage.end_high), [boot.span]):
             silences.append((outage.low, outage.start_low, outage.end_high))
     surely_away, begin, end = max(silences, default=(0, boot.low, boot.high))
+    # ``old`` is the id of the boot that ended
     how = next((seen.new for seen in test.told(f"shutdown/{node}") if seen.old == boot.old), UNKNOWN)
     shutdown = how if how in (CLEAN, RESET) else UNKNOWN
     return Reboot(node, begin, between(surely_away, end - begin), shutdown, _role(test, node, begin))
@@ -143,7 +144,7 @@ def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[
 
 
 def _jumps(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[GuestMove]:
-    """Yield the guest's starts on another node that no migration explains."""
+    """Yield a move for each start of the guest on another node that no migration task explains, as after a fence."""
     failed = [task for task in tasks if task in test.failed_migrations]
     succeeded = [task for task in tasks if task not in failed]
     current_node, there_since = Placement.of(test.scene.guest(sid).was).node, 0

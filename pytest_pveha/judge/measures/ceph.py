@@ -1,6 +1,8 @@
 """Whether Ceph served its clients during a test, and whether it lost OSDs or data.
 
 This goes by the states of placement groups, not by Ceph's health. Method: docs/explanation/method.md, "Ceph".
+
+A *spell* is a time in which a value lasted; ``surely`` and ``possibly`` are its shortest and its longest span.
 """
 
 from __future__ import annotations
@@ -61,7 +63,10 @@ def _length_since(moment: int, span: Span) -> int:
 
 
 def _longest_of_one_group(test: TestFacts, outages: list[ValuePeriod], begin: int, until: int) -> Measured:
-    """Return the longest time for which one group was inactive. Without a list, any group may have been."""
+    """Return the longest time within the ``outages`` for which one and the same placement group was inactive.
+
+    Each observation lists the groups that were inactive then. If it lists none, any group may have been.
+    """
     lists_with_group: dict[str, set[str]] = defaultdict(set)
     for listed in {seen.new for seen in test.told(INACTIVE_GROUPS)} - {NOT_LISTED}:
         for group in listed.split():
@@ -95,11 +100,10 @@ def unserved(*, before_repair: bool = False) -> Measure:
 
 
 def judge_silent_health(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the longest time in which Ceph's health had no new warning while OSDs were down or groups served nothing.
+    """Return the longest time in which Ceph had OSDs down or inactive groups, but its health had no new warning.
 
-    Muted warnings (in brackets) don't count, nor do warnings from before the fault. While mons elect a leader, Ceph
-    doesn't answer, and both its health and its OSDs may change. Two such moments, at the cut and at its end, are not
-    one long time.
+    Muted warnings (in brackets) don't count, nor do warnings from before the fault. It is the longest single time, not
+    a sum: health and OSDs may both change unseen whenever the mons elect a leader.
 
     Raises:
         Inconclusive: Ceph was not asked often enough to tell.
@@ -109,9 +113,9 @@ def judge_silent_health(test: TestFacts, subject: str, params: Mapping[str, Any]
     health = _since(test, "ceph/health", begin)
     if not health or health[0].high > begin:
         raise Inconclusive("what Ceph's health said before the fault was not seen")
-    usual = _complaints(health[0].new)
-    without_news = {seen.new for seen in test.told("ceph/health") if _complaints(seen.new) <= usual}
-    silent = spells_among(test, "ceph/health", without_news, until)
+    warnings_before = _complaints(health[0].new)
+    unremarkable_healths = {seen.new for seen in test.told("ceph/health") if _complaints(seen.new) <= warnings_before}
+    silent = spells_among(test, "ceph/health", unremarkable_healths, until)
     return _longest_overlap(silent, silent, spells_of(test, "ceph/hurt", "yes", until), begin)
 
 
@@ -195,10 +199,10 @@ def full_ratios() -> Measure:
 
 
 def judge_flaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how often an OSD was lost that the fault didn't take, or again after its first return."""
+    """Return how often OSDs went down since the fault, apart from one loss of each OSD that the fault was aimed at."""
     del subject
     begin, _ = _watched(test)
-    meant = set(strings(params.get("osds")))
+    aimed_at = set(strings(params.get("osds")))
     osd_changes = [seen for seen in test.seen if seen.what.startswith("osd/")]
     if not osd_changes:
         raise Inconclusive("the OSD map was not seen")
@@ -207,7 +211,7 @@ def judge_flaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
         was_up = seen.old is not None and seen.old.startswith("up since")
         if was_up and seen.high >= begin:
             losses[seen.what.removeprefix("osd/")] += 1
-    count = losses.total() - len(meant & losses.keys())  # the fault explains one loss of each OSD that it took
+    count = losses.total() - len(aimed_at & losses.keys())  # the fault explains one loss of each OSD that it took
     return counted(count, count)
 
 
@@ -225,7 +229,7 @@ def flaps(meant: Iterable[HasId] = ()) -> Measure:
 def judge_rebuilt(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many placement groups were not active+clean when they were last seen."""
     del subject, params
-    _watched(test)
+    _watched(test)  # raises unless Ceph was asked often enough
     last = _group_counts(sorted(test.told("ceph/unclean"), key=lambda seen: seen.high))[-1]
     return counted(last, last)
 
@@ -265,7 +269,9 @@ def _watched(test: TestFacts) -> tuple[int, int]:
     begin = begin_of_faults(test)
     if begin is None:
         raise Inconclusive("nothing was broken")
-    good = sorted((run for run in inside(test, "ceph") if run.answer == "good"), key=lambda run: run.first)
+    good = sorted(
+        (streak for streak in inside(test, "ceph") if streak.answer == "good"), key=lambda streak: streak.first
+    )
     if not good or good[0].first > begin:
         raise Inconclusive("Ceph was not asked before the fault")
     _check_gaps(good, begin, test.claimed_at or good[-1].last_end)
@@ -274,13 +280,13 @@ def _watched(test: TestFacts) -> tuple[int, int]:
 
 def _check_gaps(good: list[Samples], begin: int, until: int) -> None:
     """Raise Inconclusive if Ceph's good answers have a gap longer than ``BLIND`` between those moments."""
-    last = begin
-    for run in good:
-        if run.last < begin:
+    answered_until = begin
+    for streak in good:
+        if streak.last < begin:
             continue
-        gap = max(run.first - last, run.worst_gap)
+        gap = max(streak.first - answered_until, streak.worst_gap)
         if gap > BLIND:
             raise Inconclusive(f"Ceph was not heard for {gap / SECOND:.0f} s")
-        last = max(last, run.last)
-    if until - last > BLIND:
-        raise Inconclusive(f"Ceph was not heard for the last {(until - last) / SECOND:.0f} s")
+        answered_until = max(answered_until, streak.last)
+    if until - answered_until > BLIND:
+        raise Inconclusive(f"Ceph was not heard for the last {(until - answered_until) / SECOND:.0f} s")

@@ -51,7 +51,7 @@ class _Period:
 
 
 def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return for how many seconds any timing probe had no good answer, from the fault to the last claim.
+    """Return the seconds in which one of the guest's probes had no good answer, from the fault to the last claim.
 
     Beside a ping, an agent adds only outages of five seconds or more. If HA's failback moves the guest home before the
     claim, only the longer of failover and failback counts. During an update every outage counts, because the whole

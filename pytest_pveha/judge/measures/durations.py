@@ -63,6 +63,7 @@ def _earliest_effect(test: TestFacts, subject: str, effect_low: int) -> int:
     injected_at = begin_of(test)
     probes = dict(usable_probes(test, subject))
     fault, _, _ = effect_of(test)
+    # after a power cut, the node's own silence shows the effect too
     if fault.means in SWITCHED_POWER:
         for node in fault.of:
             node_streaks = test.sampled(f"node:{node}")

@@ -1,6 +1,9 @@
 """When guests moved away from their node, when they came home, and how often they moved.
 
 Method: docs/explanation/method.md.
+
+The observation ``service/SID`` is the guest's HA state and node, such as ``started@pve1``. Each change of it happened
+between ``low`` and ``high`` (mono ns).
 """
 
 from __future__ import annotations
@@ -30,13 +33,14 @@ class HasGroups(Protocol):
 
 
 def judge_not_moved(test: TestFacts, subject: str, params: Params) -> Measured:
-    """Return 0 if the guest surely left its node before that left the membership, 1 if it surely didn't, else 0 to 1.
+    """Return 0 if the guest had surely left its node before the node left the cluster, 1 if surely not, else 0 to 1.
 
     A VM must have run elsewhere by then. A container can't move live: HA must have given it to another node by then,
     and it must have started there later.
     """
     victim = _node(params)
     node_left = _left(test, victim)
+    # HA never changed its state
     if not _seen_of(test, f"service/{subject}"):
         nodes = {node_in(seen.what) for seen in test.told(seen_name("runs", subject))}
         if nodes == {victim}:
@@ -166,8 +170,8 @@ def time_to_leave(node: HasName) -> Measure:
 def judge_moves(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return how often the service's node changed since the heal.
 
-    A service that never moved has no line of its own. If the HA manager was read after the heal, that proves it too,
-    since it names every service.
+    The journal has only changes. So zero counts only if the HA manager, which lists every service, was read after
+    the heal.
     """
     del params
     heal = _heal(test)
@@ -201,13 +205,13 @@ def judge_misplaced(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return 0 if the guest ended on one of its homes, or if it has none and never moved after the heal; else 1."""
     homes = strings(mapping(params.get("homes")).get(subject))
     if not homes:
-        left = int(judge_moves(test, subject, params).low > 0)
-        return counted(left, left)
+        has_moved = int(judge_moves(test, subject, params).low > 0)
+        return counted(has_moved, has_moved)
     seen = _seen_of(test, f"service/{subject}")
     if not seen:
         raise Inconclusive(f"where {subject} was nobody asked")
-    wrong = int(Placement.of(seen[-1].new).node not in homes)
-    return counted(wrong, wrong)
+    is_elsewhere = int(Placement.of(seen[-1].new).node not in homes)
+    return counted(is_elsewhere, is_elsewhere)
 
 
 @Definition(
@@ -238,7 +242,7 @@ def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
 def _final_nodes(test: TestFacts, group: Sequence[str]) -> set[str]:
     """Return the nodes on which the group's guests ended; none if no guest moved.
 
-    A guest that never moved has no line of its own: it is still where the others of its group came from.
+    A guest that never moved was never recorded. It is still on the node that the others of its group came from.
     """
     origins, destinations = set(), set()
     has_unmoved_guest = False
@@ -268,9 +272,10 @@ def parted(homes: HasGroups) -> Measure:
 
 
 def _came(test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]) -> tuple[int, int] | None:
-    """Return when the guest first ran on such a node: HA calls it started there, and its process was seen.
+    """Return the bounds of when the guest first ran, since ``begin``, on a node that ``fits``; None if it didn't.
 
-    A process alone is not enough: while a VM moves live, another process waits on the target.
+    HA must call it started there, and its process must have been seen. A process alone is not enough: during a live
+    migration, one already waits on the target.
     """
     for change, process_starts in _started_by_ha(test, subject, begin, fits):
         for start in process_starts:
@@ -332,7 +337,7 @@ def _seen_of(test: TestFacts, what: str) -> list[Seen]:
 
 
 def _asked_since(test: TestFacts, moment: int) -> bool:
-    """Return whether anything new was read from the HA manager between that moment and the first claim."""
+    """Return whether HA's status was surely read between that moment and the first claim: a change was seen in it."""
     end = test.claimed_at
 
     def asked() -> bool:

@@ -19,7 +19,10 @@ RESET_AUDITS: Final = ("boot_ids", "collateral_resets")
 
 
 def judge_collateral_resets(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how many nodes besides the victims have another boot_id than before the first fault."""
+    """Return how many nodes besides the victims have another boot_id than before the first fault.
+
+    The audits that compare all boot ids give the upper bound. Without their clear answer there is none.
+    """
     del subject
     victims = {fault.node for fault in test.faults if fault.node}
     victims.update(strings(params.get("except")))

@@ -26,17 +26,17 @@ def judge_fence_path_time(test: TestFacts, subject: str, params: Mapping[str, An
     broken.
     """
     del subject
-    asked, unasked = _all(test, params)
+    asked, why_unasked = _all(test, params)
     timed = [path for path in asked if path.answer == "yes" or (path.answer == "no" and _least(path) > 0)]
     if not timed:
-        raise Inconclusive(_why(unasked + [_with_answer(path) for path in asked]))
+        raise Inconclusive(_why(why_unasked + [_with_answer(path) for path in asked]))
     low = max(_least(path) for path in timed)
     unanswered = [path for path in timed if path.answer == "no"]
     if unanswered:
         return Measured(None, low, None, "s", censored=True, about=_why([_with_answer(max(unanswered, key=_least))]))
-    unknown = unasked + [_with_answer(path) for path in asked if path.answer == "cant_tell"]
-    if unknown:
-        return Measured(None, low, None, "s", about=_why(unknown))
+    doubts = why_unasked + [_with_answer(path) for path in asked if path.answer == "cant_tell"]
+    if doubts:
+        return Measured(None, low, None, "s", about=_why(doubts))
     high = max(path.seconds[1] for path in timed)
     return Measured(low, low, high, "s", about=_name(max(timed, key=_least)))
 
@@ -114,14 +114,14 @@ def _count(
     reason: Callable[[PathLine], str],
 ) -> Measured:
     """Return how many paths have the ``answer`` "no". Those that weren't asked or can't tell raise the upper bound."""
-    asked, unknown = _all(test, params)
+    asked, doubts = _all(test, params)
     failed = []
     for path in asked:
         if answer(path) == "no":
             failed.append(f"{_name(path)}: {reason(path)}")
         elif answer(path) != "yes":
-            unknown.append(f"{_name(path)}: {reason(path)}")
-    return replace(counted(len(failed), len(failed) + len(unknown)), about=_why(failed or unknown))
+            doubts.append(f"{_name(path)}: {reason(path)}")
+    return replace(counted(len(failed), len(failed) + len(doubts)), about=_why(failed or doubts))
 
 
 def _all(test: TestFacts, params: Mapping[str, Any]) -> tuple[list[PathLine], list[str]]:

@@ -37,6 +37,7 @@ def judge_overlaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     if not nodes:
         raise Inconclusive("the claim names no nodes")
     for node in nodes:
+        # ``once`` caches the result for all guests
         if not test.once(("asked", node), partial(answered_since, test, node, begin)):
             raise Inconclusive(f"nobody looked at the processes of {node}")
     stays_by_node = [ran_on(test, subject, node, begin, heal) for node in nodes]
@@ -56,7 +57,7 @@ def judge_overlaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 def _require_watched(test: TestFacts, nodes: Iterable[str], begin: int, heal: int) -> None:
     """Raise Inconclusive if a node that may have lived gave no answer for longer than ``BLIND``."""
     for node in nodes:
-        unseen = test.once(("unseen", node), partial(_unseen, test, node, begin, heal))
+        unseen = test.once(("unseen", node), partial(_longest_silence, test, node, begin, heal))
         if unseen > BLIND:
             raise Inconclusive(f"nobody looked at the processes of {node} for {seconds_up(unseen):.1f} s of the cut")
 
@@ -74,7 +75,7 @@ def overlaps(guests: Iterable[HasSid], nodes: Iterable[HasName]) -> Measure:
     return Measure(guests=tuple(guests), params={"nodes": names(nodes)})
 
 
-def _unseen(test: TestFacts, node: str, begin: int, end: int) -> int:
+def _longest_silence(test: TestFacts, node: str, begin: int, end: int) -> int:
     """Return the longest time (ns) between those moments in which the node gave no answer and may have lived.
 
     A node that died counts as dead until it answers again.
@@ -92,7 +93,7 @@ def _unseen(test: TestFacts, node: str, begin: int, end: int) -> int:
 
 
 def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> list[ValuePeriod]:
-    """Return when the guest's process ran on that node between those moments; a node's death ends it."""
+    """Return when the guest's processes ran on that node between those moments. The node's death ends a process."""
     starts_by_age = [seen.span for seen in test.told(seen_name("process_start", subject, node))]
     stays = []
     for spell in spells_of(test, seen_name("process", subject, node), "running", end):

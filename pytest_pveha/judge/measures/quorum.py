@@ -59,7 +59,7 @@ def _side_quorate(test: TestFacts, side: Iterable[str], fault: FaultRecord, heal
 
 
 def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[ValuePeriod]:
-    """Return when the node called itself quorate between the fault and its heal."""
+    """Return the periods in which the node called itself quorate, clipped to the time from the fault to its heal."""
     begin = 0 if fault.before is None else fault.before
     if not answered_since(test, node, begin):
         raise Inconclusive(f"{node} was not asked whether it is quorate")
@@ -78,7 +78,7 @@ def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[
 
 
 def _silent_until(test: TestFacts, node: str, moment: int) -> int:
-    """Return when the last unanswered question before that moment was sent to the dead node; 0 if it hadn't died."""
+    """Return the last time before that moment at which we asked the node in vain after its death; 0 if it lived."""
     death = death_if_seen(test, node)
     if death is None:
         return 0
@@ -122,7 +122,7 @@ def time_to_quorum(nodes: Iterable[HasName]) -> Measure:
 
 
 def _quorate_again(test: TestFacts, node: str, begin: int) -> Seen:
-    """Return the node's last change, if that regained quorum and held until ``begin``. Otherwise raise Inconclusive."""
+    """Return the change in which the node regained quorum for good. Raises Inconclusive if that wasn't seen."""
     states = changes(test, seen_name("quorate", node=node))
     if not states or (states[-1].old, states[-1].new) != ("no", "yes"):
         raise Inconclusive(f"{node} was not seen to be quorate again")
@@ -186,7 +186,7 @@ def _is_loss(seen: Seen) -> bool:
 
 
 def judge_rejoins(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how often since the fault the most restless node regained quorum. Every cut ends with one return."""
+    """Return the most times that any one node regained quorum since the fault. One return ends every cut."""
     del subject
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
@@ -220,6 +220,7 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
     fault, begin, heal = cut_of(test)
     winners = []
     for side in (strings(params.get("one")), strings(params.get("other"))):
+        # one of its quorate periods reaches the heal
         if any(heal in spell.possibly for spell in _side_quorate(test, side, fault, heal)):
             winners.append(side)
     if len(winners) != 1:
@@ -228,7 +229,7 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
     mons = [node for node in strings(params.get("mons")) if node in winner]
     if not mons:
         raise Inconclusive(f"no mon stands on the side that went on ({', '.join(winner)})")
-    watched_since(test, *(f"mon:{node}" for node in mons))
+    watched_since(test, *(f"mon:{node}" for node in mons))  # raises if a mon wasn't asked often enough
 
     in_quorum = []
     for node in mons:

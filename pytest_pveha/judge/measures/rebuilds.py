@@ -108,18 +108,21 @@ def rebuild_of(test: TestFacts) -> Rebuild:
     fault = test.fault()
     if fault is None or fault.before is None or fault.heal_at is None:
         raise Inconclusive("no fault was injected and healed")
-    broken, healed = fault.before, fault.heal_at
+    broken_at, healed = fault.before, fault.heal_at
     for osds_in in changes(test, "ceph/in"):
-        if broken < osds_in.high <= healed and _number(osds_in.new) < _number(osds_in.old):
-            return Rebuild(broken, osds_in.span, _clean_again(test, osds_in, healed), healed)
+        if broken_at < osds_in.high <= healed and _number(osds_in.new) < _number(osds_in.old):
+            return Rebuild(broken_at, osds_in.span, _clean_again(test, osds_in, healed), healed)
     raise Inconclusive("Ceph was not seen to mark an OSD out")
 
 
 def _clean_again(test: TestFacts, marked_out: Seen, healed: int) -> Span | None:
-    """Return when all placement groups were active+clean again; None if that wasn't seen before the heal."""
-    unclean = [seen for seen in changes(test, "ceph/unclean") if marked_out.high <= seen.high <= healed]
-    if unclean and unclean[-1].new == "0":
-        return max(marked_out.low, unclean[-1].low - LAG), unclean[-1].high
+    """Return the bounds of when all placement groups were active+clean again; None if not seen before the heal.
+
+    The lower bound allows for the ``LAG`` of Ceph's status.
+    """
+    unclean_counts = [seen for seen in changes(test, "ceph/unclean") if marked_out.high <= seen.high <= healed]
+    if unclean_counts and unclean_counts[-1].new == "0":
+        return max(marked_out.low, unclean_counts[-1].low - LAG), unclean_counts[-1].high
     for expectation in test.expects:  # the test may see the end first, and then heals at once
         saw_clean = (expectation.code, expectation.outcome) == (_CLEAN, "met")
         if saw_clean and expectation.high and marked_out.high <= expectation.high <= healed:
@@ -160,7 +163,7 @@ def rebuild_time(loss: PredictedLoss) -> Measure:
 
 
 def _whole_rebuild(test: TestFacts, size: int) -> float:
-    """Return the seconds of the whole rebuild: as seen, or else if it had gone on at the same speed.
+    """Return the seconds of the rebuild of ``size`` bytes. If we healed before its end, extrapolate from its speed.
 
     Raises:
         NothingToMeasure: it was too small or too short to give a rate.
@@ -180,7 +183,10 @@ def _whole_rebuild(test: TestFacts, size: int) -> float:
 
 
 def _extrapolated(counts: Sequence[Seen], begin: float) -> tuple[float, float]:
-    """Return for how long the number of missing copies was seen to fall, and when it would be zero since ``begin``."""
+    """Return two durations (ns): how long the missing copies were seen to fall, and the rebuild's estimated length.
+
+    The estimate counts from ``begin``, and assumes that they go on falling at the same rate.
+    """
     peak = max(counts, key=lambda seen: _number(seen.new), default=None)  # it grows while groups still peer
     if peak is None or _number(peak.new) <= _number(counts[-1].new):
         raise Inconclusive("the rebuild was not seen to make progress")
@@ -193,7 +199,7 @@ def _extrapolated(counts: Sequence[Seen], begin: float) -> tuple[float, float]:
 
 
 def judge_estimate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds for the claim's ``work``, if each receiving OSD is as fast as in the test's rebuild."""
+    """Estimate the seconds to rebuild the claim's ``work_bytes``, at the rate per OSD of the test's own rebuild."""
     del subject
     test_bytes = integer(params.get("bytes")) or 0
     test_receivers = integer(params.get("receivers")) or 0
@@ -298,6 +304,7 @@ class Writes:
     def percentile(self, percent: int) -> Measured:
         """Return the milliseconds within which that share of the writes returned, by the nearest rank."""
         rank = -(-(self.took.total() + self.hung) * percent // 100)  # rounded up
+        # a write that still hangs took at least a second, and has no upper bound
         lower_bounds, upper_bounds = [(SECOND, self.hung)], []
         for step, count in self.took.items():
             shortest, longest = latency.span(step)
@@ -320,7 +327,7 @@ def _ranked(counts: Sequence[tuple[int, int]], rank: int) -> int | None:
 
 
 def writes_in(test: TestFacts, phase: str) -> Writes:
-    """Return the writes of the windows that ended in that phase.
+    """Return the load's writes in that phase: before the fault, while the OSD was down, or during the rebuild.
 
     Raises:
         NothingToMeasure: there was no load, or the phase was too short.
@@ -329,9 +336,9 @@ def writes_in(test: TestFacts, phase: str) -> Writes:
     if test.load is None or test.load.why_not:
         raise NothingToMeasure(test.load.why_not if test.load else "the test started no load")
     rebuild = rebuild_of(test)
-    first = min((window.since for window in test.load_windows), default=0)
-    broken, out = rebuild.broken, rebuild.begin[0]
-    phases = {BEFORE: (first, broken), DEGRADED: (broken, out), REBUILDING: (out, rebuild.surely[1])}
+    load_began = min((window.since for window in test.load_windows), default=0)
+    broken, marked_out = rebuild.broken, rebuild.begin[0]
+    phases = {BEFORE: (load_began, broken), DEGRADED: (broken, marked_out), REBUILDING: (marked_out, rebuild.surely[1])}
     if phase not in phases:
         raise Inconclusive(f"this version does not know {phase!r}")
     begin, end = phases[phase]
@@ -395,6 +402,7 @@ def judge_load_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]
     if min(before.took.total(), during.took.total()) < 2:
         raise Inconclusive("hardly any write of the load returned")
     ratio = write_ratio(before.mean, during.mean, "during the rebuild")
+    # writes that still hang leave no upper bound
     return replace(ratio, value=None, high=None) if during.percentile(99).censored else ratio
 
 

@@ -131,7 +131,7 @@ def _until_death(test: TestFacts, node: str, low: int, high: int) -> Measured:
 
 
 def judge_starved_for(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds from the last feed of a node's watchdog to its death; of the node with the shortest time.
+    """Return the shortest time, of the claim's nodes, from the last feed of a node's watchdog to that node's death.
 
     watchdog-mux logs a warning 50 s after the last feed, and the expiry after 60 s. A node that died without either
     line was last fed one LRM round before the cut, or later.
@@ -167,7 +167,10 @@ def starved_for(nodes: Iterable[HasName]) -> Measure:
 
 
 def _last_feed(test: TestFacts, node: str, begin: int, died: int) -> Span | None:
-    """Return the last feed of the client that starved first. Clients that the log doesn't name count as one."""
+    """Return the bounds of the last feed of the node's watchdog, by watchdog-mux's log; None if that logs nothing.
+
+    It is calculated back from the first warning that no feed followed, or else from the line about the expiry.
+    """
 
     def logged(word: str) -> list[Seen]:
         return [seen for seen in test.told(f"{word}/{node}") if begin <= seen.low <= died]
@@ -263,7 +266,7 @@ def judge_power_spread(test: TestFacts, subject: str, params: Mapping[str, Any])
 
 
 def _power_loss(test: TestFacts, node: str, begin: int) -> Seen:
-    """Return when the node lost power: when it fell silent if that was seen, because its BMC may be late."""
+    """Return when the node lost power: when it fell silent, if that was seen, or else when its BMC said off."""
     off = [seen for seen in test.told(f"chassis/{node}") if seen.new == "off" and seen.high >= begin]
     if not off:
         raise Inconclusive(f"the BMC of {node} was not seen to say off")

@@ -17,7 +17,10 @@ MIB: Final = 1 << 20
 
 
 def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds from the request for the restore to the last of the marks; the reason names the others too.
+    """Return the seconds from the request for the guest's restore to the last of the claim's marks.
+
+    A mark is a condition that the test waited for, such as "the copy runs". If one was missed, the result is only a
+    lower bound. The remark has the time of each mark, and the throughput.
 
     Raises:
         Inconclusive: no restore was asked for, or a mark was neither met nor missed.
@@ -134,6 +137,7 @@ def tier_restore(test: TestFacts, params: Mapping[str, Any]) -> TierRestore:
     whole_times, copying = [], []
     for sid in sids:
         whole_times.append(judge_restore_time(test, sid, {"marks": marks.get(sid, [])}))
+        # the first mark ends the copying; the others are about the start and the boot
         until_first_mark = judge_restore_time(test, sid, {"marks": marks[sid][:1]})
         copying.append(until_first_mark.value or 0)
     sizes = [integer(fault.params.get("size")) or 0 for fault in test.faults if fault.restores in sids]

@@ -19,7 +19,7 @@ _OWN_LINK = "Give corosync a link without other traffic"
 
 
 def judge_worst_latency(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the highest round trip in ms that any of the nodes measured between two readings."""
+    """Return the highest mean round trip (ms) that corosync on one of the nodes measured between two readings."""
     del subject
     timed = [line for line in _lines(test, params) if line.least is not None and line.most]
     lacking = set(strings(params.get("nodes"))) - {line.node for line in timed}

@@ -1,6 +1,8 @@
 """Latency, jitter and packet loss between the rooms of a stretched site. All ways must have been measured.
 
 Method: docs/explanation/method.md, "The ways between rooms".
+
+A *way* leads from a node to another machine, and an *echo* is a ping over it.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ def judge_round_trip(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     """
     del subject
     percentiles, medians = {}, {}
-    for echo in _all(test, params):
+    for echo in _echoes_of_ways(test, params):
         if not echo.times:
             raise _unanswered(echo)
         percentiles[_name(echo)] = _percentile(sorted(echo.times), 0.99)
@@ -83,7 +85,7 @@ def judge_jitter(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
         Inconclusive: a way was not measured, or too little came back on it.
     """
     del subject
-    jitters = {_name(echo): _jitter_of(echo) for echo in _all(test, params)}
+    jitters = {_name(echo): _jitter_of(echo) for echo in _echoes_of_ways(test, params)}
     most_uneven = max(jitters, key=lambda way: jitters[way].value)
     return _worst_of(jitters.values(), f"{most_uneven}, the most uneven of {len(jitters)} ways")
 
@@ -123,7 +125,7 @@ def judge_packet_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     """
     del subject
     blocked, measured = [], []
-    for echo in _all(test, params):
+    for echo in _echoes_of_ways(test, params):
         if echo.times or echo.link_down:
             measured.append(echo)
         else:
@@ -158,14 +160,14 @@ def judge_ring_latency(test: TestFacts, subject: str, params: Mapping[str, Any])
     """
     del subject
     echoes: dict[str, Echo] = {}
-    for echo in _all(test, params):
+    for echo in _echoes_of_ways(test, params):
         if echo.ring_average is None:
             raise Inconclusive(f"corosync on {echo.source} does not say how far {echo.target} is")
         echoes[f"{echo.source} → {echo.target}"] = echo
-    name = max(echoes, key=lambda way: echoes[way].ring_average or 0.0)
-    value, longest = echoes[name].ring_average or 0.0, echoes[name].ring_longest
-    about = name if longest is None else f"{name}, the highest average {number(longest)} ms"
-    return Measured(value, value, value, "ms", about=f"{about}; the slowest of {len(echoes)} ways")
+    slowest = max(echoes, key=lambda way: echoes[way].ring_average or 0.0)
+    average, longest = echoes[slowest].ring_average or 0.0, echoes[slowest].ring_longest
+    about = slowest if longest is None else f"{slowest}, the highest average {number(longest)} ms"
+    return Measured(average, average, average, "ms", about=f"{about}; the slowest of {len(echoes)} ways")
 
 
 @Definition(
@@ -179,7 +181,7 @@ def ring_latency(ways: Iterable[Way]) -> Measure:
     return Measure(params=_ways(ways))
 
 
-def _all(test: TestFacts, params: Mapping[str, Any]) -> list[Echo]:
+def _echoes_of_ways(test: TestFacts, params: Mapping[str, Any]) -> list[Echo]:
     """Return what was measured on each way that the claim names. Raises Inconclusive if one wasn't measured."""
     given = params.get("ways")
     pairs = given if isinstance(given, list) else []

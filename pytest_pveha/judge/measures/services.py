@@ -31,7 +31,7 @@ APART: Final = 60 * SECOND
 
 
 def judge_service_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds in which any probe of the service had no good answer, in the worst of the test's ``periods``.
+    """Return the service's worst downtime in seconds. Each period between faults and heals is measured by itself.
 
     Raises:
         Inconclusive: it wasn't watched, or didn't respond before the first period.
@@ -44,10 +44,11 @@ def judge_service_downtime(test: TestFacts, subject: str, params: Mapping[str, A
     for name, streaks in probes.items():
         _responded_before(test, name, streaks, first_begin)
 
-    wanted = params.get(OVERWHELMED)
+    # True or False selects the periods with or without too few members; None selects all
+    with_too_few = params.get(OVERWHELMED)
     downtimes = []
     for since, until in all_periods:
-        if wanted in (None, overwhelmed(test, subject, since)):
+        if with_too_few in (None, overwhelmed(test, subject, since)):
             downtimes.append(_downtime(test, subject, since, until))
     if not downtimes:
         raise Inconclusive("the test has no such period")
@@ -77,7 +78,7 @@ def _worst_of(downtimes: Sequence[Measured]) -> Measured:
 
 
 def periods(test: TestFacts) -> list[Span]:
-    """Return the times from each fault's injection or heal to the next (mono ns); all the time if there is no fault."""
+    """Split the test at each injection and each heal, and return the parts (mono ns). Without a fault there is one."""
     moments = set()
     for fault in test.faults:
         # A run makes another node CRM master before it watches anything. That touches no guest.
@@ -90,7 +91,10 @@ def periods(test: TestFacts) -> list[Span]:
 
 
 def _between_outages(test: TestFacts, subject: str) -> list[Span]:
-    """Return a period for each outage of an update: one takeover at each node's reboot isn't one long outage."""
+    """Split the time of an update so that each outage has a period of its own; those within a minute share one.
+
+    So the takeovers at each node's reboot don't add up to one long outage.
+    """
     all_outages = []
     for probe in test.probes(subject):
         all_outages += outages_of(test, probe)
@@ -114,7 +118,7 @@ def _lost(test: TestFacts, moment: int) -> set[str]:
     if not in_force:
         return set()
     rebooted = scene.reset(test)
-    lost = rebooted.difference(*(fault.down for fault in test.faults))  # these were reset although no fault was to
+    lost = rebooted.difference(*(fault.down for fault in test.faults))  # no fault was meant to reset these
     for fault in in_force:
         if fault.params.get("halves") is True and rebooted:  # in an even split only the resets tell which half lost
             lost |= rebooted

@@ -51,9 +51,9 @@ class Median(NamedTuple):
 
 
 def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how many times as long the median answer took after the last heal as before the first fault; worst probe.
+    """Return how many times as long the guest's worst TCP probe takes after the last heal as before the fault.
 
-    With the parameter ``during``, the answers from the first fault to the last heal take the place of the later ones.
+    It compares medians. With the parameter ``during``, it compares the time of the faults instead of that after them.
     The parameter ``enough`` takes the place of ``ENOUGH``.
 
     Raises:
@@ -93,7 +93,7 @@ def _slowdown_of(test: TestFacts, probe: str, begin: int, params: Mapping[str, A
     """Return how many times as long one probe's median answer took later as before the fault at ``begin``."""
     healed = max((fault.healed_at or begin for fault in test.faults), default=begin)
     claimed = NEVER if test.claimed_at is None else test.claimed_at
-    stretches = test.lengths(probe)
+    stretches = test.lengths(probe)  # each has the response times of one stretch of time
     before = [stretch for stretch in stretches if stretch.until <= begin + NEAR]
     if params.get("during"):
         later = [stretch for stretch in stretches if stretch.until > begin + NEAR and stretch.since < healed]

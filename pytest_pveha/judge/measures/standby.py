@@ -21,12 +21,13 @@ from pytest_pveha.terms.durations import length
 
 
 def judge_takeover_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the sum of the operator's steps, and of the restores up to this guest's.
+    """Return the seconds until the standby had the guest back: the operator's steps, earlier guests, and its restore.
 
     Raises:
         Inconclusive: one of them wasn't measured.
     """
     by_people = [_step(test, step) for step in strings(params.get("steps"))]
+    # a test that restores by itself claims marks; the built-in drill records a turn for each guest
     restores = _restores_of_tier(test, subject) if "marks" in params else _turns_until(test, subject)
     parts = [*by_people, *restores]
     total = sum_of(parts)
@@ -40,22 +41,25 @@ def judge_takeover_time(test: TestFacts, subject: str, params: Mapping[str, Any]
 
 
 def _turns_until(test: TestFacts, subject: str) -> list[Measured]:
-    """Return the times for which the guest waits in the runbook's order, and at last its own."""
-    own = next((turn for turn in test.turns if turn.guest == subject), None)
-    if own is None or own.back is None or own.ended is None:
+    """Return the durations of the runbook's steps that the guest has to wait for, and last that of its own step."""
+    own_turn = next((turn for turn in test.turns if turn.guest == subject), None)
+    if own_turn is None or own_turn.back is None or own_turn.ended is None:
         raise Inconclusive(f"the test didn't take {subject} over")
-    place = test.turns.index(own)
-    waits = [_turn(test, turn, turn.delay) for turn in test.turns[:place]]
-    if own.back > own.ended:  # it began to work at some time during the later turns
-        waits.append(between(0, own.back - own.ended))
-        for turn in test.turns[place + 1 :]:
+    position = test.turns.index(own_turn)
+    waits = [_turn(test, turn, turn.delay) for turn in test.turns[:position]]
+    if own_turn.back > own_turn.ended:  # it began to work at some time during the later turns
+        waits.append(between(0, own_turn.back - own_turn.ended))
+        for turn in test.turns[position + 1 :]:
             if turn.alone and turn.began is not None:  # the runbook has it in between, and the drill afterwards
                 waits.append(replace(_turn(test, turn, turn.delay), low=0.0))
-    return [*waits, _turn(test, own, 0.0)]
+    return [*waits, _turn(test, own_turn, 0.0)]
 
 
 def _turn(test: TestFacts, turn: TakeoverTurn, delay: float) -> Measured:
-    """Return the time of a guest's step. Only its upper bound has our preparations, and a wait that was in vain."""
+    """Return how long one guest's step in the runbook took, including the ``delay`` (s) after its start.
+
+    Only the upper bound includes our own preparations, and the wait for a guest that didn't work yet.
+    """
     fault = next((fault for fault in reversed(test.faults) if fault.restores == turn.guest), None)
     if fault is None or fault.after is None or turn.began is None or turn.ended is None:
         return Measured(None, 0.0, None, "s", about=f"{turn.guest} comes before it, and wasn't timed")
@@ -130,7 +134,9 @@ def takeover_time(
 
 
 def judge_worst_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return at least the newest backup's age and any certain gap, and at most the time between two backups.
+    """Return the seconds of work that a takeover could cost the guest, by its backups.
+
+    The lower bound is the newest backup's age, or a certain gap. The upper bound is the time between two backups.
 
     Raises:
         Inconclusive: nobody looked.

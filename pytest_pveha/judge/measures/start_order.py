@@ -29,7 +29,7 @@ class Start(NamedTuple):
 
 
 def judge_recovery_in_turn(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the guest's recovery time. The reason names behind how many of the lost node's guests it was started.
+    """Return the guest's recovery time, with a remark on how many guests its new node started before it.
 
     Raises:
         Inconclusive: it recovered, but nobody saw when and where it was started.
@@ -37,15 +37,15 @@ def judge_recovery_in_turn(test: TestFacts, subject: str, params: Mapping[str, A
     recovery = durations.judge_recovery_time(test, subject, params)
     begin = begin_of(test)
     victims = {text(params.get("node")), *strings(params.get("nodes"))}
-    own = _start(test, subject, begin, victims)
-    if own is None:
+    own_start = _start(test, subject, begin, victims)
+    if own_start is None:
         if recovery.high is not None:
             raise Inconclusive(f"when and where {subject} was started was not seen on the nodes themselves")
         return replace(recovery, about="it was not seen to be started elsewhere")
     guests = frozenset(strings(params.get("guests")))
     starts_by_node = test.once(("starts", guests, frozenset(victims)), lambda: _starts(test, guests, begin, victims))
-    others = [start for start in starts_by_node.get(own.node, ()) if start.guest != subject]
-    return replace(recovery, about=_turn(own, others))
+    others = [start for start in starts_by_node.get(own_start.node, ()) if start.guest != subject]
+    return replace(recovery, about=_turn(own_start, others))
 
 
 @Definition(

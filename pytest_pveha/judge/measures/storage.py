@@ -78,8 +78,8 @@ def worst_lost_span(guests: Iterable[HasSid]) -> Measure:
 def judge_older_than_told(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return by how many seconds the replica is older than its job said before the fault; 0 if it isn't."""
     del params
-    copy = _replica(test, subject)
-    promised, actual = copy.old or "", copy.new
+    replica = _replica(test, subject)
+    promised, actual = replica.old or "", replica.new  # epoch seconds: by the job, and by the replica's snapshot
     if not (promised.isdigit() and actual.isdigit()) or promised == "0":
         raise Inconclusive(f"when {subject} was replicated last its job did not say")
     late = float(max(0, int(promised) - int(actual)))
@@ -236,12 +236,12 @@ def failed_reads(storage: ReadableStorage) -> Measure:
 
 
 def judge_restarts(test: TestFacts, subject: str, params: Params) -> Measured:
-    """Return how often the guest's process was seen to start since the fault."""
+    """Return how often the guest's process was seen to start since the fault. Each start counts once."""
     begin = _watched(test, params)
     begun = {
         (seen.what, seen.low)
         for seen in test.told(seen_name("process_start", subject))
-        if seen.high > begin and seen.low > begin - SECOND
+        if seen.high > begin and seen.low > begin - SECOND  # a start is calculated from an age in whole seconds
     }
     return counted(len(begun), len(begun))
 
@@ -280,7 +280,7 @@ def ha_acts(guests: Iterable[HasSid], nodes: Iterable[HasName]) -> Measure:
 def _watched(test: TestFacts, params: Params) -> int:
     """Return when the fault was injected (mono ns). Raises Inconclusive if a node wasn't asked after the heal.
 
-    Without that, no line would mean that nobody looked, not that nothing changed.
+    Only then does the lack of a recorded change show that nothing changed.
     """
     fault = test.fault()
     if fault is None or fault.before is None or fault.healed_at is None:

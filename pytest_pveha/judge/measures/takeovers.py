@@ -40,7 +40,7 @@ class HasHomes(Protocol):
 
 
 def judge_not_before_death(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds from the moment by which the victim must be dead to the guest's new start.
+    """Return how many seconds after the victim's watchdog must have fired the guest started; negative if before.
 
     The survivors can't see a death. They may start the guest only when the victim's watchdog has surely reset it:
     60 s + 10 s after its last feed, which came at most one LRM round before the fault took effect.
@@ -52,7 +52,7 @@ def judge_not_before_death(test: TestFacts, subject: str, params: Mapping[str, A
     dead_low = low - LRM_ROUND + MUX_TIMEOUT + HARDWARE_TIMEOUT
     dead_high = high + MUX_TIMEOUT + HARDWARE_TIMEOUT
     start_low, start_high = _new_start(test, subject, high, victim)
-    if start_low is None:
+    if start_low is None:  # only a response shows that it ran, which can prove a start too early but no other
         if start_high < dead_low:
             return Measured(None, seconds_down(low - dead_high), seconds_up(start_high - dead_low), "s")
         raise Inconclusive(f"where and since when {subject} runs was not seen on the nodes themselves")
@@ -74,7 +74,7 @@ def not_before_death(guests: Iterable[HasSid], victim: HasName) -> Measure:
     return Measure(guests=tuple(guests), params={"node": victim.name})
 
 
-def _new_start(test: TestFacts, subject: str, dead: int, victim: str) -> tuple[int | None, int]:
+def _new_start(test: TestFacts, subject: str, node_dead_by: int, victim: str) -> tuple[int | None, int]:
     """Return between which moments the guest first ran elsewhere; the first is None if only an upper bound is known.
 
     An answer proves only that the guest ran by then.
@@ -83,28 +83,28 @@ def _new_start(test: TestFacts, subject: str, dead: int, victim: str) -> tuple[i
         Inconclusive: neither a new process nor an answer was seen.
     """
     start = first_start(test, subject, begin_of(test), victim)
-    answered = _first_answer(test, subject, dead)
+    answered_by = _first_answer(test, subject, node_dead_by)
     if start is None:
-        if answered is None:
+        if answered_by is None:
             raise Inconclusive(f"{subject} was not seen running elsewhere")
-        return None, answered
-    high = start.high if answered is None else min(start.high, answered)
+        return None, answered_by
+    high = start.high if answered_by is None else min(start.high, answered_by)
     if start.low is None or start.low > high:  # a guest that answered before that process began had an earlier one
         return None, high
     return start.low, high
 
 
-def _first_answer(test: TestFacts, subject: str, dead: int) -> int | None:
-    """Return the end of the first good answer that follows a bad one sent after the node was surely dead.
+def _first_answer(test: TestFacts, subject: str, node_dead_by: int) -> int | None:
+    """Return by when the guest first responded again after an outage that followed its node's death; None if never.
 
-    A bad answer before that is a lost packet, and the guest still answers where it was.
+    A bad answer before the death is a lost packet, and the next good one still comes from the old node.
     """
     ends = []
     for streaks in test.probes(subject).values():
-        away = False
+        was_down = False
         for streak in known(streaks):
-            away = away or (streak.answer == "bad" and streak.last >= dead)
-            if away and streak.answer == "good":
+            was_down = was_down or (streak.answer == "bad" and streak.last >= node_dead_by)
+            if was_down and streak.answer == "good":
                 ends.append(streak.first_end)
                 break
     return min(ends, default=None)
@@ -138,7 +138,7 @@ def start_after_death(guests: Iterable[HasSid], at: HasHomes) -> Measure:
 
 
 def judge_half_alive(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how many of the guests were started on another node before the victim's death."""
+    """Return how many of the guests surely, and how many possibly, started elsewhere while the victim still ran."""
     del subject
     node = victim_of(test, params)
     begin = begin_of(test)
@@ -184,7 +184,7 @@ def _lived(test: TestFacts, node: str) -> int:
 
 
 def judge_fence_margin(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds from a cut-off node's death until its guests could be taken over; of the worst node.
+    """Return the seconds from a cut-off node's death until HA could take over its guests; the least of the nodes.
 
     The survivors take over 120 s after the last lock renewal that they saw. It came at most one LRM round before the
     cut; later renewals don't reach them.
@@ -195,11 +195,11 @@ def judge_fence_margin(test: TestFacts, subject: str, params: Mapping[str, Any])
     del subject
     fault, _, high = effect_of(test)
     begin = begin_of(test)
-    end = high if fault.after is None else fault.after
+    cut_by = high if fault.after is None else fault.after
     margins = {}
     for node in nodes_to_die(params):
         death = death_of(test, node)
-        margins[node] = begin - LRM_ROUND + LOCK_LIFETIME - death.high, end + LOCK_LIFETIME - death.low
+        margins[node] = begin - LRM_ROUND + LOCK_LIFETIME - death.high, cut_by + LOCK_LIFETIME - death.low
     return least_of(margins)
 
 
@@ -216,14 +216,14 @@ def fence_margin(at: HasHomes) -> Measure:
 
 
 def judge_fences(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how many nodes the HA manager fenced since the fault, or has services waiting for it to fence.
+    """Return how many nodes the HA manager fenced, or wanted to fence, since the fault.
 
     A fence can pass between two looks, so zero counts only if the nodes' journals name none either.
     """
     del subject, params
     fault = test.fault()
     begin = fault.before if fault is not None and fault.before is not None else 0
-    if inside(test, "api"):  # a fault that excuses such lines in the journals is watched by a witness as well
+    if inside(test, "api"):  # if the test watched the API throughout, that watch must have no gaps
         begin = watched_since(test, "api")
     fenced = {_fenced_node(seen) for seen in test.seen if seen.high >= begin} - {None}
     journals_are_clean = {audit.answer for audit in test.audits if audit.audit == "bad_news"} == {"yes"}

@@ -86,7 +86,7 @@ class Life:
         return min((reading.first_ack for reading in self.readings if reading.first_ack is not None), default=None)
 
     def ours(self, uptime: int) -> tuple[int, int]:
-        """Return between which moments of our clock it had that uptime, by the reading nearest to it."""
+        """Return the earliest and latest moment of our clock at which this boot had that uptime."""
         nearest = min(self.seen, key=lambda reading: abs(reading.uptime - uptime))
         offset = uptime - nearest.uptime
         error = STEP + round(abs(offset) * RATE)
@@ -125,7 +125,7 @@ def surely_lost(test: TestFacts, subject: str) -> int:
 
 
 def _within_rpo(test: TestFacts, subject: str) -> bool:
-    """Return whether the canary is replicated, HA recovered it from its node, and it lost no more than its RPO."""
+    """Return whether the canary has an RPO, its node was lost, and it lost no more writes than that RPO allows."""
     rpo = test.scene.canary(subject).rpo
     if not rpo:
         return False
@@ -152,7 +152,7 @@ def _span_of_lost_writes(test: TestFacts, subject: str) -> float | None:
 
 
 def _wrote_until(test: TestFacts, subject: str, check: LedgerCheck) -> int:
-    """Return by when the checked life had stopped writing. A node that is cut off goes on writing after the fault."""
+    """Return by when the checked life had stopped writing. On an isolated node, that may be after the fault."""
     fault, life = test.fault(), _life_named(test, subject, check.of)
     if fault is None or fault.bounds is None or life is None or check.last_ack is None:
         return check.answered
@@ -176,7 +176,7 @@ def _all_readings(test: TestFacts, subject: str) -> list[WritesReading]:
 def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many writes that had been read back as durable were missing at a later check.
 
-    A write whose chain is broken counts too, since its content was changed.
+    A write that no longer fits the chain of hashes counts too, since its content was changed.
     """
     del params
     begin = _begin(test)
@@ -190,7 +190,7 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
             f"its writes were read back last {seconds_up(age):.1f} s before the fault, which is too early to tell"
         )
 
-    checks = _looked(test, subject, begin)
+    checks = _require_checks(test, subject, begin)
     lost = surely_lost(test, subject)
     changed = sum(reading.broken for reading in readings)
     why_incomplete = _silent_later(test, subject)
@@ -216,17 +216,17 @@ def lost_writes(guests: Iterable[HasCanary]) -> Measure:
 
 
 def judge_data_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds of acknowledged writes that are lost.
+    """Return the seconds from the last write that survived to the fault, which is the span of lost writes.
 
-    They count at least until the last write that was read back, and at most until the fault. With ``copy`` in the
-    parameters they are those missing in that copy, until it was checked first.
+    The lower bound reaches only to the last write that we had read back. With ``copy`` in the parameters, it is the age
+    of that copy's last write when the copy was checked.
     """
     copy = text(params.get("copy"))
     check = _worst_check(test, subject, copy)
     life = _life_named(test, subject, check.kept_of)
     if life is None or check.kept_ack is None or check.last_ack is None:
         raise Inconclusive(f"when the last write of {subject} that is left was made cannot be told")
-    kept_low, kept_high = life.ours(check.kept_ack)
+    kept_low, kept_high = life.ours(check.kept_ack)  # when the last surviving write was acknowledged
     if copy:
         least, most = max(0, check.asked - kept_high), max(0, check.asked - kept_low)
         return Measured(None, seconds_down(least), seconds_up(most), "s")
@@ -291,8 +291,9 @@ def judge_write_stall(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     if not finished and not unfinished:
         raise Inconclusive(f"no write of {subject} was read back since the fault{_why_unread(test, subject)}")
 
+    # ``censored``: it hadn't ended at the last reading
     worst = max([*finished, *unfinished], key=lambda stall: (stall.low, stall.high or 0))
-    was_read_to_the_end = _checked(test, subject) >= begin and not _silent_later(test, subject)
+    was_read_to_the_end = _last_checked_at(test, subject) >= begin and not _silent_later(test, subject)
     if not was_read_to_the_end and not worst.censored:
         return Measured(None, worst.low, None, "s", about=f"it was not read to the end{_why_unread(test, subject)}")
     # a shorter one that went on at the last look may have become the longest
@@ -306,16 +307,17 @@ def _finished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Meas
     for life in lives_of(test, subject):
         for index, reading in enumerate(life.readings):
             if reading.answered > begin and (reading.gaps or since_last_write(reading)):
-                yield _longest(reading, _drift(life.readings, index), life, begin)
+                yield _longest_finished_gap(reading, _drift(life.readings, index), life, begin)
 
 
 def _unfinished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Measured]:
     """Yield the gap that wasn't over at the last reading of each life, if that reading came after ``begin``."""
     lives = lives_of(test, subject)
-    for life, later in zip_longest(lives, lives[1:]):
+    for life, next_life in zip_longest(lives, lives[1:]):
         if life.readings[-1].answered <= begin:
             continue
-        ended = None if later is None else _ended(test, subject, life, later)
+        ended = None if next_life is None else _ended(test, subject, life, next_life)
+        # the last writes on a node that was cut off count as downtime, not as a stall
         was_fenced = life is lives[0] and ended is not None and _loses_ceph_with_its_node(test, subject)
         if not was_fenced and (stall := _unfinished(life, ended)):
             yield stall
@@ -352,7 +354,7 @@ def _loses_ceph_with_its_node(test: TestFacts, subject: str) -> bool:
 
 
 def _ended(test: TestFacts, subject: str, life: Life, later: Life) -> int | None:
-    """Return by when (mono ns) that life was over: with its process or its node, or else when the next life wrote.
+    """Return by when (mono ns) that life was over: with its process or its node, or when the ``later`` one wrote.
 
     None if that is unknown.
     """
@@ -371,11 +373,12 @@ def _ended(test: TestFacts, subject: str, life: Life, later: Life) -> int | None
     return next_wrote_by if may_have_migrated else process_end
 
 
-def _longest(reading: WritesReading, drift: tuple[int, int], life: Life, begin: int) -> Measured:
+def _longest_finished_gap(reading: WritesReading, drift: tuple[int, int], life: Life, begin: int) -> Measured:
     """Return the longest finished gap since ``begin`` in one reading, corrected by the ``drift`` of the guest's clock.
 
     A reading counts gaps under a second by their length, and lists the longer ones with their times.
     """
+    # ``gaps`` has their lengths in steps
     gap = max((steps * STEP for steps in reading.gaps if steps * STEP < SECOND), default=0)
     for start, stop in reading.long:
         if life.seen and life.ours(stop)[1] >= begin:
@@ -389,7 +392,10 @@ def _longest(reading: WritesReading, drift: tuple[int, int], life: Life, begin: 
 
 
 def _unfinished(life: Life, ended: int | None) -> Measured | None:
-    """Return the gap that was not over at the last reading of a life that was over by ``ended``; None without one."""
+    """Return the gap in writing that was still open at the life's last reading; None if it is a second or less.
+
+    ``ended`` is by when the life was over, which bounds the gap; None if that is unknown.
+    """
     last = life.readings[-1]
     waiting = since_last_write(last)
     least_drift, most_drift = _drift(life.readings, len(life.readings) - 1)
@@ -408,7 +414,7 @@ def since_last_write(reading: WritesReading) -> int:
 
 
 def _drift(readings: list[WritesReading], index: int) -> tuple[int, int]:
-    """Return by how much our clock advanced more than the guest's since the last reading: least and greatest (ns)."""
+    """Return the bounds (ns) of how much further our clock advanced than the guest's since the previous reading."""
     if readings[index].uptime is None:
         return 0, 0
     before = [reading for reading in reversed(readings[:index]) if reading.uptime is not None]
@@ -444,7 +450,7 @@ def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     lives = [life for life in lives_of(test, subject) if life.first_ack is not None]
     if not lives:
         raise Inconclusive(f"no write of {subject} was read back{_why_unread(test, subject)}")
-    _looked(test, subject, _begin(test))
+    _require_checks(test, subject, _begin(test))  # raises unless it was read after the fault
     surely = perhaps = 0
     for first, second in combinations(lives, 2):
         if not first.seen or not second.seen:
@@ -519,11 +525,11 @@ def judge_rebuild_slowdown(test: TestFacts, subject: str, params: Mapping[str, A
     rebuilds = [rebuild.surely for rebuild in _rebuilds(test)]
     if not any(end > max(begin, start) for start, end in rebuilds):
         raise Inconclusive("Ceph was not seen to make copies since the fault")
-    meanwhile = []
+    during_rebuilds = []
     for reading, (since, until) in _readings_with_spans(test, subject):
         if since >= begin and any(start <= since and until <= end for start, end in rebuilds):
-            meanwhile.append(reading)
-    return _slower(test, subject, meanwhile, "while Ceph made copies", "meanwhile")
+            during_rebuilds.append(reading)
+    return _slower(test, subject, during_rebuilds, "while Ceph made copies", "meanwhile")
 
 
 @Definition(
@@ -601,12 +607,12 @@ def _may_have_rebuilt(test: TestFacts, span: tuple[int, int]) -> bool:
 
 def _mean(readings: list[WritesReading], subject: str, when: str, enough: int) -> tuple[float, float]:
     """Return ``mean_of`` the readings' write times. Raises Inconclusive if they have fewer than ``enough`` writes."""
-    spread: Counter[int] = Counter()
+    writes_by_length: Counter[int] = Counter()
     for reading in readings:  # a write that hung counts as a stall
-        spread.update({size: times for size, times in reading.took.items() if size * STEP < SECOND})
-    if (count := spread.total()) < enough:
+        writes_by_length.update({size: times for size, times in reading.took.items() if size * STEP < SECOND})
+    if (count := writes_by_length.total()) < enough:
         raise Inconclusive(f"{count} writes of {subject} were read back {when}, {enough} are needed")
-    return mean_of(spread)
+    return mean_of(writes_by_length)
 
 
 def mean_of(spread: Counter[int]) -> tuple[float, float]:
@@ -618,12 +624,12 @@ def mean_of(spread: Counter[int]) -> tuple[float, float]:
     count = spread.total()
     mean = sum(value * times for value, times in spread.items()) / count
     variance = sum((value - mean) ** 2 * times for value, times in spread.items()) / count
-    # begin and end are both rounded down to a step, so the errors cancel out on average
+    # begin and end are both rounded down to a step; that cancels out on average, and adds 1/6 to the variance
     return mean / 100, 3 * sqrt((variance + 1 / 6) / count) / 100
 
 
 def _share(spread: Counter[int], part: float) -> float:
-    """Return the value in seconds that this part of the counts doesn't exceed."""
+    """Return the percentile ``part``, such as 0.99, in seconds. ``spread`` counts hundredths of a second."""
     left = part * sum(spread.values())
     for value in sorted(spread):
         left -= spread[value]
@@ -632,21 +638,21 @@ def _share(spread: Counter[int], part: float) -> float:
     return (value + 1) / 100
 
 
-def _looked(test: TestFacts, subject: str, begin: int) -> Sequence[LedgerCheck]:
+def _require_checks(test: TestFacts, subject: str, begin: int) -> Sequence[LedgerCheck]:
     """Return all checks for durable writes. Raises Inconclusive if there was none after the fault."""
-    if _checked(test, subject) < begin:
+    if _last_checked_at(test, subject) < begin:
         raise Inconclusive(f"its writes were not looked for after the fault{_why_unread(test, subject)}")
     return _checks(test, subject)
 
 
-def _checked(test: TestFacts, subject: str) -> int:
+def _last_checked_at(test: TestFacts, subject: str) -> int:
     """Return when (mono ns) durable writes were checked last; -1 if never."""
     return max((check.asked for check in _checks(test, subject)), default=-1)
 
 
 def _silent_later(test: TestFacts, subject: str) -> str:
     """Return the end of a sentence if the guest was silent at a later reading, else an empty string."""
-    last = _checked(test, subject)
+    last = _last_checked_at(test, subject)
     silent = any(silence.asked > last for silence in _events(test, subject, "silent", LedgerSilent))
     return f"; it was not read to the end{_why_unread(test, subject)}" if silent else ""
 

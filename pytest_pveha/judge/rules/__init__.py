@@ -51,7 +51,10 @@ def judged(test: TestFacts, version: int) -> list[ClaimVerdict]:
 
 
 def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
-    """Return a result for each breach. A warning doesn't hide that the rule can't tell the rest."""
+    """Judge the test by one rule. Return a result for each breach, or one accepted result if there is none.
+
+    If the rule can't tell, an inconclusive result follows the breaches so far. A rule without a subject gives none.
+    """
     code = RULES[name].code
     results: list[ClaimVerdict] = []
     try:
@@ -83,7 +86,10 @@ def is_cause(broken: ClaimVerdict) -> bool:
 
 
 def without_echoes(broken: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
-    """Return the breaches that a reason should name. A guest's second process also starts and ends, unasked."""
+    """Drop each breach that only follows from another rule's breach by the same guest.
+
+    For example, a guest that runs twice also has an unexplained start.
+    """
     certain = {(claim.measure, claim.subject) for claim in broken if claim.verdict == "rejected"}
     echoes = {name: rule.echo_of for name, rule in RULES.items()}
     return [claim for claim in broken if (echoes.get(claim.measure), claim.subject) not in certain]

@@ -118,7 +118,10 @@ def _restarted(test: TestFacts, sid: str) -> Finding | None:
 
 
 def _outage(test: TestFacts, sid: str) -> Finding | None:
-    """Return the finding of the worst probe. Each reboot from inside explains one outage."""
+    """Return a failure if a probe saw the guest down for long, or a warning if only briefly; else None.
+
+    Each reboot from inside explains one outage.
+    """
     reboots = history.reboots(test, sid)
     warning = None
     for probe, interruptions in zip(timing_probes(test, sid), history.interruptions(test, sid), strict=True):
@@ -133,7 +136,10 @@ def _outage(test: TestFacts, sid: str) -> Finding | None:
 
 
 def _was_brief(test: TestFacts, probe: str, spans: list[Span], reboots: int) -> bool:
-    """Return whether the probe's silences in these spans are over, and brief in all. Reboots explain the longest."""
+    """Return whether the probe's outages in these spans have ended, and last less than ``BRIEF`` together.
+
+    The longest are left out, one for each of the guest's own ``reboots``.
+    """
     is_still_down = test.sampled(probe)[-1].answer == "bad"
     lengths = []
     for silence in history.silences(test, probe):
@@ -147,7 +153,7 @@ def _was_brief(test: TestFacts, probe: str, spans: list[Span], reboots: int) -> 
 
 
 def _meanwhile(test: TestFacts, moment: int) -> str:
-    """Return which of a test's several faults was in force at that moment, by its effect; empty if none was."""
+    """Return a remark on the fault that was in force at that moment; empty unless the test has several faults."""
     faults = test.injected_faults()
     if len(faults) < 2:
         return ""
@@ -168,13 +174,13 @@ def _responds_slower(test: TestFacts, sid: str) -> Finding | None:
     healed = max(fault.healed_at or 0 for fault in test.faults)
     for during in (False, True):
         try:
-            times = judge_answer_slowdown(test, sid, {"during": during, "enough": FEW})
+            slowdown = judge_answer_slowdown(test, sid, {"during": during, "enough": FEW})
         except Inconclusive:
             continue  # it has no probe, or was asked too seldom
         period = (0, healed) if during else (healed, NEVER)
-        if times.low > objective and not touches(period, history.asked_for(test, sid)):
+        if slowdown.low > objective and not touches(period, history.asked_for(test, sid)):
             takes = "during the fault it took" if during else "it takes"
-            saw = f"{takes} {times} as long ({times.about}; allowed slowdown: {objective:g})"
+            saw = f"{takes} {slowdown} as long ({slowdown.about}; allowed slowdown: {objective:g})"
             return _slowdown(test, RESPONDS_SLOWER(sid, saw, during=during))
     return None
 
@@ -192,9 +198,9 @@ def _stalled(test: TestFacts, sid: str) -> Finding | None:
 
 
 def _writes_slower(test: TestFacts, sid: str) -> Finding | None:
-    """Return how much slower a canary writes since the fault. People's tasks explain that.
+    """Return a finding if the canary's writes were too slow after the heal, or else during the fault.
 
-    So does Ceph's recovery, unless the canary's disks are known to lie elsewhere.
+    None if other people's tasks may explain it, or if its disks may be on Ceph, which slows down while it recovers.
     """
     objective = test.scene.slowdown
     on_ceph = test.scene.canary(sid).ceph
@@ -202,12 +208,12 @@ def _writes_slower(test: TestFacts, sid: str) -> Finding | None:
         on_ceph = test.scene.guest(sid).stall is not None  # only a site with Ceph sets that
     if objective is None or on_ceph or history.others_at_work(test):
         return None
-    for during, take in ((False, "its writes take"), (True, "during the fault its writes took")):
+    for during, writes_take in ((False, "its writes take"), (True, "during the fault its writes took")):
         try:
-            times = judge_write_slowdown(test, sid, {"during": during, "enough": FEW})
+            slowdown = judge_write_slowdown(test, sid, {"during": during, "enough": FEW})
         except Inconclusive:
             continue  # it is no canary, or wrote too seldom
-        if times.low > objective:
-            saw = f"{take} {times} as long ({times.about}; allowed slowdown: {objective:g})"
+        if slowdown.low > objective:
+            saw = f"{writes_take} {slowdown} as long ({slowdown.about}; allowed slowdown: {objective:g})"
             return _slowdown(test, WRITES_SLOWER(sid, saw, during=during))
     return None

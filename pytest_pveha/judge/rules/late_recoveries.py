@@ -65,7 +65,11 @@ class _PossibleOutage(NamedTuple):
 
 
 def _counted_outages(test: TestFacts, sid: str, *, has_claim: bool) -> list[_PossibleOutage]:
-    """Return the guest's possible outages since the fault that no claim, consent or request to stop it covers."""
+    """Return the guest's possible outages since the fault, without those that something else covers.
+
+    The test's own claim or the consent's ``stay_down`` cover outages up to the heal. A request to stop the guest covers
+    those during it.
+    """
     begin = scene.begin_of_faults(test) or 0
     covered_until = max((fault.healed_at or NEVER for fault in test.faults if sid in fault.left_down), default=0)
     if has_claim:
@@ -90,7 +94,7 @@ def _possible_outages(test: TestFacts, sid: str) -> Iterator[_PossibleOutage]:
             yield _PossibleOutage(outage, history.surely_down(test, probe, outage))
         if is_secondary(test, probe, probes):
             continue
-        known = [outage.possibly for outage in outages]
+        seen_outages = [outage.possibly for outage in outages]
         for span in unasked(streaks):
-            if not touches(span, known):
+            if not touches(span, seen_outages):
                 yield _PossibleOutage(ValuePeriod(span, span), 0)

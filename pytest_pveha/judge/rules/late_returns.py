@@ -31,8 +31,11 @@ def late_returns(test: TestFacts) -> Iterator[Breach]:
     for node in nodes:
         for absence in spells_of(test, f"membership/{node}", "offline", NEVER):
             missing_until, back_by = absence.end
-            since = _free_to_return(test, absence)
-            least, most = seconds_down(min(missing_until, last_look) - since), seconds_up(back_by - since)
+            could_return_at = _free_to_return(test, absence)
+            least, most = (
+                seconds_down(min(missing_until, last_look) - could_return_at),
+                seconds_up(back_by - could_return_at),
+            )
             if least > settle:
                 yield Breach(node, 1, f"it was missing for at least {least:.0f} s, and the site may take {settle:g} s")
             elif most > settle:

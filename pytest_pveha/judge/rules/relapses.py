@@ -62,43 +62,43 @@ def relapses(test: TestFacts) -> Iterator[Breach | Finding]:
     for node in scene.nodes(test):
         aimed_at_node = [fault.before for fault in test.faults if fault.before is not None and node in fault.down]
         boots = [boot.span for boot in test.told(f"boots/{node}")]
-        if extra := _beyond(test, boots, aimed_at_node or injections):
+        if extra := _count_unexplained(test, boots, aimed_at_node or injections):
             yield Breach(node, extra, "", RESET_AGAIN)
 
     bystanders = scene.bystanders(test)
-    explained = len(injections) + max(len(injections), len(scene.reset(test)))
+    explained_moves = len(injections) + max(len(injections), len(scene.reset(test)))
     for sid in scene.running(test):
         moved = history.departures(test, sid) - len(history.requested_moves(test, sid))
-        if moved > explained:
-            why = f"it moved {moved} times, and the faults explain {explained}"
-            yield Breach(sid, moved - explained, why, MOVED_TOO_OFTEN)
+        if moved > explained_moves:
+            why = f"it moved {moved} times, and the faults explain {explained_moves}"
+            yield Breach(sid, moved - explained_moves, why, MOVED_TOO_OFTEN)
         elif sid not in bystanders and (relapse := _relapse_of(test, sid)):
             yield relapse
 
 
 def _relapse_of(test: TestFacts, sid: str) -> Breach | Finding | None:
     """Return the first sign that a guest failed again: a further start, trouble inside its VM, or a further outage."""
-    costly_faults = _costly(test, sid)
+    costly_faults = _faults_that_hit(test, sid)
     requests = history.asked_for(test, sid)
     starts = [start for start in history.starts(test, sid) if not touches(start, requests)]
-    if extra := _beyond(test, starts, costly_faults):
+    if extra := _count_unexplained(test, starts, costly_faults):
         return Breach(sid, extra, "", RESTARTED_AGAIN)
     if trouble := unsteady(test, sid):
         return trouble
     for interruptions in history.interruptions(test, sid):
-        if extra := _beyond(test, [interruption.span for interruption in interruptions], costly_faults):
+        if extra := _count_unexplained(test, [interruption.span for interruption in interruptions], costly_faults):
             why = "it rebooted from inside and" if test.told(f"reboots/{sid}") else "it"
             return Breach(sid, extra, f"{why} didn't respond {interruptions[-1].words}", DOWN_AGAIN)
     return None
 
 
-def _costly(test: TestFacts, sid: str) -> list[int]:
-    """Return when the faults began that may cost the guest a start or an outage. Trials and mere moves may not.
+def _faults_that_hit(test: TestFacts, sid: str) -> list[int]:
+    """Return the injection times of the faults that each explain one start or outage of the guest.
 
-    Nor may a node's shutdown that stopped or moved the guest by a task: that task explains the outage and the start.
-    Nor may the loss of nodes on which it never was, or the death of another guest.
+    These explain none: a short trial, a fault that only moved the guest, the loss of nodes on which it never ran, and
+    the killing of another guest. Nor does a node's shutdown that stopped it by a task, because that task explains it.
     """
-    also_reset = scene.reset(test).difference(*(fault.down for fault in test.faults))
+    reset_unplanned = scene.reset(test).difference(*(fault.down for fault in test.faults))
     injections = []
     for fault in test.faults:
         if fault.before is None or fault.trial or _left_on_request(test, sid, fault.before, fault.down):
@@ -106,7 +106,7 @@ def _costly(test: TestFacts, sid: str) -> list[int]:
         end = fault.heal_at or NEVER
         if not set(fault.down).isdisjoint(scene.nodes(test)):
             places = {scene.running(test)[sid], *history.places(test, sid, until=end)}
-            is_costly = not places.isdisjoint({*fault.down, *also_reset})
+            is_costly = not places.isdisjoint({*fault.down, *reset_unplanned})
         elif fault.proves == "guest-killed":
             is_costly = sid in fault.down
         else:
@@ -117,7 +117,7 @@ def _costly(test: TestFacts, sid: str) -> list[int]:
 
 
 def _left_on_request(test: TestFacts, sid: str, since: int, nodes: Sequence[str]) -> bool:
-    """Return whether the guest was stopped or moved in good order, before its node among these went down."""
+    """Return whether a task ended the guest's first process after ``since``, on one of these nodes while it lived."""
     ends = [end for end in history.ends(test, sid) if end.high >= since]
     if not ends:
         return False
@@ -128,8 +128,11 @@ def _left_on_request(test: TestFacts, sid: str, since: int, nodes: Sequence[str]
     return touches(end.span, history.tasks(test, sid, ChangeKind.INTERRUPTED))
 
 
-def _beyond(test: TestFacts, events: Sequence[Span], injections: Sequence[int]) -> int:
-    """Return how many events since the test's first fault are unexplained. Each injection explains one later event."""
+def _count_unexplained(test: TestFacts, events: Sequence[Span], injections: Sequence[int]) -> int:
+    """Return how many of the ``events`` since the test's first fault are unexplained.
+
+    Each of the ``injections`` explains one event after it.
+    """
     first_fault = min(test.injection_times())
     unexplained = happened = 0
     for _, latest in sorted(events):

@@ -76,8 +76,8 @@ def _double_runs_of(test: TestFacts, sid: str, stays: Mapping[str, list[Span]]) 
         moves += history.tasks(test, sid, ChangeKind.MOVED)
     if test.tasks is not None:
         yield from _unseen_duplicates(test, sid, stays, moves)
-        for node, parties in history.outsiders(test, sid):
-            why = f"{node} ran it while it migrated between {' and '.join(sorted(parties))}"
+        for node, source_and_target in history.outsiders(test, sid):
+            why = f"{node} ran it while it migrated between {' and '.join(sorted(source_and_target))}"
             yield Breach(sid, 1, why, THIRD_NODE)
 
     for here, there in combinations(sorted(stays), 2):
@@ -99,20 +99,20 @@ def _time_on_both(here: Sequence[Span], there: Sequence[Span], moves: Sequence[S
 
 
 def _lives_at_once(test: TestFacts, sid: str) -> int:
-    """Return how many pairs of the canary's lives surely wrote at the same time.
+    """Return how many pairs of the canary's boots ("lives") surely wrote to its disk at the same time.
 
     Raises:
         Inconclusive: two of them may have. Not for a container that HA moved: each move begins a new life, which may
             be too short to be read, so only its processes tell.
     """
     try:
-        twice = judge_double_runs(test, sid, {})
+        pairs = judge_double_runs(test, sid, {})
     except Inconclusive:
         return 0  # nobody read its writes; where it went is known from the processes
     moved = GuestId.of(sid).is_container and history.moves(test, sid)
-    if not twice.low and twice.high and not moved:
+    if not pairs.low and pairs.high and not moved:
         raise Inconclusive(f"two lives of {sid} may have written at the same time")
-    return int(twice.low)
+    return int(pairs.low)
 
 
 def _unseen_duplicates(
