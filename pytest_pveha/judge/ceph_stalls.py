@@ -137,13 +137,13 @@ def _until_noticed(test: TestFacts, fault: FaultRecord) -> WriteStall:
     A write needs all of its OSDs until Ceph calls the lost ones down. If that time is unknown, the length is 0.
     """
     begin, end = _in_force(fault)
-    unknown = WriteStall(begin, 0, None, "nothing")
+    unknown = WriteStall(begin, low=0, high=None, observed="nothing")
     # a power cut or crash, or a cut of Ceph's network
     silences_osds_at_once = fault.ends_feeding or fault.proves == _CUT
     if not silences_osds_at_once or fault.bounds is None:
         return unknown
     _, lost_by = fault.bounds
-    for spell in spells_of(test, "ceph/hurt", "yes", NEVER):  # Ceph reports OSDs down or groups inactive
+    for spell in spells_of(test, "ceph/hurt", value="yes", until=NEVER):  # Ceph reports OSDs down or groups inactive
         unnoticed_until, _ = spell.begin
         if lost_by < unnoticed_until < end:
             return replace(unknown, low=unnoticed_until - lost_by, observed="ceph")
@@ -156,13 +156,13 @@ def _on_inactive_groups(test: TestFacts, of_all_guests: list[WriteStall]) -> Ite
     Ceph's status lags. If all guests stalled just before it changed, the wait counts from the start of that stall.
     """
     first_fault = min((fault.before or 0 for fault in test.injected_faults()), default=NEVER)
-    for spell in spells_of(test, "ceph/serving", "no", NEVER):
+    for spell in spells_of(test, "ceph/serving", value="no", until=NEVER):
         begin, end = spell.possibly
         if end <= first_fault:
             continue
         earlier_begins = [stall.begin for stall in of_all_guests if touches(stall.span, [(begin - _STATUS_LAG, end)])]
         begin = max(first_fault, min([begin, *earlier_begins]))
-        yield WriteStall(begin, 0, None if end == NEVER else end - begin, "groups")
+        yield WriteStall(begin, low=0, high=None if end == NEVER else end - begin, observed="groups")
 
 
 def _cut_off(test: TestFacts, test_guests: frozenset[str]) -> Iterator[WriteStall]:

@@ -57,7 +57,7 @@ def unseen_ends(test: TestFacts, sid: str) -> list[Seen]:
     """Return the ends of the guest's processes that only a node's journal shows: we never saw them run there."""
     unseen = []
     for end in test.told(seen_name("ended", sid)):
-        stays = spells_of(test, seen_name("runs", sid, node_of(end)), "running", NEVER)
+        stays = spells_of(test, seen_name("runs", sid, node_of(end)), value="running", until=NEVER)
         if not touches((end.low - SOON, end.high), [stay.possibly for stay in stays]):
             unseen.append(end)
     return unseen
@@ -199,7 +199,7 @@ def _spans(test: TestFacts, sid: str, guest_tasks: Sequence[PveTask]) -> list[Sp
     spans = []
     for task in guest_tasks:
         task_span = task.begin, task.end
-        stays = spells_of(test, seen_name("runs", sid, task.node), "running", NEVER)
+        stays = spells_of(test, seen_name("runs", sid, task.node), value="running", until=NEVER)
         is_for_whole_node = not task.id and task.node
         if is_for_whole_node and not touches(task_span, [stay.possibly for stay in stays]):
             continue

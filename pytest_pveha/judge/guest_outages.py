@@ -127,7 +127,7 @@ def _with_shutdown(test: TestFacts, sid: str, begin: Span) -> Span:
 def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None:
     """Return when the watch on the guest's start saw that process respond; None if it never did."""
     (started_from, _), (_, ended_by) = stay.begin, stay.end
-    for responding in spells_of(test, f"responds/{sid}", "yes", NEVER):
+    for responding in spells_of(test, f"responds/{sid}", value="yes", until=NEVER):
         earliest, latest = responding.begin
         if started_from < latest < ended_by:
             return max(earliest, started_from), latest
@@ -192,7 +192,7 @@ def _seen_in_move(test: TestFacts, sid: str) -> list[Downtime]:
         return []
     last_probed_at = max((streak.last for streak in test.runs), default=0)  # ``runs`` has the answers of all probes
     downtimes = []
-    for silence in spells_of(test, f"responds/{sid}", "no", NEVER):
+    for silence in spells_of(test, f"responds/{sid}", value="no", until=NEVER):
         _, began_by = silence.begin
         if not silence.has_ended:
             downtimes.append(Downtime(silence, max(0, last_probed_at - began_by), None, "move"))
@@ -223,7 +223,7 @@ def stays_of(test: TestFacts, sid: str) -> list[tuple[str, ValuePeriod]]:
     nodes = {history.node_of(seen) for seen in test.told(seen_name("runs", sid))}
     stays = []
     for node in sorted(nodes):
-        for stay in spells_of(test, seen_name("runs", sid, node), "running", NEVER):
+        for stay in spells_of(test, seen_name("runs", sid, node), value="running", until=NEVER):
             stays.append((node, replace(stay, end=_died_with_node(test, node, stay.end))))
     return sorted(stays, key=lambda placed: placed[1].begin[1])
 

@@ -215,7 +215,8 @@ def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None
     if probes:
         silences_by_probe = [guest_history.silences(test, name) for name in probes]
     else:
-        silences_by_probe = [spells_of(test, f"responds/{sid}", "no", NEVER)]  # noted while the run moved the guest
+        # noted while the run moved the guest
+        silences_by_probe = [spells_of(test, f"responds/{sid}", value="no", until=NEVER)]
 
     responses = []
     for silences in silences_by_probe:

@@ -48,7 +48,7 @@ def _may_have_touched(facts: RunFacts, test: TestFacts, sid: str) -> bool:
     """Return whether the run aimed a fault at the guest or its node, or may have. Stored tasks name no user."""
     if test.moves and not facts.changed_guests:  # earlier versions didn't list each move
         return True
-    concerned = {sid, *history.places(test, sid, NEVER)}
+    concerned = {sid, *history.places(test, sid, until=NEVER)}
     for fault in test.faults:
         if sid in fault.of or not concerned.isdisjoint((*fault.down, *fault.hung)):
             return True

@@ -81,7 +81,8 @@ class RepeatedChecks:
         for check in _repeatable(observer.site):
             question = check.ask_again or check.ask
             with one_look.open():
-                findings = self._levels.of(_findings_of(check, gate_answers.get(question) or ask(question, observer)))
+                answer = gate_answers.get(question) or ask(question, observer)
+                findings = self._levels.of(_findings_of(check, answer))
             if not _is_worth_repeating(check, findings):
                 continue
             if check.ask_last:

@@ -151,7 +151,8 @@ def _serious_problems(status: CephStatus) -> list[str]:
     bad = []
     if len(status.quorum) < status.mons:
         bad.append(f"{len(status.quorum)} of {status.mons} mons in quorum")
-    serious = SERIOUS | {name for name in status.errors - NO_DANGER if not name.startswith(_OLD_KEYS)}
+    dangerous_errors = {name for name in status.errors - NO_DANGER if not name.startswith(_OLD_KEYS)}
+    serious = SERIOUS | dangerous_errors
     bad += [f"{name}: {status.messages.get(name, '')}" for name in status.checks if name in serious]
     if status.health == "HEALTH_ERR" and not status.errors:
         bad.append("HEALTH_ERR without a reason")

@@ -413,7 +413,7 @@ def _current_tasks(observer: Observer) -> list[PveTask]:
     for task in cluster.recent_tasks(now - FRESH):
         stops_or_starts = task_type(task.type).does & (ChangeKind.DOWN | ChangeKind.STARTED)
         if stops_or_starts and not task.error and online.get(task.node):
-            tasks.append(PveTask(task.type, task.id, task.node, 0, 0))
+            tasks.append(PveTask(task.type, task.id, task.node, begin=0, end=0))
     return tasks
 
 

@@ -29,7 +29,7 @@ def late_returns(test: TestFacts) -> Iterator[Breach]:
     last_look = max((seen.high for seen in test.seen), default=0)
     doubts = []
     for node in nodes:
-        for absence in spells_of(test, f"membership/{node}", "offline", NEVER):
+        for absence in spells_of(test, f"membership/{node}", value="offline", until=NEVER):
             missing_until, back_by = absence.end
             could_return_at = _free_to_return(test, absence)
             least, most = (

@@ -156,8 +156,10 @@ def _check_seal(run_dir: Path, readers_signers: Path | None, identity: str | Non
     if not is_plain_file(signature):
         if allowed_text is not None or identity is not None or runs_signers.exists() or signature.is_symlink():
             text = "is missing, but a signature is expected"
-            return _Seal(False, None, "missing", (SealFinding("unsigned", SIGNATURE, text),))
-        return _Seal(False, None, "none: this run was not signed")
+            return _Seal(
+                signed=False, signer=None, line="missing", findings=(SealFinding("unsigned", SIGNATURE, text),)
+            )
+        return _Seal(signed=False, signer=None, line="none: this run was not signed")
     try:
         if allowed_text is None:
             if not is_plain_file(runs_signers):
@@ -165,7 +167,9 @@ def _check_seal(run_dir: Path, readers_signers: Path | None, identity: str | Non
             allowed_text = _read_text(runs_signers)
         signer = _verified_signer(run_dir, _read_text(signature), allowed_text, identity)
     except (OSError, UnicodeDecodeError, BadSignature) as error:
-        return _Seal(True, None, "invalid", (SealFinding("signature", SIGNATURE, str(error)),))
+        return _Seal(
+            signed=True, signer=None, line="invalid", findings=(SealFinding("signature", SIGNATURE, str(error)),)
+        )
     return _Seal(True, signer, f"good, by {signer}; {OWN_KEY}" if readers_signers is None else f"good, by {signer}")
 
 
@@ -226,7 +230,9 @@ def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
     ]
     unchanged = len(sources) - len(absent) - len(findings)
     lines = [f"{unchanged} of the {len(sources)} sealed folders that it rests on are here and unchanged"]
-    return lines + [f"NOT CHECKED, because they are not here: {', '.join(absent)}"] * bool(absent), findings
+    if absent:
+        lines.append(f"NOT CHECKED, because they are not here: {', '.join(absent)}")
+    return lines, findings
 
 
 def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:
