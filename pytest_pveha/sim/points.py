@@ -372,6 +372,10 @@ class Points:
         for act in self._listeners.get(event, ()):
             act(*given)
 
+    def replaces(self, *answers: str) -> bool:
+        """Return whether somebody replaces any of these answers."""
+        return any(map(self._listeners.get, answers))
+
     def ask(self, name: str, answer: T, *given: object) -> T:
         """The answer, as those who replace it want it."""
         for function in self._listeners.get(name, ()):

@@ -134,6 +134,10 @@ class SimulatedSite(Scheduled):
         self.world = World(spec, timeline, self._happened, run=run_program)
         self._unplugged = False
         self._watched: dict[int, _Watched] = {}
+        self._of_guests: list[_Watched] = []
+        self._of_others: list[_Watched] = []
+        self._behind_guests: object = None
+        """What the state of the guests' ports followed from when it was last set."""
         self._guest_at: dict[int, int] = {}
         """Port → the guest whose speed decides how late it answers."""
         self._bmcs: list[BmcServer | RedfishServer] = []
@@ -202,7 +206,7 @@ class SimulatedSite(Scheduled):
                 for at in range(guest.spec.probes)
             ]
             for port in ports:
-                self._watch(port, self._guest_state(guest, port))
+                self._watch_guest(port, guest)
                 self._guest_at[port.port] = vmid
             guests[guest.sid] = [port.port for port in ports]
         services = {spec.name: self._service(spec) for spec in self.spec.services}
@@ -318,6 +322,11 @@ class SimulatedSite(Scheduled):
 
     def _watch(self, port: TcpPort | UdpPort, wanted: Callable[[], PortState], *, keep: bool = False) -> None:
         self._watched[port.port] = _Watched(port, wanted, keep)
+        self._of_others.append(self._watched[port.port])
+
+    def _watch_guest(self, port: TcpPort, guest: Guest) -> None:
+        self._watched[port.port] = _Watched(port, self._guest_state(guest, port))
+        self._of_guests.append(self._watched[port.port])
 
     def _page(self, vmid: int) -> Callable[[], str]:
         """Return the function that gives the guest's page."""
@@ -424,8 +433,14 @@ class SimulatedSite(Scheduled):
         return watched is not None and isinstance(watched.port, UdpPort)
 
     def changed(self) -> None:
-        for watched in self._watched.values():
+        """Let the ports follow the world. This runs after every event and request, and few of them concern a guest."""
+        for watched in self._of_others:
             watched.refresh(self._unplugged)
+        behind = None if self._unplugged else self.world.behind_guest_answers()
+        if behind is None or behind != self._behind_guests:
+            for watched in self._of_guests:
+                watched.refresh(self._unplugged)
+        self._behind_guests = behind
 
     def _typed(self, words: tuple[str, ...], environment: Mapping[str, str]) -> None:
         self._wiring.type([*words, "--by", "the simulated operator"], environment)

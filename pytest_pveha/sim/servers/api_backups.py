@@ -55,8 +55,9 @@ def content(call: Call, storage: str) -> list[dict[str, Any]]:
     if not call.world.pbs.answering:
         raise ApiError(500, f"{storage}: error fetching datastores - 500 Can't connect to the server:8007")
     vmid, kind = call.number("vmid"), call.params.get("content")
-    backups = [_backup(call.world.pbs, storage, snapshot) for snapshot in call.world.pbs.on(storage)]
-    return [row for row in backups if vmid in (None, row["vmid"]) and kind in (None, row["content"])]
+    if kind not in (None, "backup"):
+        return []
+    return [_backup(call.world.pbs, storage, snapshot) for snapshot in call.world.pbs.on(storage, vmid)]
 
 
 @route("GET", "/cluster/backup")

@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.servers.ha_current import Current
+from pytest_pveha.sim.servers.ha_current import Current, state_shown
 from pytest_pveha.sim.world.ceph.model import description as ceph_description
 from pytest_pveha.sim.world.ceph.model import kind_of
 from pytest_pveha.sim.world.model import Guest, JournalLine, Node
@@ -201,7 +201,7 @@ class NodeFacts:
 
     def service_shown(self, sid: str) -> str | None:
         """Return the merged state of one HA service, or None if it is not managed."""
-        return next((entry["state"] for entry in self.ha_current if entry.get("sid") == sid), None)
+        return state_shown(self.view, sid)
 
     @cached_property
     def ha_current(self) -> list[dict[str, Any]]:

@@ -115,9 +115,7 @@ class Current:
     def _service(self, sid: str, resource: Entry | None) -> Entry:
         status = self._services.get(sid)
         node = status["node"] if status else self._view.config_nodes.get(int(sid.partition(":")[2]), "---")
-        state = _merged(resource, status)
-        if self._manager.get("disarm", {}).get("mode") == "ignore":
-            state = "ignore"
+        state = state_shown(self._view, sid)
         entry: Entry = {"id": f"service:{sid}", "node": node, "sid": sid, "state": state, "type": "service"}
         entry["status"] = f"{sid} ({node}, {state})"
         if status:
@@ -130,6 +128,14 @@ class Current:
                 entry["failback"] = resource.get("failback", 1)
             entry |= {key: resource[key] for key in ("group", "comment") if key in resource}
         return entry
+
+
+def state_shown(view: ClusterView, sid: str) -> str | None:
+    """Return the state in the service's entry; None if it has no entry."""
+    resource, status = view.service(sid)
+    if resource is None and status is None:
+        return None
+    return "ignore" if view.ignores_services else _merged(resource, status)
 
 
 def _merged(resource: Entry | None, status: Entry | None) -> str:

@@ -128,9 +128,10 @@ def volumes(facts: NodeFacts, storage: Storage) -> list[dict[str, Any]]:
     """Return the volumes on the storage as the node lists them: of a local storage only its own."""
     world, node = facts.world, facts.node
     volumes: list[dict[str, Any]] = []
+    restored = world.restores.made
     for guest in world.guests.values():
         here = storage.shared or guest.disk_node == node.name or (guest.vmid, node.name) in world.replication.copies
-        has_disk = guest.spec.disk_bytes > 0 if guest.created else guest.vmid not in world.restores.made
+        has_disk = guest.spec.disk_bytes > 0 if guest.created else guest.vmid not in restored
         if has_disk and world.storages.of(guest) is storage and here:
             volumes.append(_listed(storage, guest, volume(storage, guest)))
         if has_disk and here:

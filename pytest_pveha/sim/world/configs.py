@@ -9,6 +9,7 @@ import hashlib
 import re
 import uuid
 from collections.abc import Collection, Mapping
+from functools import cache
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import identities
@@ -113,5 +114,6 @@ def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
     }
 
 
+@cache
 def _uuid(*parts: object) -> str:
     return str(uuid.uuid5(uuid.NAMESPACE_OID, "/".join(map(str, parts))))

@@ -96,6 +96,8 @@ class Frames:
         So it is asked about the sender with only this NIC, and about the site's guests in that network.
         """
         world = self._world
+        if not world.points.replaces("guest_reachable"):
+            return True
 
         def reachable(guest: Guest) -> bool:
             return world.points.ask("guest_reachable", True, guest, sender.node)

@@ -456,7 +456,7 @@ class GuestActs:
     def report(self, node: Node) -> None:
         """Tell the cluster which guests run on the node, as pvestatd does every ten seconds."""
         node.reporting = True
-        self._world.witness.look()  # a defect's answers may change at any time, without an event
+        self._world.witness.glance()  # a defect's answers may change at any time, without an event
         for guest in self._world.guests.values():
             if guest.config_node == node.name:
                 process = guest.processes.get(node.name)

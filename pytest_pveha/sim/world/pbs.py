@@ -5,6 +5,7 @@ Names of fields and of files in a snapshot: the public API viewer of Proxmox Bac
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -172,9 +173,10 @@ class Pbs:
         """The cluster's storages for backups."""
         return [] if self.spec is None else [*self.spec.others, self.spec.storage]
 
-    def on(self, storage: str) -> list[BackupSnapshot]:
-        """Return the backups on that storage."""
-        return [snapshot for snapshot in self.snapshots if self._storage_of(snapshot) == storage]
+    def on(self, storage: str, vmid: int | None = None) -> list[BackupSnapshot]:
+        """Return the backups on that storage: all, or those with that number."""
+        numbered = self.snapshots if vmid is None else [one for one in self.snapshots if one.vmid == vmid]
+        return [snapshot for snapshot in numbered if self._storage_of(snapshot) == storage]
 
     def type_of(self, storage: str) -> str:
         if self.spec is not None and storage == self.spec.nas:
@@ -198,7 +200,9 @@ class Pbs:
 
     def find(self, volume: str) -> BackupSnapshot | None:
         """Return the backup with that name on its storage."""
-        return next((snapshot for snapshot in self.snapshots if self.volume(snapshot) == volume), None)
+        numbers = {int(number) for number in re.findall(r"[0-9]+", volume)}
+        candidates = [snapshot for snapshot in self.snapshots if snapshot.vmid in numbers]
+        return next((snapshot for snapshot in candidates if self.volume(snapshot) == volume), None)
 
     def cannot_open(self, snapshot: BackupSnapshot) -> str:
         """Return the error with which the cluster fails to open that backup; empty if it can."""

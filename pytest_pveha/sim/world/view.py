@@ -71,6 +71,19 @@ class ClusterView:
         """HA resources as configured: sid, state, type, and what else was set."""
         return tuple(_copied([self._content.resources[sid] for sid in sorted(self._content.resources)]))
 
+    def service(self, sid: str) -> tuple[Facts | None, Facts | None]:
+        """Return one HA resource as configured, and its status at the master. These two are no copies."""
+        return self._content.resources.get(sid), self._written_by_master.get("service_status", {}).get(sid)
+
+    @property
+    def ignores_services(self) -> bool:
+        """Whether HA is disarmed with the resource mode ``ignore``."""
+        return bool(self._written_by_master.get("disarm", {}).get("mode") == "ignore")
+
+    @property
+    def _written_by_master(self) -> Facts:
+        return self._content.manager if "master_node" in self._content.manager else {}
+
     @cached_property
     def rules(self) -> dict[str, Facts]:
         """HA's rules, by name."""

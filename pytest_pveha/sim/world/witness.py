@@ -6,6 +6,7 @@ describes its lines.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from copy import deepcopy
@@ -27,6 +28,8 @@ US = "us"
 """The actor of all that comes through the API or a node's shell, including the nodes' timers that a run has set."""
 _REPEATS = 30 * SECOND
 """A defect that goes on changing the same answer gets another line after this time."""
+_REPORTS_EVERY = 10 * SECOND
+_GLANCES = 3
 
 
 class TruthRecorder:
@@ -50,6 +53,7 @@ class TruthRecorder:
         self._states: dict[str, str] = {}
         self._tasks: dict[str, tuple[str, int]] = {}
         self._changed_answers: dict[tuple[str, ...], int] = {}
+        self._glances: deque[int] = deque(maxlen=_GLANCES)
         world.points.observer = self
 
     @property
@@ -139,6 +143,13 @@ class TruthRecorder:
                 self._say("node_is", state)
         self._compare_settings()
         self.look_at_settings()
+
+    def glance(self) -> None:
+        """Look, but no more often than the reports of three nodes come. Each look compares the whole site."""
+        now = self._world.timeline.now
+        if len(self._glances) < _GLANCES or now - self._glances[0] >= _REPORTS_EVERY:
+            self._glances.append(now)
+            self.look()
 
     def look_at(self, guest: Guest) -> None:
         """Record the guest's state if it has changed."""

@@ -145,7 +145,7 @@ class World(Hosting):
         guest = self.guests.get(vmid)  # somebody may have destroyed it
         if guest is None or guest.here is None:
             return False
-        for name, process in guest.processes.items():  # no generator: this is asked after every event, of every guest
+        for name, process in guest.processes.items():
             node = self.nodes[name]
             if (
                 process.answering
@@ -155,6 +155,21 @@ class World(Hosting):
             ):
                 return True
         return False
+
+    def behind_guest_answers(self) -> object | None:
+        """Return the data from which ``guest_answering`` follows for all guests. Comparing it is cheap.
+
+        Returns None if a defect has a say, because its answer may depend on anything.
+        """
+        if self.points.replaces("guest_reachable", "bond_member_carries", "switches_of"):
+            return None
+        guests = self.guests.values()
+        processes = [
+            (guest.vmid, node, process.answering, process.link_up)
+            for guest in guests
+            for node, process in guest.processes.items()
+        ]
+        return processes, [guest.address for guest in guests], [self._has_uplink(node) for node in self.nodes.values()]
 
     def _has_uplink(self, node: Node) -> bool:
         return node.bridge_up and self.bonds.carries(node, "guest") and self.switches.carries("guest")
