@@ -194,15 +194,17 @@ class Watch:
         judge times such a guest by its ports, and sees its end in the node's process table.
         """
         probed_by_port_only = self._observer.guest_answers.by_port_alone
+        all_probes = []
         for guest in guests:
             skip_agent = self._many_agents and bool(guest.probes) and guest.sid not in self._ever_affected
             probed_guest = replace(guest, agent=False) if skip_agent else guest
             probes = slow_probes(self._observer, probed_guest)
-            self._slow_probes.watch(probes)
+            all_probes += probes
             if skip_agent and not probes:
                 probed_by_port_only.add(guest.sid)
             else:
                 probed_by_port_only.discard(guest.sid)
+        self._slow_probes.watch(all_probes)
 
     def add_witness(self, witness: Witness | CephWitness | MonWitness) -> None:
         """Let the witness, which queries nodes or Ceph, run now and at every poll until the test ends."""

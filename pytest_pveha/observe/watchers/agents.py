@@ -40,6 +40,10 @@ class _ByItsNode(ABC):
         self.subject = sid
         self.name = f"{self.what}:{sid}"
 
+    def begin_on(self, node: str) -> None:
+        """Let the first question go to that node, which the cluster has just named."""
+        self._node = node
+
     @abstractmethod
     def _trouble(self, node: str) -> str:
         """Return what is wrong with the guest on that node; empty if nothing is."""
@@ -141,6 +145,20 @@ class ProcessProbe(_ByItsNode):
             return f"it is {state.status}"
         # HA may restart a guest between two questions
         return "it was restarted" if was_on == node and state.uptime < uptime else ""
+
+
+def locate(site: Site, probes: Iterable[object]) -> None:
+    """Tell the probes that ask a node where their guests are. Each would otherwise fetch the list of all guests."""
+    by_node = [probe for probe in probes if isinstance(probe, _ByItsNode)]
+    if len(by_node) < 2:
+        return
+    try:
+        rows = site.cluster.guests()
+    except SiteError:  # each probe then asks, and says why it can't
+        return
+    for probe in by_node:
+        if probe.subject in rows:
+            probe.begin_on(rows[probe.subject].node)
 
 
 def by_process_without_agent(site: Site) -> Site:

@@ -8,7 +8,7 @@ from typing import Protocol
 from pytest_pveha.clock import SECOND, Task
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.watchers.agents import AgentProbe, ProcessProbe
+from pytest_pveha.observe.watchers.agents import AgentProbe, ProcessProbe, locate
 from pytest_pveha.observe.watchers.applications import CommandProbe, ConnectProbe, EchoProbe, PageProbe
 from pytest_pveha.observe.watchers.streaks import Streaks
 
@@ -72,9 +72,9 @@ class SlowProbes:
 
     def watch(self, probes: Iterable[SlowProbe]) -> None:
         """Ask these probes from now on."""
-        for probe in probes:
-            if probe.name in self._asked:
-                continue
+        new = {probe.name: probe for probe in probes if probe.name not in self._asked}
+        locate(self._observer.site, new.values())
+        for probe in new.values():
             period = round(max(probe.every, probe.timeout or 0) * SECOND)
             names = {"probe": probe.name, "subject": probe.subject, "what": probe.what}
             streaks = Streaks(self._observer.write, period, apart=2 * period, **names)  # the judge allows no wider gap
