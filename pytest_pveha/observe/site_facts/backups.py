@@ -104,10 +104,13 @@ def listed_on(site: Site, backups: Backups, sids: Collection[str]) -> Listed:
     seen = Listed({backup.sid: backup for backup in reversed(found)}, [backups])
     if storage.shared and (saved := [sid for sid in sids if sid in seen.newest]):
         rows = site.cluster.guests()
+        numbered: dict[str, list[Backup]] = {}
+        for backup in found:
+            numbered.setdefault(backup.sid, []).append(backup)
 
         def search(sid: str) -> None:
             node = next(filter(storage.on, (rows[sid].node, *site.nodes.names)))
-            find_own(site, seen, [backup for backup in found if backup.sid == sid], node)
+            find_own(site, seen, numbered[sid], node)
 
         in_parallel(filter(rows.__contains__, saved), search, at_once=2)  # each occupies one of pvedaemon's 3 workers
     return seen

@@ -169,11 +169,16 @@ def route(
 
     def enter(function: Function) -> Function:
         reads_cluster = method == "GET" and (path.startswith("/cluster") or path == "/nodes")
-        served = function if method == "GET" else _as_ours(function)
+        served = function if only_reads(method, path) else _as_ours(function)
         ROUTES.append(Route(method, pattern, served, reads_cluster, needs, on, lock, since, slow, asks_ceph))
         return function
 
     return enter
+
+
+def only_reads(method: str, path: str) -> bool:
+    """Return whether such a request leaves the world as it is."""
+    return method == "GET" or path.endswith("/agent/ping")
 
 
 def _as_ours(function: Function) -> Function:

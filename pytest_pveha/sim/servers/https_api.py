@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from urllib.parse import unquote
 
 from pytest_pveha.sim.gate import Gone, WorldGate
-from pytest_pveha.sim.servers.api_registry import CertificateFiles
+from pytest_pveha.sim.servers.api_registry import CertificateFiles, only_reads
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, Route, find
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.https_server import HttpRequest, HttpsServer, Reply, Tls
@@ -103,8 +103,7 @@ class ApiServer:
 
     def answer(self, request: HttpRequest) -> Reply:
         """Return the reply to one request, after the time it takes. Raises Silence if the node died meanwhile."""
-        reads = request.method == "GET" or request.path.endswith("/agent/ping")
-        with self._gate.acting(request.sock, reads=reads) as world:
+        with self._gate.acting(request.sock, reads=only_reads(request.method, request.path)) as world:
             boot = self._boot(world)
             if world.nodes[self.node_name].api_hung:
                 raise Silence
