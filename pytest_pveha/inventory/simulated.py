@@ -507,10 +507,13 @@ def _node(simulator: Simulator, play: SimulatedNode) -> dict[str, Any]:
     }
 
 
+_USUAL_BMC = SimulatedBmc()
+
+
 def simulated_bmc(simulator: Simulator, node: str) -> SimulatedBmc:
     """Return how that node's BMC behaves: its own entry, else the one for all."""
     entries = {entry.node: entry for entry in simulator.bmcs}
-    return entries.get(node) or entries.get(None) or SimulatedBmc()
+    return entries.get(node) or entries.get(None) or _USUAL_BMC
 
 
 def simulates_pdu(simulator: Simulator, node: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import READ, SECOND, Instant
@@ -16,11 +16,12 @@ from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import has_agent
+from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import once_per_pass
+from pytest_pveha.passes import is_planning, once_per_pass
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.finding import carrying, define
 from pytest_pveha.terms.guest_id import GuestId
@@ -96,14 +97,20 @@ class RestoredCopy:
 
 
 def original(observer: Observer, guest: Guest) -> Original:
-    """Return the guest as it is now. Raises SiteError, also if it doesn't run."""
+    """Return the guest as it is now. Raises SiteError, also if it doesn't run. A plan needs no process id."""
     site = observer.site
     rows = site.cluster.guests()
     if guest.sid not in rows:
         raise SiteError(f"{guest.sid} is not there")
     node = rows[guest.sid].node
     seen = site.clock.now().utc / SECOND
+    if is_planning() and guest.sid in _running_on(site.nodes[node]):  # one question then serves all its guests
+        return Original(node, 0, seen)
     return Original(node, guest_process.pid(site.nodes[node], guest.sid), seen)
+
+
+def _running_on(node: Node) -> Collection[str]:
+    return once_per_pass((node.name, _running_on), lambda: node.processes().ages)
 
 
 def node_of_original(observer: Observer, copy: RestoredCopy) -> str:

@@ -26,6 +26,8 @@ def one_way(versions: Mapping[str, str], home: str, node: str) -> bool:
     Args:
         versions: each node's pve-manager, if it is known.
     """
+    if versions.get(home) == versions.get(node):
+        return False
     releases = {version_numbers(version)[:2] for version in _known(versions, home, node)}
     return len(releases) > 1 or only_one_keeps_identities(versions, home, node)
 

@@ -173,6 +173,9 @@ class Storages:
 
     def defined(self, deadline: Deadline | None = None) -> dict[str, Defined]:
         """Return every configured storage by name: GET /storage. Without Datastore.Audit, PVE lists none."""
+        return dict(once_per_pass((self._api, Defined), lambda: self._read_defined(deadline)))
+
+    def _read_defined(self, deadline: Deadline | None) -> dict[str, Defined]:
         rows = some_rows(self._api.get("/storage", deadline=deadline).value, "GET /storage")
         return once(((row.word("storage"), _defined(row)) for row in rows), "GET /storage")
 

@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from http import HTTPStatus
 from itertools import chain
 from typing import Any, NoReturn
@@ -41,6 +41,7 @@ from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.handles.wire.transcript_secrets import safe_parameter
 from pytest_pveha.handles.wire.transport import ApiConnection, Caller, DirectTransport, transport_of
 from pytest_pveha.passes import forget, once_per_pass
+from pytest_pveha.terms.site_size import MOST_GUESTS
 
 LARGEST_REPLY = 16 * 1024 * 1024
 """Most bytes of one reply: twenty times that of a cluster with a thousand guests. Python's objects take
@@ -95,6 +96,7 @@ class Reply:
     answered_at: Instant
 
 
+@lru_cache(maxsize=8 * MOST_GUESTS, typed=True)  # probes ask for each guest's path every few seconds
 def api_path(*segments: str | int) -> str:
     """Return the path of these segments, each quoted: ``api_path("nodes", "pve1", "status")``.
 

@@ -9,8 +9,8 @@ next_state_recovery, select_service_node) and Rules/ResourceAffinity.pm.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import combinations
 from typing import Final
@@ -71,6 +71,24 @@ class HaState:
         """Service with a strict rule → the only nodes that it may run on."""
         return self.rules.candidates()
 
+    @cached_property
+    def service_loads(self) -> dict[str, Load]:
+        """Node → the load of its services, as the basic and the static scheduler count it."""
+        counted = [(sid, one.node) for sid, one in self.services.items() if one.state not in _WEIGHS_NOTHING]
+        return self._with_guests({name: Load(load.size) for name, load in self.nodes.items()}, counted)
+
+    @cached_property
+    def guest_loads(self) -> dict[str, Load]:
+        """The same with the guests that aren't under HA."""
+        return self._with_guests(self.service_loads, self.others.items())
+
+    def _with_guests(self, loads: Mapping[str, Load], homes: Iterable[tuple[str, str]]) -> dict[str, Load]:
+        added = dict(loads)
+        for sid, node in homes:
+            if node in added:
+                added[node] = added[node].with_guest(self.sizes.get(sid, Size()))
+        return added
+
     def closed_to(self, sid: str) -> dict[str, str]:
         """Return the nodes to which HA refuses to migrate the service, each with its rival there.
 
@@ -118,7 +136,7 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, RecoveryTarget]:
     sids = ha.recovered_from(lost)
     if not sids:
         return {}
-    recovery = _Recovery(ha, lost)
+    recovery = _Recovery(ha, lost, ha.mode)
     versions = (True, False) if ha.counts_others is None else (ha.counts_others,)
     hit = sorted({ha.services[sid].node for sid in sids})
     orders = list(_rounds(hit)) if len(hit) <= 3 else [[tuple(hit)]]
@@ -139,7 +157,7 @@ def options(ha: HaState, lost: Collection[str]) -> dict[str, frozenset[str]]:
     """Return the nodes that the rules leave each service of the lost nodes, whatever the scheduler prefers."""
     if not (sids := ha.recovered_from(lost)):
         return {}
-    found = _Recovery(replace(ha, mode=BASIC), lost).follow(sids, counts_others=False, unknown=_TIED)
+    found = _Recovery(ha, lost, BASIC).follow(sids, counts_others=False, unknown=_TIED)
     return {sid: place.nodes - {NOWHERE} for sid, place in found.items()}
 
 
@@ -164,13 +182,13 @@ def _rounds(nodes: Sequence[str]) -> Iterator[list[tuple[str, ...]]]:
 class _Recovery:
     """The recovery on the nodes that are left."""
 
-    def __init__(self, ha: HaState, lost: Collection[str]) -> None:
+    def __init__(self, ha: HaState, lost: Collection[str], mode: str) -> None:
         self._ha = ha
         self._online = {name: load for name, load in ha.nodes.items() if name not in lost}
         self._first_choice = ha_homes.first_choice(ha.rules, self._online)
-        self._untold = ha.rules.untold()
+        self._untold = ha.untold
         self._sized = all(load.size.cpus and load.size.memory for load in self._online.values())
-        self._mode = ha.mode if ha.mode in (STATIC, DYNAMIC) and self._sized else BASIC
+        self._mode = mode if mode in (STATIC, DYNAMIC) and self._sized else BASIC
         self._unsettled = any(
             service.state in _MOVING or (service.node not in lost and self._must_leave(service))
             for service in ha.services.values()
@@ -218,14 +236,8 @@ class _Recovery:
         """Return each online node's load as the scheduler counts it. ``counts_others`` adds the guests without HA."""
         if self._mode == DYNAMIC:
             return dict(self._online)
-        ha, loads = self._ha, {name: Load(load.size) for name, load in self._online.items()}
-        counted = [(sid, node) for sid in ha.services for node in self._nodes_of(sid, {})]
-        if counts_others:
-            counted += ha.others.items()
-        for sid, node in counted:
-            if node in loads:
-                loads[node] = loads[node].with_guest(ha.sizes.get(sid, Size()))
-        return loads
+        loads = self._ha.guest_loads if counts_others else self._ha.service_loads
+        return {name: loads[name] for name in self._online}
 
     def _nodes_of(self, sid: str, placed: Mapping[str, str]) -> list[str]:
         """Return the online node on which HA counts the service, if there is one."""
@@ -304,4 +316,4 @@ def _after(course: _Course, sid: str, size: Size, node: str) -> _Course:
     if node == NOWHERE:
         return course
     loads = {**course.loads, node: course.loads[node].with_guest(size)}
-    return replace(course, loads=loads, placed={**course.placed, sid: node})
+    return _Course(loads, {**course.placed, sid: node})

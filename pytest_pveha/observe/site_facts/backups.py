@@ -9,7 +9,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backup.backups import Backup, Backups, unseen
 from pytest_pveha.handles.site import Site
-from pytest_pveha.passes import in_parallel
+from pytest_pveha.passes import in_parallel, once_per_plan
 
 SEARCHED = 12
 """Most backups with a guest's number that are opened to find its own. Each takes a node about a second."""
@@ -147,7 +147,7 @@ def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) ->
 def backups_with(site: Site, sid: str) -> Backups:
     """Return the storage from which the guest is restored; the inventory's if it has no backup."""
     assert site.backups is not None
-    newest = newest_backups(site, [sid]).newest.get(sid)
+    newest = once_per_plan((backups_with, sid), lambda: newest_backups(site, [sid]).newest.get(sid))
     return site.backups if newest is None else site.storages.backups(newest.storage)
 
 

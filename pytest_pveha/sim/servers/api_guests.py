@@ -182,7 +182,7 @@ def guest_at(call: Call, kind: str, vmid: str) -> Guest:
     if not vmid.isdigit():
         raise ApiError(400, PARAMETERS, {"vmid": f"type check ('integer') failed - got '{vmid}'"})
     guest = call.facts.world.guests.get(int(vmid))
-    if guest is None or call.facts.view.config_nodes.get(guest.vmid) != call.node.name or _folder(guest) != kind:
+    if guest is None or call.facts.view.config_node(guest) != call.node.name or _folder(guest) != kind:
         folder = "qemu-server" if kind == "qemu" else "lxc"
         raise ApiError(500, f"Configuration file 'nodes/{call.node.name}/{folder}/{vmid}.conf' does not exist")
     return guest

@@ -67,7 +67,7 @@ def _written(facts: NodeFacts, path: str) -> str | None:
     if match := re.fullmatch(r"/etc/pve/(?:nodes/([^/]+)/|local/)?(qemu-server|lxc)/(\d+)\.conf", path):
         guest = facts.world.guests.get(int(match[3]))
         folder = "lxc" if guest is not None and guest.kind == "ct" else "qemu-server"
-        if guest is None or folder != match[2] or facts.view.config_nodes.get(guest.vmid) != (match[1] or name):
+        if guest is None or folder != match[2] or facts.view.config_node(guest) != (match[1] or name):
             return None
         pending = facts.world.points.ask("pending_changes", dict[str, str](), guest)
         sections = {"PENDING": pending, **migratable.snapshots(facts.world, guest)}

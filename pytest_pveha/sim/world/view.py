@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world.model import Facts, Node, PveTask, Report
+from pytest_pveha.sim.world.model import Facts, Guest, Node, PveTask, Report
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.cluster import Cluster
@@ -106,6 +106,10 @@ class ClusterView:
     def config_nodes(self) -> dict[int, str]:
         """The node with each guest's configuration."""
         return self._world.pmxcfs.places(self._node)
+
+    def config_node(self, guest: Guest) -> str | None:
+        """Return the guest's entry in ``config_nodes``."""
+        return guest.config_node if self._node.frozen is None else self._node.frozen.places.get(guest.vmid)
 
     @cached_property
     def reports(self) -> dict[int, Report]:

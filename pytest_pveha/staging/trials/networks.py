@@ -120,6 +120,7 @@ class _Reading:
         self._unconnected = site.nodes.each(guest_process.unconnected)
         places, untold = after_one_failure(self._rules, state.ha.services, site.nodes.names), self._rules.untold()
         self._places = {sid: nodes for sid, nodes in places.items() if sid not in untold}
+        self._with_trunks = {sid: one for sid, one in self.hardware.items() if any(nic.trunks for nic in one.nics)}
 
     def network(self, link: NicLink) -> GuestNetwork | None:
         """Return the network of that bridge and VLAN; None if it is local to its guests' nodes."""
@@ -174,7 +175,7 @@ class _Reading:
 
     def _trunking(self, link: NicLink) -> Iterator[str]:
         """Yield the guests that tag that VLAN themselves."""
-        for sid, devices in self.hardware.items():
+        for sid, devices in self._with_trunks.items():
             trunks = [trunk for nic in devices.nics if nic.link.bridge == link.bridge for trunk in nic.trunks]
             if any(link.vlan in trunk for trunk in trunks):
                 yield sid

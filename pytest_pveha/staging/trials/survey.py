@@ -32,6 +32,7 @@ class TrialSurvey:
         """The nodes on which test guests may run."""
         self.earlier = earlier
         """The results of the trials so far, with those of an update's baseline."""
+        self._usable: dict[tuple[str, str], list[Defined]] = {}
 
     @cached_property
     def production(self) -> dict[str, dict[str, str]]:
@@ -108,6 +109,11 @@ class TrialSurvey:
 
     def storages(self, node: str, content: str = "images") -> list[Defined]:
         """Return the node's active storages that take new volumes of that content, shared ones first."""
+        if (node, content) not in self._usable:
+            self._usable[node, content] = self._find_usable(node, content)
+        return list(self._usable[node, content])
+
+    def _find_usable(self, node: str, content: str) -> list[Defined]:
         active = self.active(node)
         here = [storage for storage in self.defined.values() if storage.name in active]
         usable = [storage for storage in here if storage.allocates and content in storage.content]

@@ -144,7 +144,7 @@ def _exec(call: Invocation, vmid: str, words: list[str]) -> Result:
     """Run a program in a container with the shell's input; texts as in pct (pve-container, PVE/CLI/pct.pm)."""
     facts = call.facts
     guest = facts.world.guests.get(int(vmid)) if vmid.isdigit() else None
-    if guest is None or guest.kind != "ct" or facts.view.config_nodes.get(guest.vmid) != facts.node.name:
+    if guest is None or guest.kind != "ct" or facts.view.config_node(guest) != facts.node.name:
         return Result(2, err=f"Configuration file 'nodes/{facts.node.name}/lxc/{vmid}.conf' does not exist\n")
     process = guest.processes.get(facts.node.name)
     if process is None:
