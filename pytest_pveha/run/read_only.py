@@ -108,7 +108,7 @@ def visited(inventory: InventoryFile, *, begin: bool = True, probes: bool = True
         stay = _stays.get(inventory.key) or _Stay(stack)
         site, answers = stay.site(inventory, begin=begin)
         with answers.open() if stay.shares_answers else nullcontext():
-            if stay.shares_answers and probes:
+            if stay.shares_answers:
                 stay.wait_for_ceph(site)
             yield by_process_without_agent(site) if probes else site
 

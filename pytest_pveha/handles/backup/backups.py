@@ -246,6 +246,9 @@ class Backups:
 
     def shared(self, deadline: Deadline | None = None) -> bool:
         """Return whether all nodes see the same backups. Otherwise each node has those that it made."""
+        return once_per_plan((self._api, self.block.storage, "shared"), lambda: self._is_shared(deadline))
+
+    def _is_shared(self, deadline: Deadline | None) -> bool:
         rows = some_rows(self._api.get("/storage", deadline=deadline).value, "GET /storage")
         mine = [row for row in rows if row.values.get("storage") == self.block.storage]
         return all(row.word("type") == "pbs" or row.truth("shared", False) for row in mine)

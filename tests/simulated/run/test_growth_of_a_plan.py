@@ -16,28 +16,35 @@ import pytest
 
 from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.handles.wire.pve_api import PveApi
+from pytest_pveha.handles.wire.ssh import Ssh
 from tests.support import whole_run
 from tests.support.ordinary_site import site_to_accept
 from tests.support.warm_start import IN_PROCESS, run
 
 FEW, MORE = 6, 12
 PER_GUEST = 7
-"""API requests that a guest with a restore may add."""
+"""API requests and SSH commands that a guest with a restore may add."""
 LISTS_OF_GUESTS = (
     "GET /cluster/resources [4]",
     "GET /cluster/ha/resources [4]",
     "GET /cluster/ha/status/manager_status",
 )
 """A place in each reply that grows with the site."""
+STORAGES = "GET /storage [0]"
+"""A place in a reply that each guest's restore needs."""
 
 
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     sent, parsed = Counter[str](), Counter[str]()
-    send, parse = PveApi._exchange, JsonObject.__init__
+    send, command, parse = PveApi._exchange, Ssh._send, JsonObject.__init__
 
     def counted_send(api: PveApi, line: Any, method: str, path: str, *words: Any, **named: Any) -> Any:
         sent[f"{method} {path}"] += 1
         return send(api, line, method, path, *words, **named)
+
+    def counted_command(ssh: Ssh, *words: Any, **named: Any) -> Any:
+        sent["SSH"] += 1
+        return command(ssh, *words, **named)
 
     def counted_parse(row: JsonObject, where: str, values: Any) -> None:
         parsed[where] += 1
@@ -45,6 +52,7 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
 
     patch = pytest.MonkeyPatch()
     patch.setattr(PveApi, "_exchange", counted_send)
+    patch.setattr(Ssh, "_send", counted_command)
     patch.setattr(JsonObject, "__init__", counted_parse)
     early_config.add_cleanup(lambda: Path(os.environ["COUNTS"]).write_text(json.dumps([sent, parsed])))
 
@@ -68,9 +76,10 @@ def test_a_further_guest_adds_only_work_about_itself() -> None:
     added = MORE - FEW
 
     about_a_guest = {
-        request: count for request, count in sent.items() if re.match(r"GET .*/(qemu|lxc)/1\d\d/", request)
+        request: count for request, count in sent.items() if re.match(r"(GET|POST) .*/(qemu|lxc)/1\d\d/", request)
     }
     assert set(about_a_guest.values()) == {1}, about_a_guest
     assert sent.total() - few_sent.total() <= PER_GUEST * added, sent - few_sent
     for place in LISTS_OF_GUESTS:
         assert 0 < parsed[place] < few_parsed[place] + added, place
+    assert 0 < parsed[STORAGES] < few_parsed[STORAGES] + added

@@ -16,7 +16,7 @@ from pytest_pveha.handles.guests.agent import AgentAway, Inside
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.observe.ha import answering
 from pytest_pveha.observe.watchers import applications
-from pytest_pveha.observe.watchers.agents import EVERY, lacks_agent
+from pytest_pveha.observe.watchers.agents import EVERY, AgentProbe, lacks_agent
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from tests.support.fake_site import NODES, ManualClock, fake, fake_observer, guest, membership, rows
 
@@ -56,6 +56,25 @@ def answers(agent: Agent) -> list[str]:
     agent.probe()
     agent.probes.stop()
     return [line["answer"] for line in agent.observer.written("samples")]
+
+
+def test_probes_that_begin_together_share_one_list_of_guests() -> None:
+    sids, lists, asked = [f"vm:{number}" for number in range(101, 106)], [], []
+
+    def listed() -> Any:
+        lists.append(1)
+        return rows(*sids, node="n2")
+
+    def inside(sid: str, node: str) -> Any:
+        return fake(Inside, ping=lambda deadline=None: asked.append((sid, node)))
+
+    observer = fake_observer(clock=ManualClock(0, late_tasks=True), cluster={"guests": listed}, inside=inside)
+    probes = [AgentProbe(observer, sid) for sid in sids]
+    SlowProbes(observer).watch(probes)
+
+    assert [probe.ask() for probe in probes] == [("good", "")] * len(sids)
+    assert asked == [(sid, "n2") for sid in sids]
+    assert len(lists) == 1
 
 
 def test_an_agent_that_answers_is_good() -> None:
