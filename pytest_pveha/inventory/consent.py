@@ -105,7 +105,7 @@ def consent_refusals(
 
 
 def purpose_refusal(site: InventoryFile, purpose: str, scope: str | None = None) -> str | None:
-    """Return why a run for that purpose is wider than the consent; None if it isn't, or if there is no consent."""
+    """Return why a run with that purpose and scope is wider than the consent; None if it isn't, or there is none."""
     consent = site.model.consent
     if consent is None:
         return None
@@ -119,8 +119,8 @@ def purpose_refusal(site: InventoryFile, purpose: str, scope: str | None = None)
         return f"{site.path}: consent.purpose: is {consent.purpose} ({PURPOSES[consent.purpose]}), but {instead}"
     if purpose not in (ACCEPTANCE, NIGHT) or consent.scope is None or scope is None:
         return None
-    several = len(site.model.nodes) >= 5 and not site.simulated  # a rehearsal has one-per-role by default
-    if includes_scope(consent.scope, scope, cuts_off_several=several):
+    cuts_off_several = len(site.model.nodes) >= 5 and not site.simulated  # a rehearsal has one-per-role by default
+    if includes_scope(consent.scope, scope, cuts_off_several=cuts_off_several):
         return None
     return f"{site.path}: consent.scope: is {consent.scope}, but this run has the scope {scope}, which breaks more"
 
@@ -152,17 +152,17 @@ def price_refusal(site: InventoryFile, price: Price) -> str | None:
     consent = site.model.consent
     if consent is None or (limit := consent.max_downtime) is None:
         return None
-    above = [f"{guest.id} for {length(guest.downtime)}" for guest in price.guests if guest.downtime > limit]
-    if not above:
+    too_long = [f"{guest.id} for {length(guest.downtime)}" for guest in price.guests if guest.downtime > limit]
+    if not too_long:
         return None
     return (
-        f"{site.path}: consent.max_downtime: is {length(limit)}, and this run may take down {', '.join(above)}; "
+        f"{site.path}: consent.max_downtime: is {length(limit)}, and this run may take down {', '.join(too_long)}; "
         "select fewer tests or another node, or have a longer downtime granted"
     )
 
 
 def grants(site: InventoryFile, *, target: str | None = None, fault: str | None = None) -> bool:
-    """Return whether the consent names that target and kind of fault, whatever the time. Without one, all are alike."""
+    """Return whether the consent allows that target and kind of fault, whatever the time; True if there is none."""
     consent = site.model.consent
     if consent is None:
         return True
@@ -186,6 +186,7 @@ def _not_given(consent: Consent) -> str | None:
 def _other_cluster(
     site: InventoryFile, consent: Consent, cluster_name: str | None, node_names: Sequence[str] | None
 ) -> str | None:
+    """Return why the consent is for another cluster, by its name or its nodes' digest; None if it is for this one."""
     if cluster_name is not None and cluster_name != consent.cluster:
         return (
             f"cluster: is for {consent.cluster}, and the live cluster calls itself {shown(cluster_name)}; "

@@ -68,12 +68,12 @@ def _veiled(line: str, *, keyed: bool) -> str:
 
 def slips(lines: Sequence[str]) -> Iterator[Correction]:
     """Yield each line with a character that looks right and isn't: a tab, a no-break space, a typographic quote, … ."""
-    above = ""
+    previous = ""
     for number, line in enumerate(lines, 1):
         code = _without_comment(line).rstrip(" \t")
         if not code:
             continue
-        above = better = _plain(code, above)
+        previous = better = _with_plain_characters(code, previous)
         if better == code:
             continue
         spoils = True
@@ -107,29 +107,34 @@ def decimal_comma(line: str) -> str | None:
 
 
 def reindented(lines: Sequence[str], number: int) -> Correction | None:
-    """Return the correction of a line at which the parser stopped because of its indentation or a missing blank."""
-    place = number - 1
-    if not 0 <= place < len(lines) or not lines[place].strip():
+    """Guess why the parser stopped at that line: a missing blank after a colon, or wrong indentation.
+
+    Return the first correction with which the block parses; None if none does, or the block isn't the cause.
+    """
+    index = number - 1
+    if not 0 <= index < len(lines) or not lines[index].strip():
         return None
-    line = lines[place]
-    top = next((above for above in range(place - 1, -1, -1) if re.match(r"[^\s#]", lines[above])), 0)
-    block = list(lines[top:place])
+    line = lines[index]
+    block_start = next((above for above in range(index - 1, -1, -1) if re.match(r"[^\s#]", lines[above])), 0)
+    block = list(lines[block_start:index])
     if _parses([*block, line]):
         return None
-    for earlier in (place, place - 1):
-        spaced = _NO_BLANK.sub(r"\1: ", lines[earlier]) if earlier >= top else ""
+    for earlier in (index, index - 1):
+        spaced = _NO_BLANK.sub(r"\1: ", lines[earlier]) if earlier >= block_start else ""
         if spaced and spaced != lines[earlier]:
-            changed = [*lines[top:earlier], spaced, *lines[earlier + 1 : place + 1]]
+            changed = [*lines[block_start:earlier], spaced, *lines[earlier + 1 : index + 1]]
             if _parses(changed):
                 return Correction(earlier + 1, "has no blank after the colon", spaced)
-    now = _indent(line)
-    beside = [_indent(above) for above in reversed(block) if above.strip() and not above.lstrip().startswith("#")]
-    if not beside:
+    present_width = _indent(line)
+    widths_above = [_indent(above) for above in reversed(block) if above.strip() and not above.lstrip().startswith("#")]
+    if not widths_above:
         return None
-    for width in sorted(dict.fromkeys([*beside, beside[0] + 2]), key=lambda width: abs(width - now)):
+    for width in sorted(
+        dict.fromkeys([*widths_above, widths_above[0] + 2]), key=lambda width: abs(width - present_width)
+    ):
         better = " " * width + line.lstrip(" ")
-        if width != now and _parses([*block, better]):
-            spaces = "1 space" if now == 1 else f"{now} spaces"
+        if width != present_width and _parses([*block, better]):
+            spaces = "1 space" if present_width == 1 else f"{present_width} spaces"
             return Correction(number, f"is indented by {spaces}, and the lines around it by {width}", better)
     return None
 
@@ -152,18 +157,18 @@ def _indent(line: str) -> int:
     return len(line) - len(line.lstrip(" "))
 
 
-def _plain(code: str, above: str) -> str:
+def _with_plain_characters(code: str, above: str) -> str:
     """Return the line with ordinary characters. One with tabs is indented as far as the line above suggests."""
     code = _NOTHING.sub("", _BLANKS.sub(" ", code))
     code = _DASH.sub(r"\1-", _QUOTED.sub(r'\1"\3"', code))
-    blank = code[: len(code) - len(code.lstrip())]
-    if "\t" in blank:
-        widths = sorted({len(blank.expandtabs(size)) for size in (2, 4, 8)})
+    indent = code[: len(code) - len(code.lstrip())]
+    if "\t" in indent:
+        widths = sorted({len(indent.expandtabs(size)) for size in (2, 4, 8)})
         base = _indent(above)
-        opened = above.rstrip().endswith(":")
-        fitting = [width for width in widths if (width > base if opened else width == base)]
-        blank = " " * (fitting or widths)[0]
-    return blank + code.lstrip().replace("\t", " ")
+        opens_block = above.rstrip().endswith(":")
+        fitting = [width for width in widths if (width > base if opens_block else width == base)]
+        indent = " " * (fitting or widths)[0]
+    return indent + code.lstrip().replace("\t", " ")
 
 
 def _without_comment(line: str) -> str:

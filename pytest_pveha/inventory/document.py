@@ -98,7 +98,10 @@ class Document:
         return InventoryError("\n".join(text for _, text in sorted(dict.fromkeys(lines), key=lambda pair: pair[0])))
 
     def _caused(self, findings: list[InventoryFinding]) -> list[InventoryFinding]:
-        """Return the causes in place of the findings: characters that look right, and decimal commas."""
+        """Replace each finding by its likely cause: a character that only looks right, or a decimal comma.
+
+        If such a character may have changed the meaning of other lines, only those characters are reported.
+        """
         wrong = list(slips(self.written))
         if spoiling := [slip for slip in wrong if slip.spoils]:
             return [corrected(slip) for slip in first_of_each(spoiling)]
@@ -160,9 +163,11 @@ def parse(path: Path, raw: bytes) -> Document:
     document.written = split(document.text)
     node = _compose(document, document.text)
     if node is None:
-        raise _whole(document, "the file is empty; expected one YAML mapping with the blocks site, cluster, nodes, …")
+        raise _file_error(
+            document, "the file is empty; expected one YAML mapping with the blocks site, cluster, nodes, …"
+        )
     if not isinstance(node, MappingNode):
-        raise _whole(
+        raise _file_error(
             document,
             f"the file is {_kind(node)}; expected one YAML mapping with the blocks site, cluster, nodes, …",
             node,
@@ -170,11 +175,12 @@ def parse(path: Path, raw: bytes) -> Document:
     try:
         document.data = _Walk(document).mapping(node, (), 0)
     except RecursionError:
-        raise _whole(document, "the file is nested too deeply") from None
+        raise _file_error(document, "the file is nested too deeply") from None
     return document
 
 
 def _bytes(path: Path) -> bytes:
+    """Return the file's content. InventoryError if it is missing, unreadable, not a regular file, or too large."""
     name = shown(str(path), 300)
     try:
         # O_NONBLOCK: opening a FIFO mustn't hang; its type is refused below
@@ -217,6 +223,7 @@ def encoding_of(raw: bytes) -> str:
 
 
 def _text(document: Document, raw: bytes) -> str:
+    """Decode the file as UTF-8 or UTF-16. InventoryError names the first bad byte, or a Windows-1252 letter."""
     encoding = encoding_of(raw)
     wide = encoding != "utf-8"
     try:
@@ -249,24 +256,25 @@ def _brackets(text: str) -> int:
 
 
 def _compose(document: Document, text: str) -> Node | None:
+    """Parse the text into YAML's node graph; None if it is empty. An InventoryError names the likely cause."""
     if _brackets(text) > 5 * MAX_DEPTH:
         # the parser would take seconds before it refuses the file
-        raise _whole(document, "the file is nested too deeply")
+        raise _file_error(document, "the file is nested too deeply")
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             # "safe" creates the same nodes as "rt", but without comments and in two thirds of the time
             node: Node | None = YAML(typ="safe", pure=True).compose(text)
     except RecursionError:
-        raise _whole(document, "the file is nested too deeply") from None
+        raise _file_error(document, "the file is nested too deeply") from None
     except YAMLError as error:
         mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
         position = getattr(error, "position", None)  # of a character that YAML doesn't allow
         line = 1 if mark is None else mark.line + 1
         if mark is None and isinstance(position, int):
             line = text.count("\n", 0, position) + 1
-        slipped = any(slip.spoils or slip.line == line for slip in slips(document.written))
-        if not slipped and (correction := reindented(document.written, line)) is not None:
+        has_odd_character = any(slip.spoils or slip.line == line for slip in slips(document.written))
+        if not has_odd_character and (correction := reindented(document.written, line)) is not None:
             raise document.refuse([corrected(correction)]) from None
         opened = getattr(error, "context_mark", None)
         if opened is not None and "quoted scalar" in str(getattr(error, "context", "")):
@@ -279,7 +287,7 @@ def _compose(document: Document, text: str) -> Node | None:
         raise document.refuse([InventoryFinding((), f"not valid YAML: {shown(problem, 200)}", line)]) from None
     except Exception as error:
         # the parser itself may fail on odd input, for example with a ValueError in a directive
-        raise _whole(document, f"not valid YAML ({type(error).__name__})") from None
+        raise _file_error(document, f"not valid YAML ({type(error).__name__})") from None
     return node
 
 
@@ -297,7 +305,7 @@ def _token(text: str) -> str:
     return f"'{text}'" if len(text) <= 1 or re.fullmatch(r"<[a-z ]+>|\\[a-z]", text) else "'…'"
 
 
-def _whole(document: Document, what: str, node: Node | None = None) -> InventoryError:
+def _file_error(document: Document, what: str, node: Node | None = None) -> InventoryError:
     return document.refuse([InventoryFinding((), what, 1 if node is None else node.start_mark.line + 1)])
 
 
@@ -322,55 +330,58 @@ class _Walk:
         self._left = MAX_VALUES
 
     def mapping(self, node: MappingNode, where: Where, depth: int) -> dict[str, Any]:
+        """Convert a YAML mapping to a dict, and record each key's line. Bad keys and values become findings instead."""
         values: dict[str, Any] = {}
-        first: dict[str, int] = {}
-        inherited: list[Node] = []
+        key_lines: dict[str, int] = {}
+        merge_nodes: list[Node] = []
         for key_node, value_node in node.value:
             line = key_node.start_mark.line + 1
             if str(key_node.tag) == f"{_TAG}merge":
-                inherited.append(value_node)
+                merge_nodes.append(value_node)
                 continue
             if not isinstance(key_node, ScalarNode) or not str(key_node.value):
-                self._say((*where,), "a key is empty or no plain text; expected a name before the colon", line)
+                self._report((*where,), "a key is empty or no plain text; expected a name before the colon", line)
                 continue
             key = str(key_node.value)
-            if key in first:
-                self._say((*where, key), f"duplicate key, first on line {first[key]}; keep one of them", line)
+            if key in key_lines:
+                self._report((*where, key), f"duplicate key, first on line {key_lines[key]}; keep one of them", line)
                 continue
-            first[key] = line
+            key_lines[key] = line
             self._document.lines[(*where, key)] = line
             value = self.value(value_node, (*where, key), depth + 1)
             if value is not _MISSING:
                 values[key] = value
-        for value_node in inherited:
-            self._inherit(value_node, values, first, where, depth)
+        for value_node in merge_nodes:
+            self._inherit(value_node, values, key_lines, where, depth)
         return values
 
-    def _inherit(self, node: Node, values: dict[str, Any], first: dict[str, int], where: Where, depth: int) -> None:
+    def _inherit(self, node: Node, values: dict[str, Any], key_lines: dict[str, int], where: Where, depth: int) -> None:
         """Apply ``<<: *anchor``: add the keys of the anchor's block that this block doesn't set itself."""
         if isinstance(node, SequenceNode):
             for item in node.value:
-                self._spend(item, where, depth)
-                self._inherit(item, values, first, where, depth + 1)
+                self._check_limits(item, where, depth)
+                self._inherit(item, values, key_lines, where, depth + 1)
             return
         if not isinstance(node, MappingNode):
             line = node.start_mark.line + 1
-            self._say(where, "<< has no mapping; expected an alias of a block, like <<: *name", line)
+            self._report(where, "<< has no mapping; expected an alias of a block, like <<: *name", line)
             return
-        self._spend(node, where, depth)
-        own, self._document.lines = self._document.lines, {}
+        self._check_limits(node, where, depth)
+        # collect the merged block's lines apart, so that they don't replace those of this block's own keys
+        own_lines, self._document.lines = self._document.lines, {}
         try:
             merged_values = self.mapping(node, where, depth + 1)
         finally:
-            inherited, self._document.lines = self._document.lines, own
-        own.update({place: line for place, line in inherited.items() if place[len(where)] not in first})
+            merged_lines, self._document.lines = self._document.lines, own_lines
+        own_lines.update({place: line for place, line in merged_lines.items() if place[len(where)] not in key_lines})
         for key, value in merged_values.items():
-            if key not in first:
-                first[key] = inherited[(*where, key)]
+            if key not in key_lines:
+                key_lines[key] = merged_lines[(*where, key)]
                 values[key] = value
 
     def value(self, node: Node, where: Where, depth: int) -> Any:
-        self._spend(node, where, depth)
+        """Convert a node to plain data, and record where it is. An unusable one becomes a finding, and ``_MISSING``."""
+        self._check_limits(node, where, depth)
         line = node.start_mark.line + 1
         tag = str(node.tag)
         if isinstance(node, MappingNode) and tag == f"{_TAG}map":
@@ -386,9 +397,10 @@ class _Walk:
         if isinstance(node, ScalarNode):
             self._document.places.setdefault(where, (node.start_mark.index, node.end_mark.index))
             return self._scalar(str(node.value), tag.removeprefix(_TAG), where, line)
-        return self._say(where, _NO_TAG, line)
+        return self._report(where, _NO_TAG, line)
 
     def _scalar(self, text: str, tag: str, where: Where, line: int) -> Any:
+        """Convert a scalar by its YAML tag. An empty or invalid one becomes a finding, and ``_MISSING``."""
         try:
             match tag:
                 case "str" | "timestamp":  # dates stay text until the schema parses them
@@ -403,22 +415,23 @@ class _Walk:
                     return text.lower() in {"true", "yes", "on"}
                 case "null" if where in (("consent", "granted_by"), ("consent", "ticket")):
                     line = self._document.lines.get(where, line)  # an empty value begins where the next key does
-                    return self._say(where, "is still blank; fill it in once the consent is approved", line)
+                    return self._report(where, "is still blank; fill it in once the consent is approved", line)
                 case "null":
-                    return self._say(
+                    return self._report(
                         where,
                         "has no value; write one, or remove the key. If it is a block, {} takes its defaults",
                         line,
                     )
         except ValueError:
-            return self._say(where, "is not a usable number", line)
-        return self._say(where, _NO_TAG, line)
+            return self._report(where, "is not a usable number", line)
+        return self._report(where, _NO_TAG, line)
 
-    def _say(self, where: Where, what: str, line: int) -> Any:
+    def _report(self, where: Where, what: str, line: int) -> Any:
         self._document.findings.append(InventoryFinding(where, what, line))
         return _MISSING
 
-    def _spend(self, node: Node, where: Where, depth: int) -> None:
+    def _check_limits(self, node: Node, where: Where, depth: int) -> None:
+        """Count this value. Raise InventoryError if there are too many, or it is nested too deeply."""
         self._left -= 1
         line = node.start_mark.line + 1
         if self._left < 0:

@@ -58,7 +58,7 @@ class Driver(Block):
 
     @classmethod
     def by_driver(cls, value: object) -> object:
-        """Return the block as its driver's model reads it."""
+        """Validate a block with the model of the driver that it names. An unknown driver is a ValidationError."""
         if not isinstance(value, Mapping):
             return value
         name = value.get("driver", cls.default)

@@ -24,8 +24,10 @@ def findings(
     """Yield one finding for each of the errors in ``data``, at the key it is about."""
     details = error.errors(include_url=False, include_context=True, include_input=True)
     for detail in details:
-        below = (other["loc"][: len(detail["loc"])] for other in details if len(other["loc"]) > len(detail["loc"]))
-        if detail["type"] == "too_short" and detail["loc"] in below:
+        with_inner_errors = (
+            other["loc"][: len(detail["loc"])] for other in details if len(other["loc"]) > len(detail["loc"])
+        )
+        if detail["type"] == "too_short" and detail["loc"] in with_inner_errors:
             continue  # the list only became too short because invalid entries were removed
         where = tuple(key for key in detail["loc"] if key != "[key]")
         models = _Models(root, data)
@@ -33,7 +35,7 @@ def findings(
             yield misplaced
             continue
         try:
-            yield InventoryFinding(where, _words(detail, where, models), value=getattr(_cause(detail), "value", None))
+            yield InventoryFinding(where, _message(detail, where, models), value=getattr(_cause(detail), "value", None))
         except Rewrite as error:
             yield InventoryFinding(where, str(error), value=error.value)
 
@@ -43,16 +45,18 @@ def _cause(detail: ErrorDetails) -> object:
 
 
 def _misplaced(where: Where, models: _Models, document: Document) -> InventoryFinding | None:
-    """Return the finding about a key of the block above it or around it, which is only indented wrongly."""
+    """Return a finding if the unknown key is only indented wrongly: it fits the block above it, or an outer one."""
     key, parent, line = str(where[-1]), where[:-1], document.lines.get(where, 0)
     text = document.text_of(line)
     if not text.lstrip().startswith(key):  # between braces, or from an alias
         return None
     siblings = {place: row for place, row in document.lines.items() if place[:-1] == parent and row < line}
-    above = max(siblings, key=lambda place: siblings[place], default=())
-    if above and key in _keys(models.at(above)):
-        indent = _indent(document.text_of(siblings[above])) + 2
-        return InventoryFinding(where, f"belongs to `{above[-1]}`, so indent it", better=indent_like(text, indent))
+    previous_sibling = max(siblings, key=lambda place: siblings[place], default=())
+    if previous_sibling and key in _keys(models.at(previous_sibling)):
+        indent = _indent(document.text_of(siblings[previous_sibling])) + 2
+        return InventoryFinding(
+            where, f"belongs to `{previous_sibling[-1]}`, so indent it", better=indent_like(text, indent)
+        )
     for end in range(len(parent) - 1, -1, -1):
         if key in _keys(models.at(parent[:end])):
             indent = _indent(document.text_of(document.lines.get(parent[: end + 1], 0)))
@@ -71,7 +75,8 @@ def meant(wrong: str, known: Collection[str]) -> str:
     return next((f" did you mean `{name}`?" for name in known if [name.lower()] == near), "")
 
 
-def _words(detail: ErrorDetails, where: Where, models: _Models) -> str:
+def _message(detail: ErrorDetails, where: Where, models: _Models) -> str:
+    """Return our message for one of pydantic's errors. Raises Rewrite if we know how the value should be written."""
     value = detail.get("input")
     context = detail.get("ctx", {})
     match detail["type"]:

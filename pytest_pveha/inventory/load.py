@@ -235,8 +235,8 @@ def checked(document: Document, data: Mapping[str, Any]) -> Inventory:
     try:
         inventory = Inventory.model_validate(data)
     except ValidationError as error:
-        silent = {finding.where for finding in problems}  # don't also report a refused value as missing
-        problems += [finding for finding in findings(error, Inventory, data, document) if finding.where not in silent]
+        reported = {finding.where for finding in problems}  # don't also report a refused value as missing
+        problems += [finding for finding in findings(error, Inventory, data, document) if finding.where not in reported]
     else:
         if problems:
             raise document.refuse(problems)
@@ -248,6 +248,7 @@ def checked(document: Document, data: Mapping[str, Any]) -> Inventory:
 
 
 def _merged(base: Any, extra: Any) -> Any:
+    """Return ``base`` with ``extra`` merged in, key by key. Guests merge by id; other values are replaced."""
     if isinstance(extra, Mapping):
         base = base if isinstance(base, dict) else {}
         return {

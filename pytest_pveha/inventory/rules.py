@@ -33,7 +33,7 @@ def broken_rules(inventory: Inventory) -> Iterator[InventoryFinding]:
 
 
 def _twice(entries: Iterator[tuple[Where, str, str]]) -> Iterator[InventoryFinding]:
-    """Yield a finding for each entry (place, value to compare, description) whose value occurred before."""
+    """Yield a finding for each entry whose value occurred before. An entry is (place, value, start of the message)."""
     first: dict[str, str] = {}
     for where, value, words in entries:
         if value in first:
@@ -119,11 +119,13 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
             for sid in inventory.backup.restore.guests if inventory.standby is None else ():
                 if not _may_be_found(inventory, sid):
                     yield from _known(("backup", "restore", "guests", sid), sid, list(tested), "guest", "the HA guests")
-            used = tiers if inventory.find_guests else list(tested.values())
-            saved = [tier for tier in inventory.backup.tiers or tiers if tier in used]
+            used_tiers = tiers if inventory.find_guests else list(tested.values())
+            backed_up_tiers = [tier for tier in inventory.backup.tiers or tiers if tier in used_tiers]
             for tier in inventory.backup.restore.whole_tiers:
                 where = ("backup", "restore", "whole_tiers", tier)
-                yield from _known(where, tier, saved, "tier", "the tiers that have HA guests and need backups")
+                yield from _known(
+                    where, tier, backed_up_tiers, "tier", "the tiers that have HA guests and need backups"
+                )
     if inventory.replication:
         for index, guest_id in enumerate(inventory.replication.guests):
             yield from _known(("replication", "guests", index), guest_id, guests, "guest", "guests")
@@ -134,8 +136,8 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
     for name in inventory.switches:
         yield from _known(("switches", name), name, named_switches(inventory), "switch", "networks or quorum_device")
     if inventory.simulator:
-        for index, played in enumerate(inventory.simulator.guests):
-            yield from _known(("simulator", "guests", index, "node"), played.node, nodes, "node", "nodes")
+        for index, simulated in enumerate(inventory.simulator.guests):
+            yield from _known(("simulator", "guests", index, "node"), simulated.node, nodes, "node", "nodes")
         yield from _simulated_storages(inventory.simulator, nodes, guests)
         for index, special in enumerate(inventory.simulator.nodes):
             yield from _known(("simulator", "nodes", index, "name"), special.name, nodes, "node", "nodes")
@@ -188,21 +190,21 @@ def _rooms_of_paths(inventory: Inventory, simulator: Simulator) -> Iterator[Inve
 
 def _simulated_storages(simulator: Simulator, nodes: list[str], guests: list[str]) -> Iterator[InventoryFinding]:
     """Guests are on existing storages, and are replicated from a storage of type zfs to a node."""
-    every = list(dict.fromkeys([*guests, *(played.id for played in simulator.guests)]))
+    all_guests = list(dict.fromkeys([*guests, *(played.id for played in simulator.guests)]))
     storages = {
         "local": "dir",
         "local-lvm": "lvm",
         **{name: storage.type for name, storage in simulator.storages.items()},
     }
-    lies_on = {played.id: played.storage for played in simulator.guests}
+    storage_of = {played.id: played.storage for played in simulator.guests}
     for index, played in enumerate(simulator.guests):
         where = ("simulator", "guests", index, "storage")
         yield from _known(where, played.storage, list(storages), "storage", "simulator.storages")
     for index, job in enumerate(simulator.replication):
         here: Where = ("simulator", "replication", index)
-        yield from _known((*here, "guest"), job.guest, every, "guest", "guests")
+        yield from _known((*here, "guest"), job.guest, all_guests, "guest", "guests")
         yield from _known((*here, "target"), job.target, nodes, "node", "nodes")
-        if job.guest in every and storages.get(lies_on.get(job.guest) or "") != "zfs":
+        if job.guest in all_guests and storages.get(storage_of.get(job.guest) or "") != "zfs":
             yield InventoryFinding(
                 (*here, "guest"), f"{job.guest} lies on no storage of type zfs; expected one that can be replicated"
             )
@@ -210,9 +212,9 @@ def _simulated_storages(simulator: Simulator, nodes: list[str], guests: list[str
 
 def _simulated_affinities(simulator: Simulator, nodes: list[str], guests: list[str]) -> Iterator[InventoryFinding]:
     """Rules and groups of a simulated site name existing nodes, HA guests and groups."""
-    outside = {played.id for played in simulator.guests if not played.ha}
-    every = dict.fromkeys([*guests, *(played.id for played in simulator.guests)])
-    under_ha = [guest for guest in every if guest not in outside]
+    without_ha = {played.id for played in simulator.guests if not played.ha}
+    all_guests = dict.fromkeys([*guests, *(played.id for played in simulator.guests)])
+    under_ha = [guest for guest in all_guests if guest not in without_ha]
     for index, played in enumerate(simulator.guests):
         where = ("simulator", "guests", index, "group")
         yield from _known(where, played.group, list(simulator.groups), "group", "simulator.groups")
@@ -346,6 +348,7 @@ def alerts_can_be_read(inventory: Inventory) -> Iterator[InventoryFinding]:
 
 
 def _alertmanager(where: Where, block: Alertmanager) -> Iterator[InventoryFinding]:
+    """The URL is usable, HTTPS has exactly one way to trust the server, and a user has a password."""
     try:
         parts = urlsplit(block.url)
         usable = bool(parts.hostname) and parts.port != 0 and not parts.query and block.url.isascii()
@@ -442,14 +445,14 @@ def api_is_usable(inventory: Inventory) -> Iterator[InventoryFinding]:
 
 def jumps_come_from_outside(inventory: Inventory) -> Iterator[InventoryFinding]:
     """No jump host is a node of the cluster, because its loss would lock us out."""
-    own = {name.lower(): name for name in inventory.nodes}
-    own |= {node.address: name for name, node in inventory.nodes.items() if node.address}
+    node_by_host = {name.lower(): name for name in inventory.nodes}
+    node_by_host |= {node.address: name for name, node in inventory.nodes.items() if node.address}
     for name, node in inventory.nodes.items():
         if node.ssh.jump is None:
             continue
         host = node.ssh.jump.rpartition("@")[2].rpartition(":")[0].strip("[]")
-        if host in own:
-            which = "this node itself" if own[host] == name else f"node {own[host]} of this cluster"
+        if host in node_by_host:
+            which = "this node itself" if node_by_host[host] == name else f"node {node_by_host[host]} of this cluster"
             yield InventoryFinding(("nodes", name, "ssh", "jump"), f"is {which}; expected a host outside the cluster")
 
 
@@ -536,6 +539,7 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
 
 
 def _real_node(where: Where, node: Node) -> Iterator[InventoryFinding]:
+    """A node of a real site has an address, a known host key, and all that its BMC's driver needs."""
     tail = "; it is needed on a real site (without a simulator block)"
     if node.address is None:
         yield InventoryFinding((*where, "address"), f"is missing; expected an IP address or host name{tail}")
@@ -628,7 +632,7 @@ def own_guests_fit(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield InventoryFinding(("test_guests",), "has network settings and no bridge; expected one, like bridge: vmbr0")
     taken = {node.address: f"node {name}" for name, node in inventory.nodes.items()} | {block.gateway: "the gateway"}
     for guest in inventory.guests:
-        taken |= {asked.host: guest.id for probe in guest.probes if (asked := probe.tcp or probe.icmp)}
+        taken |= {target.host: guest.id for probe in guest.probes if (target := probe.tcp or probe.icmp)}
     for index, address in enumerate(block.addresses):
         if (host := address.partition("/")[0]) in taken:
             what = f"{host} belongs to {taken[host]}; expected an unused address"

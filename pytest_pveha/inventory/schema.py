@@ -25,24 +25,24 @@ def json_schema() -> dict[str, Any]:
     extensions.load()
     kinds: tuple[type[Driver], ...] = (Bmc, Pdu)
     drivers = [model for kind in kinds for model in kind.known().values()]
-    whole: list[type[Block]] = [Inventory, *drivers]
-    references, generated = models_json_schema([(model, "validation") for model in whole])
+    top_models: list[type[Block]] = [Inventory, *drivers]
+    references, generated = models_json_schema([(model, "validation") for model in top_models])
     definitions = generated["$defs"]
 
     def definition(model: type[Block]) -> Any:
         return definitions[references[model, "validation"]["$ref"].rpartition("/")[2]]
 
-    for model in whole:
+    for model in top_models:
         _describe(model, definition(model))
     for model in _subclasses(Block):
-        if model not in whole and model.__name__ in definitions:
+        if model not in top_models and model.__name__ in definitions:
             _describe(model, definitions[model.__name__])
     _tidy(definitions)
     for kind in kinds:
         schemas = {name: definition(model) for name, model in kind.known().items()}
         definitions[kind.__name__] = _of_any_driver(kind, schemas)
     schema = definition(Inventory)
-    for model in whole:
+    for model in top_models:
         del definitions[references[model, "validation"]["$ref"].rpartition("/")[2]]
     schema["$defs"] = definitions
     schema["$defs"]["Probe"] |= {"minProperties": 1, "maxProperties": 1}
@@ -90,7 +90,10 @@ def _subclasses(model: type[Block]) -> Iterator[type[Block]]:
 
 
 def _of_any_driver(kind: type[Driver], schemas: Mapping[str, dict[str, Any]]) -> dict[str, Any]:
-    """Return the schema of a block whose driver may be any of these: all their keys, each with its driver alone."""
+    """Merge the drivers' schemas into one for the block: it has all their keys, and an ``if`` for each driver.
+
+    That ``if`` forbids the keys of other drivers, and sets those about which drivers differ.
+    """
     given = [(key, value) for schema in schemas.values() for key, value in schema["properties"].items()]
     properties: dict[str, Any] = {key: value for key, value in reversed(given)}
     for key, value in given:
@@ -122,6 +125,7 @@ def _of_any_driver(kind: type[Driver], schemas: Mapping[str, dict[str, Any]]) ->
 
 
 def _name_keys(schema: dict[str, Any], annotation: Any) -> None:
+    """Make a mapping's schema refuse keys that don't match their pattern, in nested mappings too, in place."""
     if get_origin(annotation) is Annotated:
         annotation = get_args(annotation)[0]
     if get_origin(annotation) is Mapping:

@@ -131,6 +131,7 @@ class SecretRef:
         return InventoryError(f"secret: command {shown(shlex.split(self.source)[0], 300)} {what}")
 
     def _from_file(self, path: Path) -> bytes:
+        """Read the file. InventoryError unless it is a regular file that is ours, and that nobody else may access."""
         try:
             descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         except OSError as error:
@@ -151,6 +152,7 @@ class SecretRef:
             os.close(descriptor)
 
     def _from_command(self, base: Path) -> bytes:
+        """Run the command in that folder, and return its output. InventoryError if it fails or takes too long."""
         deadline = LiveClock().deadline(COMMAND_SECONDS)
         try:
             ended = run_command(shlex.split(self.source), deadline, folder=base, children="leave", at_most=MAX_SECRET)

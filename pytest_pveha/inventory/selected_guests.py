@@ -103,8 +103,8 @@ def _guests(written: Inventory, block: FindGuests, found: Found) -> Iterator[Gue
     for entry in entries:
         guest = found.get(entry.id, _UNSEEN)
         if guest.in_use or entry.id in members:
-            said = {key: getattr(entry, key) for key in entry.model_fields_set}
-            yield _by_rules(entry.id, guest, block, ha=True).model_copy(update=said)
+            written_keys = {key: getattr(entry, key) for key in entry.model_fields_set}
+            yield _by_rules(entry.id, guest, block, ha=True).model_copy(update=written_keys)
     unlisted = found.keys() - {entry.id for entry in entries}
     for sid in sorted(unlisted, key=lambda sid: GuestId.of(sid).vmid):
         entry = _by_rules(sid, found[sid], block, ha=found[sid].state == UNDER_HA)

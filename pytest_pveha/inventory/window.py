@@ -73,13 +73,14 @@ class Window(Block):
 
         Openings that touch count as one, for up to a week ahead.
         """
+        # yesterday's opening may last into today
         day = now.astimezone(ZoneInfo(self.zone)).date() - _DAY
-        while (span := self._on(day)) is None or span[1] <= now:
+        while (span := self._opening_on(day)) is None or span[1] <= now:
             day += _DAY
         begin, end = span
         for _ in WEEKDAYS:
             day += _DAY
-            if (following := self._on(day)) is not None and following[0] <= end:
+            if (following := self._opening_on(day)) is not None and following[0] <= end:
                 end = following[1]
         return begin, end
 
@@ -87,7 +88,7 @@ class Window(Block):
         """Write a moment in the window's time zone."""
         return moment.astimezone(ZoneInfo(self.zone)).isoformat(timespec="seconds")
 
-    def _on(self, day: date) -> tuple[datetime, datetime] | None:
+    def _opening_on(self, day: date) -> tuple[datetime, datetime] | None:
         """Return the opening that begins on that day, if there is one."""
         occurrence = (day.day - 1) // 7 + 1
         if WEEKDAYS[day.weekday()] not in self.days or (self.weeks and occurrence not in self.weeks):

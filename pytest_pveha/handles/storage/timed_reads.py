@@ -77,33 +77,41 @@ def stall(node: Node, since: int, deadline: Deadline | None = None) -> ReadStall
 
 
 def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) -> ReadStall:
-    """Return the longest stall in a log that was read at the node's uptime ``now``, which is ``ours`` (mono ns)."""
-    first = now - (ours - since) / SECOND
-    last: dict[str, float] = {}
+    """Return the longest stall that the log's lines show after the moment ``since`` (our mono ns).
+
+    The log was read at the node's uptime ``now``, which is ``ours`` by our clock. A wait lasts from the end of one read
+    to the end of the device's next. Devices that already failed before ``since`` don't count until they work again.
+    """
+    since_uptime = now - (ours - since) / SECOND
+    last_end: dict[str, float] = {}
     refusing: set[str] = set()
     waits: list[tuple[float, float]] = []
-    surely, failed, reads = 0.0, 0, 0
+    longest_read, failed, reads = 0.0, 0, 0
     for line in lines:
         if (match := _LINE.fullmatch(line)) is None:
             raise ProtocolError(f"node {node}: {LOG} has the line {line[:80]!r}")
-        number, kind, began, ended, outcome = match[1], match[2], float(match[3]), float(match[4]), match[5]
+        device, kind, began, ended, outcome = match[1], match[2], float(match[3]), float(match[4]), match[5]
         if outcome == "good":
-            refusing.discard(number)
-        elif outcome == "failed" and ended < first:  # as with a LUN that another host has reserved
-            refusing.add(number)
-        if ended >= first and outcome != "begun" and number not in refusing:
-            waits.append((last.get(number, began), ended))
+            refusing.discard(device)
+        elif outcome == "failed" and ended < since_uptime:  # as with a LUN that another host has reserved
+            refusing.add(device)
+        if ended >= since_uptime and outcome != "begun" and device not in refusing:
+            waits.append((last_end.get(device, began), ended))
             if kind == "disk":
-                surely, failed, reads = max(surely, ended - began), failed + (outcome == "failed"), reads + 1
-        last[number] = ended
-        if kind == "path" and outcome == "failed":
-            del last[number]
-    hanging = [(ended, now) for ended in last.values() if now - ended > PAUSE + SLACK]
+                longest_read, failed, reads = (
+                    max(longest_read, ended - began),
+                    failed + (outcome == "failed"),
+                    reads + 1,
+                )
+        last_end[device] = ended
+        if kind == "path" and outcome == "failed":  # its reader has ended, so it doesn't hang
+            del last_end[device]
+    hanging = [(ended, now) for ended in last_end.values() if now - ended > PAUSE + SLACK]
     if not reads and not hanging:
         raise ProtocolError(f"node {node} has read nothing from the storage since the fault")
     begin, end = max(_joined([*waits, *hanging]), key=lambda wait: wait[1] - wait[0])
     span = (ours - round((now - begin) * SECOND), ours - round((now - end) * SECOND))
-    return ReadStall(max(0.0, surely - SLACK), math.inf if hanging else end - begin + SLACK, span, failed, reads)
+    return ReadStall(max(0.0, longest_read - SLACK), math.inf if hanging else end - begin + SLACK, span, failed, reads)
 
 
 def _joined(waits: list[tuple[float, float]]) -> list[tuple[float, float]]:

@@ -95,6 +95,7 @@ class Alertmanager:
             raise ProtocolError(f"{self} responds with no list of alerts; check alerts.alertmanager.url") from None
 
     def _get(self) -> tuple[int, bytes]:
+        """Request the alerts that match our filters; return the HTTP status and at most ``LARGEST`` + 1 bytes."""
         parts, hold = urlsplit(self.url), Hold()
         address = Address(*server(self.url), transport_of(self.clock))
         query = [("filter", matcher) for matcher in self.matchers]
@@ -157,8 +158,8 @@ def _text(labels: dict[str, str], notes: list[str]) -> str:
     An exporter of the whole cluster names the subject in ``id``, and Ceph's manager in ``hostname`` or
     ``ceph_daemon``. Their ``instance`` is only the node that was asked.
     """
-    if _EXPORTED.match(labels.get("id", "")) and (asked := labels.get("instance")):
-        labels, notes = labels | {"instance": ""}, [note.replace(asked, "") for note in notes]
+    if _EXPORTED.match(labels.get("id", "")) and (instance := labels.get("instance")):
+        labels, notes = labels | {"instance": ""}, [note.replace(instance, "") for note in notes]
     elif _is_from_cephs_manager(labels):
         labels, notes = _without_manager(labels, notes)
     if daemon := labels.get("ceph_daemon"):
@@ -186,12 +187,12 @@ def _is_from_cephs_manager(labels: dict[str, str]) -> bool:
 
 def _without_manager(labels: dict[str, str], notes: list[str]) -> tuple[dict[str, str], list[str]]:
     """Drop the manager's address, and labels in which the scrape job repeats its host. ``hostname`` is Ceph's own."""
-    asked = labels["instance"]
-    host, port = _host_and_port(asked)
-    of_manager = (asked, host, host.partition(".")[0])
+    instance = labels["instance"]
+    host, port = _host_and_port(instance)
+    of_manager = (instance, host, host.partition(".")[0])
     kept = {key: value for key, value in labels.items() if key == "hostname" or value not in of_manager}
     # without a port, the name in a description may be that of the failed host
-    return kept, [note.replace(asked, "") if port else note for note in notes]
+    return kept, [note.replace(instance, "") if port else note for note in notes]
 
 
 def epoch_seconds(moment: str) -> float:

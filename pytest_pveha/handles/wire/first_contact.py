@@ -48,7 +48,7 @@ def _fingerprint(host: str, port: int, context: ssl.SSLContext, clock: Clock, de
             tls.do_handshake()
             return hashlib.sha256(tls.getpeercert(binary_form=True) or b"").hexdigest()
 
-    digits = _at("tls", "show the certificate", host, port, clock, deadline, shown)
+    digits = _identify("tls", "show the certificate", host, port, clock, deadline, shown)
     return ":".join(digits[i : i + 2] for i in range(0, len(digits), 2)).upper()
 
 
@@ -60,7 +60,7 @@ def host_key(host: str, port: int, clock: Clock, deadline: Deadline, login: SshT
     Raises:
         Unreachable: there is no SSH server.
     """
-    return _at(
+    return _identify(
         "ssh", "show the host key", host, port, clock, deadline, lambda plain, hold: shown_host_key(plain, login)
     )
 
@@ -74,7 +74,7 @@ def host_key_behind(
         with tunnel(plain, jump, host, port) as channel:
             return shown_host_key(channel, login)
 
-    return _at("ssh", f"show the host key of {host}:{port}", jump.host, jump.port, clock, deadline, shown)
+    return _identify("ssh", f"show the host key of {host}:{port}", jump.host, jump.port, clock, deadline, shown)
 
 
 def is_known(host: str, port: int, key: str) -> bool:
@@ -104,7 +104,7 @@ def speaks_ipmi(host: str, port: int, seconds: float) -> bool:
         return False
 
 
-def _at(
+def _identify(
     protocol: str,
     request: str,
     host: str,
@@ -113,6 +113,7 @@ def _at(
     deadline: Deadline,
     shown: Callable[[socket.socket, Hold], str],
 ) -> str:
+    """Connect to the port, and return the identity that ``shown`` reads there. Log that as ``request``."""
     hold = Hold()
     try:
         with transcript.Call(clock, protocol, f"{host}:{port}", request) as call:

@@ -65,7 +65,7 @@ class FormClient:
     ) -> None:
         self._connection = _Connection(line.address.host, line.address.port)
         weakref.finalize(self, self._connection.close)  # not everybody closes a client
-        self._line = line
+        self._kept = line
         self._authorization = authorization
         self._who = who
         self._largest = largest
@@ -78,7 +78,7 @@ class FormClient:
 
         Raises ProtocolError for a redirect or a huge answer, and otherwise the errors of a socket and of http.client.
         """
-        target = quote(url.removeprefix(self._line.origin), safe=_IN_A_URL)
+        target = quote(url.removeprefix(self._kept.origin), safe=_IN_A_URL)
         if params:
             target += ("&" if "?" in target else "?") + urlencode(params, doseq=True)
         headers = {**_HEADERS, "Authorization": self._authorization(), **(_FORM if data else {})}
@@ -102,16 +102,17 @@ class FormClient:
             if waiting.poll(0):
                 connection.close()
         if connection.sock is None:
-            connection.sock = self._line.connection()
-        self._line.sending(connection.sock)
+            connection.sock = self._kept.connection()
+        self._kept.sending(connection.sock)
 
     def _content(self, answer: HTTPResponse) -> bytes:
+        """Return the reply's whole body, unpacked. Raises for a redirect, or a body that is huge or cut off."""
         if HTTPStatus.MULTIPLE_CHOICES <= answer.status < HTTPStatus.BAD_REQUEST:
             raise redirected(self._who, answer.status, answer.headers.get("Location"), self._what)
         content = answer.read(self._largest + 1)
         if len(content) > self._largest:
             raise too_large(self._who, answer.status, self._largest)
-        if answer.length:
+        if answer.length:  # bytes of the announced length are missing
             raise IncompleteRead(content, answer.length)
         if answer.headers.get("Content-Encoding", "").lower() in ("gzip", "deflate"):  # a reverse proxy may insist
             content = _unpacked(content, self._largest + 1)

@@ -82,7 +82,7 @@ class Adapter(requests.adapters.HTTPAdapter):
     """
 
     def __init__(self, line: KeptConnection, *, who: str, largest: int, what: str) -> None:
-        self._line = line
+        self._kept = line
         self._who = who
         self._largest = largest
         self._what = what
@@ -91,7 +91,7 @@ class Adapter(requests.adapters.HTTPAdapter):
 
     def init_poolmanager(self, *args: Any, **kwargs: Any) -> None:
         super().init_poolmanager(*args, **kwargs)
-        pools = {"https": partial(_Pool, line=self._line)}
+        pools = {"https": partial(_Pool, line=self._kept)}
         self.poolmanager.pool_classes_by_scheme = pools
 
     def get_connection_with_tls_context(self, request: Any, verify: Any, proxies: Any = None, cert: Any = None) -> Any:
@@ -109,6 +109,7 @@ class Adapter(requests.adapters.HTTPAdapter):
         """Do nothing: ``open_tls`` checks the certificate, not requests' CA bundle."""
 
     def build_response(self, req: requests.PreparedRequest, resp: Any) -> requests.Response:
+        """Read the whole body now, while the deadline applies. Raises ProtocolError for a redirect or a huge body."""
         response = super().build_response(req, resp)
         if HTTPStatus.MULTIPLE_CHOICES <= response.status_code < HTTPStatus.BAD_REQUEST:
             resp.close()
@@ -133,14 +134,14 @@ class _Connection(urllib3.connection.HTTPSConnection):
 
     def __init__(self, *args: Any, line: KeptConnection, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._line = line
+        self._kept = line
 
     def connect(self) -> None:
-        self.sock = self._line.connection()
+        self.sock = self._kept.connection()
         self.is_verified = True
 
     def request(self, *args: Any, **kwargs: Any) -> None:
-        self._line.sending(self.sock)  # type: ignore[arg-type]
+        self._kept.sending(self.sock)  # type: ignore[arg-type]
         super().request(*args, **kwargs)
 
 
@@ -179,8 +180,8 @@ def protocol_error(who: str, path: str, error: BaseException) -> ProtocolError |
         return ProtocolError(f"{who} cut its answer to {path} off: {cause}")
     if hung_up(cause) or isinstance(cause, TimedOut):
         return None
-    strange = HTTPException | urllib3.exceptions.HTTPError | ssl.SSLError | requests.RequestException
-    if isinstance(cause, strange) or (not isinstance(cause, OSError) and isinstance(error, strange)):
+    http_errors = HTTPException | urllib3.exceptions.HTTPError | ssl.SSLError | requests.RequestException
+    if isinstance(cause, http_errors) or (not isinstance(cause, OSError) and isinstance(error, http_errors)):
         text = " ".join(redaction.scrub(str(cause)).split())
         what = f"{type(cause).__name__}: {printable(text)[:200]}"
         return ProtocolError(f"{who} answered something that is not HTTP as we know it ({what})")

@@ -179,6 +179,7 @@ class _Nursery:
         return int(answer), descriptors[0]
 
     def _begin(self) -> socket.socket:
+        """Start the process, and return the socket over which it is asked for helpers."""
         package = str(Path(__file__).resolve().parents[3])
         # only what Python needs: the user's environment may hold secrets, or marks by which a CI server kills processes
         kept = ("PATH", "HOME", "TMPDIR", "LD_LIBRARY_PATH", "VIRTUAL_ENV")
@@ -300,16 +301,16 @@ class IpmiBmc:
         del deadline  # the BMC isn't asked
         ciphers = _SUITES if self._cipher is None else (self._cipher,)
 
-        def typed(*words: str) -> tuple[tuple[str, ...], ...]:
+        def per_cipher(*words: str) -> tuple[tuple[str, ...], ...]:
             return tuple(self._ipmitool(secret, cipher, "2", *words) for cipher in ciphers)
 
         return NodeCommands(
-            on=typed("chassis", "power", "on"),
-            reset=typed("chassis", "power", "reset"),
+            on=per_cipher("chassis", "power", "on"),
+            reset=per_cipher("chassis", "power", "reset"),
             # ipmitool says why a login failed only with -v
-            status=tuple((tool, "-v", *words) for tool, *words in typed("chassis", "power", "status")),
-            off=typed("chassis", "power", "off"),
-            tells=(typed("mc", "guid"), typed("lan", "print"), typed("session", "info", "active")),
+            status=tuple((tool, "-v", *words) for tool, *words in per_cipher("chassis", "power", "status")),
+            off=per_cipher("chassis", "power", "off"),
+            tells=(per_cipher("mc", "guid"), per_cipher("lan", "print"), per_cipher("session", "info", "active")),
             secret=self._login.password(),
         )
 
@@ -402,7 +403,7 @@ class IpmiBmc:
 
     @contextmanager
     def _bounded(self, deadline: Deadline, *, in_all: bool = False) -> Iterator[_Call]:
-        """End the call when a request takes too long, and raise this package's errors.
+        """Yield a call that is aborted when a request takes too long, and translate its errors into SiteErrors.
 
         ``from None`` everywhere: the frames of the original error hold the password.
         """
@@ -423,7 +424,7 @@ class IpmiBmc:
                 self._calls.discard(call)
 
     def _on_session(self, call: _Call, use: Callable[[IpmiSession], _T], *, fresh: bool = False) -> _T:
-        """Return what ``use`` makes of a session.
+        """Run ``use`` on the kept session, or on a new one if there is none or ``fresh`` is set; return its result.
 
         Tries again until the deadline if no answer comes, and a few times if the helper ends by itself; never after a
         power command may have been sent.
@@ -459,6 +460,7 @@ class IpmiBmc:
                 return result
 
     def _open(self, child: IpmiSession) -> None:
+        """Log the helper in at the BMC, and remember that the password is good."""
         with transcript.Call(self._clock, "ipmi", self._who, f"log in as {self._user} ({self._privilege})") as logged:
             child.ask(
                 op="open",
@@ -499,7 +501,10 @@ class IpmiBmc:
         child.farewell()
 
     def _use(self, call: _Call, use: Callable[[Ask], _T], *, fresh: bool = False) -> _T:
-        """Return what ``use`` makes of commands that pyghmi carries, or ipmitool if pyghmi can't talk to this BMC."""
+        """Call ``use`` with a function that sends IPMI commands, and return its result.
+
+        pyghmi sends them. If that can't talk to this BMC, ipmitool takes over for good.
+        """
         if not self._by_tool:
             call.via = NEW_SESSION if fresh else SESSION
             try:
@@ -512,10 +517,10 @@ class IpmiBmc:
                 _log.info("%r: pyghmi cannot be used (%s), ipmitool takes over", self, refusal.text)
                 self._by_tool = True
         call.via = IPMITOOL
-        return use(self._logged(call, partial(self._tool, call)))
+        return use(self._logged(call, partial(self._ask_ipmitool, call)))
 
     def _logged(self, call: _Call, ask: Ask) -> Ask:
-        """Return a function like ``ask`` that also writes each command into the transcript, and tells the call."""
+        """Wrap ``ask`` so that it logs each command, and restarts the call's time limit after each answer."""
 
         def ask_and_log(netfn: int, command: int, *data: int, once: bool = False) -> list[int]:
             request = ipmi_commands.described(netfn, command, data)
@@ -542,8 +547,12 @@ class IpmiBmc:
         how = ("-L", self._privilege, "-N", seconds_and_tries, "-R", seconds_and_tries, "-C", str(cipher))
         return ("ipmitool", *where, *how, *words)
 
-    def _tool(self, call: _Call, netfn: int, command: int, *data: int, once: bool = False) -> list[int]:
-        """Carry one command by ipmitool; see Ask. ``call.sent`` says whether it may be sent again."""
+    def _ask_ipmitool(self, call: _Call, netfn: int, command: int, *data: int, once: bool = False) -> list[int]:
+        """Send one command with ``ipmitool raw``, and return the answer's data. Raises Refused or _Died.
+
+        It tries the next cipher suite if one is refused. After a timeout it tries again until the call is aborted,
+        unless a power command may have reached the BMC.
+        """
         del once
         words = ("-v", "raw", *(f"{byte:#04x}" for byte in (netfn, command, *data)))
         env = {"PATH": os.environ.get("PATH", os.defpath), "HOME": "/", "LC_ALL": "C"}
@@ -586,26 +595,27 @@ class IpmiBmc:
 
     # errors
 
-    def _after(self, call: _Call) -> str:
+    def _if_sent(self, call: _Call) -> str:
         if not call.sent:
             return ""
         return "; the power command may have been carried out: read the power state before anything else"
 
     def _unreachable(self, call: _Call) -> Unreachable:
         if slowness := call.limit.slowness():
-            return Unreachable(f"{self._who} is slow: {slowness}{self._after(call)}")
+            return Unreachable(f"{self._who} is slow: {slowness}{self._if_sent(call)}")
         return Unreachable(
             f"BMC {self._address}:{self._port} gave no answer before the deadline: it has no power or network, is very "
-            f"slow, or has IPMI over LAN switched off; check its cable, address and IPMI setting{self._after(call)}"
+            f"slow, or has IPMI over LAN switched off; check its cable, address and IPMI setting{self._if_sent(call)}"
         )
 
     def _helper_died(self, call: _Call) -> ProtocolError:
         return ProtocolError(
             f"BMC {self._address}:{self._port}: the helper process that talks to it ended by itself; look for an "
-            f"out-of-memory kill on this machine{self._after(call)}"
+            f"out-of-memory kill on this machine{self._if_sent(call)}"
         )
 
     def _refused(self, refusal: Refused, call: _Call) -> SiteError:
+        """Return the SiteError for that refusal, with its remedy. A refused password isn't tried again."""
         where = f"BMC {self._address}:{self._port}"
         match refusal.kind:
             case "refused" | "privilege":
@@ -642,10 +652,10 @@ class IpmiBmc:
                     f"{where}: neither pyghmi nor ipmitool can be used here ({refusal.text}); install ipmitool"
                 )
             case "timeout":
-                return Unreachable(f"{where} did not answer ({refusal.text}){self._after(call)}")
+                return Unreachable(f"{where} did not answer ({refusal.text}){self._if_sent(call)}")
             case _:
                 return ProtocolError(
-                    f"{where} gave an answer that is not IPMI 2.0 as we know it ({refusal.text}){self._after(call)}"
+                    f"{where} gave an answer that is not IPMI 2.0 as we know it ({refusal.text}){self._if_sent(call)}"
                 )
 
 

@@ -125,7 +125,7 @@ class PyghmiSession:
                 self._loop.wait_for_rsp(timeout=LOOP_TURN)
             self._session.incommand = False  # pyghmi leaves this to callers with a callback
             answer = answers[0]
-        if answer is None or "code" not in answer or answer["code"] > 0xFF:
+        if answer is None or "code" not in answer or answer["code"] > 0xFF:  # no BMC sends such a code
             raise Refusal("timeout")
         return {"ok": True, "code": answer["code"], "data": list(answer["data"])}
 
@@ -147,7 +147,7 @@ class PyghmiSession:
 
 
 def _pyghmi() -> Any:
-    """Return pyghmi's Session class. Raises Refusal of the kind "start"."""
+    """Load pyghmi, patch it once, and return its Session class. Raises Refusal of the kind "start" if that fails."""
     try:
         from pyghmi.ipmi.private import session
     except Exception as error:
@@ -188,9 +188,9 @@ def _demand_suite(session_class: Any, cipher: int | None) -> None:
     propose = session_class._open_rmcpplus_request
 
     def only(self: Any) -> None:
-        if cipher == 3:
+        if cipher == 3:  # suite 3 uses SHA-1, which pyghmi calls hash 1
             self.attemptedhash = 1
-        elif self.attemptedhash == 1:
+        elif self.attemptedhash == 1:  # 17 was refused, and pyghmi falls back
             self.onlogon({"error": NO_SUITE})
             return
         propose(self)
@@ -198,22 +198,23 @@ def _demand_suite(session_class: Any, cipher: int | None) -> None:
     session_class._open_rmcpplus_request = only
 
 
-def _serve(requests: queue.SimpleQueue[bytes], channel: int, link: PyghmiSession) -> None:
+def _serve(requests: queue.SimpleQueue[bytes], channel: int, session: PyghmiSession) -> None:
+    """Carry out the parent's requests on the session, and write each answer to the channel, until it says ``close``."""
     opened = False
     while True:
         request = json.loads(requests.get())
         signal.alarm(HANGS)
         try:
             if request["op"] == "open":
-                link.open(request)
+                session.open(request)
                 opened = True
                 answer: dict[str, Any] = {"ok": True}
             elif not opened:
                 raise Refusal("no session is open", "protocol")
             elif request["op"] == "ask":
-                answer = link.ask(request["netfn"], request["command"], request["data"], once=request["once"])
+                answer = session.ask(request["netfn"], request["command"], request["data"], once=request["once"])
             else:
-                link.close()
+                session.close()
                 return
         except Refusal as refusal:
             answer = {"ok": False, "kind": refusal.kind, "text": refusal.text}
@@ -221,8 +222,8 @@ def _serve(requests: queue.SimpleQueue[bytes], channel: int, link: PyghmiSession
             answer = {"ok": False, "kind": "address", "text": error.strerror}
         except Exception as error:  # any error of pyghmi; the parent decides what it means
             text = str(error) or type(error).__name__
-            known = kind_of(text)
-            answer = {"ok": False, "kind": known, "text": text if known != "protocol" else type(error).__name__}
+            kind = kind_of(text)
+            answer = {"ok": False, "kind": kind, "text": text if kind != "protocol" else type(error).__name__}
         signal.alarm(0)
         os.write(channel, json.dumps(answer).encode() + b"\n")
 

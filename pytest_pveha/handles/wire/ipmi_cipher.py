@@ -68,21 +68,24 @@ class _Attempt:
         self._ours = os.urandom(4)
 
     def succeeds(self, user: bytes) -> bool:
-        """Return whether the BMC opens the session."""
+        """Send Open Session, RAKP 1 and RAKP 3. Return whether the BMC accepts all, and if so close the session again.
+
+        The second byte of each answer is its status, and 0 means success.
+        """
         algorithms = b"".join(bytes((kind, 0, 0, 8, 0, 0, 0, 0)) for kind in range(3))
         opened = self._exchange(_OPEN, bytes((1, _USER, 0, 0)) + self._ours + algorithms)
         # the BMC may answer with another suite than the proposed one: then it didn't accept suite 0
         if opened[1] or len(opened) < 36 or any(opened[16 + 8 * kind] & 0x3F for kind in range(3)):
             return False
-        theirs = opened[8:12]
-        head = bytes((2, 0, 0, 0)) + theirs + os.urandom(16)
-        named = self._exchange(_RAKP1, head + bytes((0x10 | _USER, 0, 0, len(user))) + user)
-        if named[1]:
+        session_id = opened[8:12]
+        head = bytes((2, 0, 0, 0)) + session_id + os.urandom(16)
+        rakp2 = self._exchange(_RAKP1, head + bytes((0x10 | _USER, 0, 0, len(user))) + user)
+        if rakp2[1]:
             return False
-        stands = self._exchange(_RAKP3, bytes((3, 0, 0, 0)) + theirs)
-        if stands[1]:
+        rakp4 = self._exchange(_RAKP3, bytes((3, 0, 0, 0)) + session_id)
+        if rakp4[1]:
             return False
-        self._close(theirs)
+        self._close(session_id)
         return True
 
     def _exchange(self, kind: int, payload: bytes) -> bytes:

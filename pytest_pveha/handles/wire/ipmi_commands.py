@@ -136,26 +136,26 @@ def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
     granted = BmcAccess(user, privilege, PRIVILEGES[privilege] >= PRIVILEGES["OPERATOR"], None)
     others: list[str] = []
     own_limit = None
-    number, last = 1, 1
-    while number <= last:
+    user_id, last_id = 1, 1
+    while user_id <= last_id:
         try:
-            answer = ask(APPLICATION, 0x44, 0x0E, number)
+            answer = ask(APPLICATION, 0x44, 0x0E, user_id)
         except Refused as refusal:
             if refusal.kind == "completion" and refusal.code == LACKS_PRIVILEGE:
                 return granted
-            if refusal.kind != "completion" or number == 1:
+            if refusal.kind != "completion" or user_id == 1:
                 raise
             break  # the BMC has fewer users than it says
         if len(answer) < 4:
             raise Refused("protocol", f"user access in {len(answer)} bytes")
-        last, limit = answer[0] & 0x3F, answer[3] & 0x0F
+        last_id, limit = answer[0] & 0x3F, answer[3] & 0x0F
         if answer[1] >> 6 != _DISABLED and answer[3] & _MESSAGING and limit != _NO_ACCESS:
-            name = bytes(_optional(ask, APPLICATION, 0x46, number)).split(b"\x00")[0].decode("ascii", "replace")
+            name = bytes(_optional(ask, APPLICATION, 0x46, user_id)).split(b"\x00")[0].decode("ascii", "replace")
             if name == user:
                 own_limit = limit
             else:
                 others.append(name)
-        number += 1
+        user_id += 1
     if own_limit is None:
         return BmcAccess(user, granted.level, granted.may_switch, tuple(others))
     levels = {level: name for name, level in PRIVILEGES.items()}

@@ -38,6 +38,7 @@ class _LookUp:
             self._waiting.append(event)
 
     def _ask(self) -> None:
+        """Resolve the name, keep its addresses or the error, and wake all who wait."""
         places: list[Way] = []
         try:
             places = _ask(self._host)
@@ -60,7 +61,7 @@ _UNDER_WAY: dict[str, _LookUp] = {}
 
 def known(host: str, port: int) -> list[Way]:
     """Return the addresses if they are known; else start a look-up and return nothing. Never waits."""
-    return _at(port, _numeric(host) or _begin(host)[0])
+    return _with_port(port, _numeric(host) or _begin(host)[0])
 
 
 def ways(
@@ -75,22 +76,22 @@ def ways(
     Raises:
         OSError: the name has no address, or no answer came in time.
     """
-    places, under_way = _numeric(host), None
-    if not places:
-        places, under_way = _begin(host)
-    if under_way is not None:
+    addresses, lookup = _numeric(host), None
+    if not addresses:
+        addresses, lookup = _begin(host)
+    if lookup is not None:
         ended = threading.Event()
-        under_way.tell(ended)
+        lookup.tell(ended)
         if hold is not None:
             hold(ended)
         ended.wait(patience)
         with _LOCK:
-            places = _FOUND.get(host, [])
-        if not places and under_way.error is not None:
-            raise OSError(errno.EHOSTUNREACH, f"the name {host} leads nowhere ({under_way.error})")
-        if not places:
+            addresses = _FOUND.get(host, [])
+        if not addresses and lookup.error is not None:
+            raise OSError(errno.EHOSTUNREACH, f"the name {host} leads nowhere ({lookup.error})")
+        if not addresses:
             raise TimeoutError(errno.ETIMEDOUT, f"no name server said in time where {host} is")
-    return _at(port, places)
+    return _with_port(port, addresses)
 
 
 def _begin(host: str) -> tuple[list[Way], _LookUp | None]:
@@ -116,5 +117,5 @@ def _ask(host: str, flags: int = 0) -> list[Way]:
     return list(dict.fromkeys((family, tuple(to)) for family, _, _, _, to in rows))
 
 
-def _at(port: int, places: list[Way]) -> list[Way]:
+def _with_port(port: int, places: list[Way]) -> list[Way]:
     return [(family, (to[0], port, *to[2:])) for family, to in places]

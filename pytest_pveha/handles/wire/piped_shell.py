@@ -98,11 +98,12 @@ class OwnSsh:
         return f"{settings['user']}@{joined(settings['hostname'], int(settings['port']))}"
 
     def words(self, program: Sequence[str]) -> list[str]:
+        """Return the ssh command that starts the program as root. First open a shared login if the others are full."""
         with self._lock:
-            number = self._sessions // SESSIONS
+            login_index = self._sessions // SESSIONS
             self._folder = self._folder or tempfile.mkdtemp(prefix="pveha-", dir="/tmp")  # a socket's path is short
-            shared = [*self._ssh, "-S", f"{self._folder}/{number}"]
-            if number == len(self._logins):
+            shared = [*self._ssh, "-S", f"{self._folder}/{login_index}"]
+            if login_index == len(self._logins):
                 master = [
                     "-o",
                     "ControlMaster=yes",
@@ -127,16 +128,16 @@ class OwnSsh:
 
 
 def own_ssh(user: str, host: str, options: Sequence[str], clock: Clock, *, asks: bool) -> OwnSsh:
-    """Return the login of ``ssh [USER@]HOST``.
+    """Return the access of ``ssh [USER@]HOST``, or that of root if ssh would use our local name and is refused.
 
-    If neither names a user, ssh takes this machine's, which few nodes know. Then root is next.
+    ssh uses the local name if neither the argument nor its configuration names a user. Few nodes know that name.
     """
     way = OwnSsh(user, host, options, clock, asks=asks)
     if user or way.user == "root" or way.user != _own_name():
         return way
     with closing(OwnSsh(user, host, options, clock, asks=False)) as trial:
         try:
-            trial.words(())
+            trial.words(())  # this logs in
         except AuthRefused:
             return OwnSsh("root", host, options, clock, asks=asks)
     return way
@@ -255,6 +256,7 @@ class PipedShell(Ssh):
             session.close()
 
     def _session(self) -> _Session:
+        """Take an idle shell, or open one. If opening has failed once, raise that error again."""
         with suppress(IndexError):
             return self._idle.pop()
         if self._failure is None:
@@ -290,6 +292,7 @@ class _Session:
         self._shell = KeptShell(cast("paramiko.Channel", self._pipes), PRELUDE)
 
     def run(self, line: str, deadline: Deadline) -> tuple[int, bytes, bytes]:
+        """Return exit status, stdout and stderr of the line. If the shell ends, its last error says what to raise."""
         self._pipes.complaint = b""
         try:
             with self._clock.guard(deadline, self._pipes.sever):
@@ -300,10 +303,10 @@ class _Session:
                 raise Unreachable(f"{self._who} did not answer within the deadline") from None
             if not isinstance(error, EOFError):
                 raise
-        said = self._pipes.complaint.decode(errors="replace").strip().split("\n")[-1].strip()[:200]
-        if any(words in said for words in _REFUSALS) or said.startswith("sudo"):
-            raise AuthRefused(f"{self._who} refused the login: {said}")
-        raise Unreachable(f"{self._who} cannot be reached: {said or 'its shell has ended'}")
+        last_error = self._pipes.complaint.decode(errors="replace").strip().split("\n")[-1].strip()[:200]
+        if any(words in last_error for words in _REFUSALS) or last_error.startswith("sudo"):
+            raise AuthRefused(f"{self._who} refused the login: {last_error}")
+        raise Unreachable(f"{self._who} cannot be reached: {last_error or 'its shell has ended'}")
 
     def close(self) -> None:
         self._pipes.close()

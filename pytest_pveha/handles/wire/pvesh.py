@@ -52,8 +52,8 @@ class Pvesh(PveApi):
 
     def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
         """Return the answer as ``PveApi.get`` does. pvesh gives no status, so an error has 501 or 500."""
-        about = match[1] if (match := _NODE.match(path)) else ""
-        node = at or (about if about in self._shells else min(self._shells, key=self.shunned.__contains__))
+        path_node = match[1] if (match := _NODE.match(path)) else ""
+        node = at or (path_node if path_node in self._shells else min(self._shells, key=self.shunned.__contains__))
         words = ["pvesh", "get", unquote(path), "--output-format", "json"]
         words += [f"--{key}={int(value) if isinstance(value, bool) else value}" for key, value in params.items()]
         if not all(word.isprintable() for word in words):
@@ -84,12 +84,12 @@ class Pvesh(PveApi):
 
 def _value(node: str, path: str, result: CommandResult) -> Any:
     """Return what pvesh printed as JSON. That is its last line: some handlers print before it."""
-    said = redaction.scrub(result.stderr.decode(errors="replace")).strip()
+    errors = redaction.scrub(result.stderr.decode(errors="replace")).strip()
     if result.exit_status == _NOT_FOUND:
         raise Unreachable(f"{node} has no pvesh, so it is no node of Proxmox VE")
     if result.exit_status != 0:
-        status = HTTPStatus.NOT_IMPLEMENTED if _NO_PATH.search(said) else HTTPStatus.INTERNAL_SERVER_ERROR
-        why = " ".join(said.split())[:300] or f"status {result.exit_status}"
+        status = HTTPStatus.NOT_IMPLEMENTED if _NO_PATH.search(errors) else HTTPStatus.INTERNAL_SERVER_ERROR
+        why = " ".join(errors.split())[:300] or f"status {result.exit_status}"
         raise ProtocolError(f"pvesh on {node} answered {path} with: {why}", status=status)
     line = result.stdout.strip().rpartition(b"\n")[2]
     try:

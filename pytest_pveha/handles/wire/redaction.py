@@ -91,7 +91,7 @@ def scrub(text: str) -> str:
 
 
 def scrub_pieces(text: str) -> str:
-    """Like ``scrub``, for a text whose values were shortened or split, as in pytest's explanation of an assert."""
+    """Like ``scrub``, but also blank pieces of secrets: pytest shortens and splits values to explain an assert."""
     text = scrub(text)
     covered = [False] * len(text)
     for spelling in {spelling for secret in _hidden for spelling in (secret, repr(secret)[1:-1])}:

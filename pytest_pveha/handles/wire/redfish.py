@@ -171,19 +171,19 @@ class RedfishBmc:
 
         Source: curl(1), --pinnedpubkey, --config; DSP0266 §9.7, actions.
         """
-        target, words, path, pin = self._call(deadline, lambda service: service.switching())
+        action_path, reset_types, system_path, pin = self._call(deadline, lambda service: service.switching())
         trusted = ("--insecure", "--pinnedpubkey", f"sha256//{pin}")  # the pin replaces the check of the chain
-        typed = ("curl", "--silent", "--show-error", "--fail", "--max-time", "20", *trusted, "--config", secret)
+        curl = ("curl", "--silent", "--show-error", "--fail", "--max-time", "20", *trusted, "--config", secret)
 
         def switch(command: PowerCommand) -> tuple[tuple[str, ...], ...]:
-            body = json.dumps({"ResetType": words[command]})
+            body = json.dumps({"ResetType": reset_types[command]})
             data = ("--header", "Content-Type: application/json", "--data", body)
-            return ((*typed, *data, f"{self.url}{target}"),)
+            return ((*curl, *data, f"{self.url}{action_path}"),)
 
-        status = ((*typed, "--retry", "3", "--retry-max-time", "8", f"{self.url}{path}"),)
+        status = ((*curl, "--retry", "3", "--retry-max-time", "8", f"{self.url}{system_path}"),)
         return NodeCommands(
             on=switch("on"),
-            reset=switch("reset") if "reset" in words else (),
+            reset=switch("reset") if "reset" in reset_types else (),
             status=status,
             off=switch("off"),
             tells=(status,),
@@ -226,7 +226,7 @@ class RedfishBmc:
         return self._call(deadline, read)
 
     def _call(self, deadline: Deadline, use: Callable[[_Service], _T], *, in_all: bool = False) -> _T:
-        """Return what ``use`` makes of the service. Raises a SiteError that holds nothing of our requests."""
+        """Run ``use`` on new connections to the service, and return its result. Its SiteErrors hold no password."""
         self.login.resolve()
         service = _Service(self, self._clock, deadline, in_all=in_all)
         failure: SiteError
@@ -236,7 +236,7 @@ class RedfishBmc:
             self.login.accepted()
             return done
         except Exception as error:
-            self.system_path = None
+            self.system_path = None  # the next call looks for the machine anew
             failure = service.meaning(error)
         finally:
             service.close()
@@ -301,6 +301,7 @@ class _Once(Connector):  # type: ignore[misc]
         )
 
     def _op(self, method: str, path: str = "", data: Any = None, headers: Any = None, **_: Any) -> requests.Response:
+        """Send one request without sushy's retries and new logins, and write it into the transcript."""
         request = f"{method} {path} {json.dumps(data)}" if data else f"{method} {path}"
         with transcript.Call(self._clock, "redfish", self._who, request, changes=method != "GET") as call:
             try:
@@ -365,7 +366,7 @@ class _Service:
         return self._state(self._system(fresh=fresh))
 
     def reset(self, command: PowerCommand) -> None:
-        """Send the power command; see RedfishBmc.set_power."""
+        """Send the power command once. A refusal is no error if the machine is already in the wanted state."""
         system = self._system(fresh=False)
         state = self._state(system)
         if command in _NEEDS_POWER and state == "off":
@@ -391,23 +392,23 @@ class _Service:
             self._document(answer, target)
 
     def switching(self) -> tuple[str, dict[PowerCommand, str], str, str]:
-        """Where and by which words it is switched and reset, where it is read, and the pin of the key it showed."""
+        """Return the path of the reset action, each command's ResetType, the system's path, and the TLS key's pin."""
         system = self._system(fresh=False)
         action = self._part(self._part(system, "Actions"), "#ComputerSystem.Reset")
         target = self._path(action.get("target"), "Actions/#ComputerSystem.Reset/target")
-        words: dict[PowerCommand, str] = {
+        reset_types: dict[PowerCommand, str] = {
             "on": self._reset_type("on", action),
             "off": self._reset_type("off", action),
         }
-        with contextlib.suppress(ProtocolError):  # it may know no reset, and then only who needs one is refused
-            words["reset"] = self._reset_type("reset", action)
+        with contextlib.suppress(ProtocolError):  # without a reset, only the faults that need one are refused
+            reset_types["reset"] = self._reset_type("reset", action)
         self.line.reopen()
-        shown = self.line.connection()
-        certificate = shown.getpeercert(binary_form=True)
-        shown.close()
+        tls = self.line.connection()
+        certificate = tls.getpeercert(binary_form=True)
+        tls.close()
         assert certificate is not None
         assert self._bmc.system_path is not None
-        return target, words, self._bmc.system_path, public_key_pin(certificate)
+        return target, reset_types, self._bmc.system_path, public_key_pin(certificate)
 
     def _reset_type(self, command: PowerCommand, action: _Document) -> str:
         """Return the ResetType by which this BMC knows the command."""
@@ -420,7 +421,7 @@ class _Service:
         if allowed is None:  # the BMC doesn't list its types; it refuses those that it lacks
             return _RESETS[command][0]
         if not isinstance(allowed, list) or not all(isinstance(word, str) for word in allowed):
-            raise self._strange("ResetType@Redfish.AllowableValues", allowed)
+            raise self._invalid("ResetType@Redfish.AllowableValues", allowed)
         spelt = {word.casefold(): word for word in allowed}
         for wanted in _RESETS[command]:
             if wanted.casefold() in spelt:
@@ -433,18 +434,18 @@ class _Service:
     def _state(self, system: _Document) -> str:
         state = (self._text(system, "PowerState") or "").casefold()
         if state not in _STATES:
-            raise self._strange("PowerState", system.get("PowerState"))
+            raise self._invalid("PowerState", system.get("PowerState"))
         return state
 
     def _system(self, *, fresh: bool) -> _Document:
         path = None if fresh else self._bmc.system_path
         if path is None:
-            path = self._find()
+            path = self._find_system()
         system = self._get(path)
         self._bmc.system_path = path
         return system
 
-    def _find(self) -> str:
+    def _find_system(self) -> str:
         """Return the path of the only machine, or of the one that the inventory names."""
         top = self._get(SERVICE_ROOT)
         paths = list(self._members(self._link(top, "Systems", needed=True)))
@@ -463,7 +464,7 @@ class _Service:
     # --- who it is -------------------------------------------------------------------------------------------------
 
     def identity(self) -> dict[str, str]:
-        """See RedfishBmc.identity."""
+        """Return the system's UUID, serial, maker and model, and its BMC's firmware, MAC and IP, as far as given."""
         system = self._system(fresh=False)
         facts = {
             "uuid": (self._text(system, "UUID") or "").lower(),
@@ -499,18 +500,18 @@ class _Service:
                 if port and (mac := self._text(port, "MACAddress") or self._text(port, "PermanentMACAddress")):
                     listed = [entry for entry in self._list(port, "IPv4Addresses") if isinstance(entry, dict)]
                     ports.append((mac.lower(), [str(entry["Address"]) for entry in listed if entry.get("Address")]))
-        here = [port for port in ports if self._bmc.address.host in port[1]]
+        with_our_address = [port for port in ports if self._bmc.address.host in port[1]]
         # most controllers have a second port, unused or for the machine itself
-        chosen = here or [port for port in ports if any(map(_on_a_network, port[1]))] or ports
+        chosen = with_our_address or [port for port in ports if any(map(_on_a_network, port[1]))] or ports
         if len(chosen) != 1:
             return {}
         mac, addresses = chosen[0]
-        return {"mac": mac, "ip": self._bmc.address.host if here else next(iter(addresses), "")}
+        return {"mac": mac, "ip": self._bmc.address.host if with_our_address else next(iter(addresses), "")}
 
     # --- what it remembers -----------------------------------------------------------------------------------------
 
     def sel(self) -> tuple[SelEntry, ...]:
-        """See RedfishBmc.sel."""
+        """Return the entries of the first event log among the log services of the system and of its managers."""
         system = self._system(fresh=False)
         for owner in (system, *self._managers(system)):
             path = self._link(owner, "LogServices")
@@ -522,11 +523,12 @@ class _Service:
         raise ProtocolError(f"{self._bmc.who} has no system event log among its LogServices, or this user may not read")
 
     def _entries(self, path: str) -> tuple[SelEntry, ...]:
+        """Return all entries of the log at that path, oldest first. An entry that is only a link is fetched."""
         entries: list[SelEntry] = []
         for page in self._pages(path):
             for member in self._list(page, "Members"):
                 if not isinstance(member, dict):
-                    raise self._strange("Members", member)
+                    raise self._invalid("Members", member)
                 document = member if "Message" in member or "Created" in member else None
                 entries.append(self._entry(document or self._get(self._path(member, "Members"))))
                 if len(entries) > MOST_ENTRIES:
@@ -542,16 +544,16 @@ class _Service:
     # --- what it will boot -----------------------------------------------------------------------------------------
 
     def after_outage(self) -> AfterOutage | None:
-        """See RedfishBmc.after_outage.
+        """Return the power restore policy from the first place that has one; None if it is missing or unknown.
 
         DSP0268 has it as the system's PowerRestorePolicy, and four makers have it elsewhere: HPE in its system's Oem,
         Lenovo in its chassis' power, Dell and Supermicro among the BIOS attributes (recorded services:
         NVIDIA/libredfish c094c9e6, tests/mockups; HPE's values: ilo5_computersystem_resourcedefns309.md).
         """
-        policy = next(filter(None, self._restores()), "")
+        policy = next(filter(None, self._restore_policies()), "")
         return _RESTORES.get(policy.casefold().replace(" ", ""))
 
-    def _restores(self) -> Iterator[str | None]:
+    def _restore_policies(self) -> Iterator[str | None]:
         """Yield the policy from each place that may have it; the caller stops at the first that has."""
         system = self._system(fresh=False)
         yield self._text(system, "PowerRestorePolicy")
@@ -570,7 +572,7 @@ class _Service:
         return next((self._text(maker, key) for maker in makers if key in maker), None)
 
     def boot_override(self) -> str | None:
-        """See RedfishBmc.boot_override. Source: DSP0268, ComputerSystem, Boot."""
+        """Return the boot override in words, or ``none``; None if it isn't shown (DSP0268, ComputerSystem, Boot)."""
         boot = self._part(self._system(fresh=False), "Boot")
         enabled, target = (self._text(boot, f"BootSourceOverride{key}") for key in ("Enabled", "Target"))
         if enabled == "Disabled" or target == "None":
@@ -583,7 +585,7 @@ class _Service:
     # --- who may ---------------------------------------------------------------------------------------------------
 
     def access(self) -> BmcAccess:
-        """See RedfishBmc.access."""
+        """Return our user's role, whether it may switch power, and the other enabled accounts, as far as we may see."""
         user = self._bmc.login.user
         self._system(fresh=False)  # the login works
         top = self._get(SERVICE_ROOT)
@@ -592,18 +594,18 @@ class _Service:
         accounts = self._optional(self._link(service, "Accounts") or "") if service else None
         if accounts is None:
             return BmcAccess(user, "", None, None)
-        others, level, may = [], "", None
+        others, role, may_switch = [], "", None
         for member in self._listed(accounts)[:MOST_VISITS]:
             account = self._optional(member)
             if account is None:
                 continue
             name = self._text(account, "UserName") or ""
             if name == user:
-                level = self._text(account, "RoleId") or ""
-                may = self._may_switch(account, level)
+                role = self._text(account, "RoleId") or ""
+                may_switch = self._may_switch(account, role)
             elif account.get("Enabled") is not False:  # an iLO doesn't say it: all its accounts are enabled
                 others.append(name)
-        return BmcAccess(user, level, may, tuple(others))
+        return BmcAccess(user, role, may_switch, tuple(others))
 
     def _may_switch(self, account: _Document, level: str) -> bool | None:
         link = self._link(self._part(account, "Links"), "Role")
@@ -616,6 +618,7 @@ class _Service:
     # --- documents -------------------------------------------------------------------------------------------------
 
     def _get(self, path: str) -> _Document:
+        """Return the document at that path, with a few retries if the BMC is busy. An answer renews the limit."""
         pauses = list(_PAUSES)
         while True:
             self.last_asked = self._clock.now()
@@ -651,7 +654,7 @@ class _Service:
                 status=answer.status_code,
             ) from None
         if not isinstance(document, dict):
-            raise self._strange(path, document)
+            raise self._invalid(path, document)
         return document
 
     def _pages(self, path: str) -> Iterator[_Document]:
@@ -685,7 +688,7 @@ class _Service:
         """Return the path in a link. It must be on this service: our password goes nowhere else."""
         path = value.get("@odata.id") if isinstance(value, dict) else value
         if not isinstance(path, str) or not path.startswith("/") or path.startswith("//"):
-            raise self._strange(where, value)
+            raise self._invalid(where, value)
         return str(path)
 
     def _part(self, document: _Document, key: str) -> _Document:
@@ -693,7 +696,7 @@ class _Service:
         if value is None:
             return {}
         if not isinstance(value, dict):
-            raise self._strange(key, value)
+            raise self._invalid(key, value)
         return value
 
     def _list(self, document: _Document, key: str) -> list[Any]:
@@ -701,7 +704,7 @@ class _Service:
         if value is None:
             return []
         if not isinstance(value, list):
-            raise self._strange(key, value)
+            raise self._invalid(key, value)
         return value
 
     def _text(self, document: _Document, key: str) -> str | None:
@@ -709,10 +712,10 @@ class _Service:
         if value is None:
             return None
         if not isinstance(value, str):
-            raise self._strange(key, value)
+            raise self._invalid(key, value)
         return str(value)
 
-    def _strange(self, where: str, value: Any) -> ProtocolError:
+    def _invalid(self, where: str, value: Any) -> ProtocolError:
         shown = redaction.scrub(repr(value))[:80]
         return ProtocolError(f"{self._bmc.who}: {where} is {shown}, which Redfish does not allow there")
 
@@ -747,6 +750,7 @@ class _Service:
         raise error
 
     def _refusal(self, error: exceptions.HTTPError) -> SiteError:
+        """Return the SiteError for an HTTP error. After a 401, that password isn't tried again."""
         status = int(error.status_code)
         who, user = self._bmc.who, self._bmc.login.user
         listed = [_words(message) for message in error.extended_info or ()]

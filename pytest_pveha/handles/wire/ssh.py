@@ -192,7 +192,8 @@ class Ssh:
     def _send_on_live_link(
         self, command: str, deadline: Deadline, acts: bool, input: bytes | None, *, reads: bool
     ) -> CommandResult:
-        for fresh in (False, True):
+        """Run the command. If a kept connection proves dead before anything was sent, try one new connection."""
+        for is_retry in (False, True):
             if deadline.expired():
                 raise Unreachable(f"{self.target.who}: the deadline had passed before {_short(command)} was sent")
             link = self._link()
@@ -201,7 +202,7 @@ class Ssh:
                 return self._once(link, command, deadline, acts, input, reads=reads)
             except _Stale as stale:
                 # nothing was sent: a kept connection had died since its last use, for instance by a reboot
-                if fresh or not reused:
+                if is_retry or not reused:
                     raise Unreachable(str(stale)) from None
         raise AssertionError("unreachable")
 
@@ -215,6 +216,10 @@ class Ssh:
     def _once(
         self, link: SshConnection, command: str, deadline: Deadline, acts: bool, input: bytes | None, *, reads: bool
     ) -> CommandResult:
+        """Connect if needed, and run the command: a read in the kept shell, anything else in a session of its own.
+
+        The node kills a command at the deadline, unless it ``acts``. Any error closes the connection.
+        """
         failure: SiteError
         try:
             if not link.up:  # first the connection, so that asked_at is the moment of the command
@@ -252,16 +257,19 @@ class Ssh:
         return _Link(self._route, self._addresses, keepalive=not self._clock.simulated)
 
     def _meaning(self, error: Exception, link: SshConnection, command: str, acts: bool) -> SiteError:
-        """Return the error to raise about the node. Errors of our own code are raised as they are."""
+        """Return the SiteError for a failed command. It says whether the command was sent; _Stale allows a retry.
+
+        Errors of our own code are raised as they are.
+        """
         who = self.target.who
         if isinstance(error, SiteError):
             return error
         if isinstance(error, paramiko.ChannelException):
             return ProtocolError(f"{who} opens no session: {error.text} (MaxSessions in its sshd_config?)")
-        late = isinstance(error, TimedOut)
-        if not late and not isinstance(error, EOFError | OSError | paramiko.SSHException):
+        timed_out = isinstance(error, TimedOut)
+        if not timed_out and not isinstance(error, EOFError | OSError | paramiko.SSHException):
             raise error
-        what = "did not answer within the deadline" if late else f"cannot be reached: {_why(error)}"
+        what = "did not answer within the deadline" if timed_out else f"cannot be reached: {_why(error)}"
         if isinstance(error, ConnectionRefusedError):  # so the machine is up; fail2ban rejects by default
             what += f". Unless its sshd is stopped, {BANNED}"
         if link.sent:
@@ -271,7 +279,7 @@ class Ssh:
                 else f"{_short(command)} had gone out, and its result is lost"
             )
             return Unreachable(f"{who} {what}. {after}")
-        return Unreachable(f"{who} {what}; {_short(command)} was not sent") if late else _Stale(f"{who} {what}")
+        return Unreachable(f"{who} {what}; {_short(command)} was not sent") if timed_out else _Stale(f"{who} {what}")
 
 
 class _Stale(Unreachable):
@@ -339,14 +347,14 @@ class _Link:
         self.close()
         sock: paramiko.Channel | socket.socket
         sock = self._socket = self._address.connect(self._hold)
-        for here, target in enumerate(self._route):
+        for hop, target in enumerate(self._route):
             transport = _transport(sock)
             self._transports.append(transport)
             _log_in(transport, target)
             if self._keepalive:
                 transport.set_keepalive(KEEPALIVE_SECONDS)
-            if here + 1 < len(self._route):
-                sock = _through(transport, target, self._route[here + 1])
+            if hop + 1 < len(self._route):
+                sock = _through(transport, target, self._route[hop + 1])
         if self._route[-1].sudo:
             # a refusal shows here with its reason; the kept shell would only end
             try:
@@ -355,7 +363,7 @@ class _Link:
                 self.sent = False
 
     def read(self, program: str) -> tuple[int, bytes, bytes]:
-        """Return exit status, stdout and stderr of one program that only reads."""
+        """Run a reading program in the kept shell, opened if needed; return its status, stdout and stderr."""
         if self._socket is not None:
             self._hold.take(self._socket)
         shell, kept = self._shell, self._shell is not None
@@ -368,7 +376,7 @@ class _Link:
         try:
             return shell.run(program)
         except (EOFError, OSError, paramiko.SSHException):
-            # a kept shell had died meanwhile: the question changes nothing, so ask it again over a new one
+            # if a kept shell had died, count the read as not sent, so that the caller repeats it
             self.sent = not kept or self._hold.severed
             raise
 
@@ -396,15 +404,15 @@ class _Link:
         """Return what the command itself printed. Raises AuthRefused or ProtocolError if it never began."""
         if (output := login_greeting.own(out.data)) is not None:
             return output
-        said = " ".join(redaction.scrub((out.data + err.data)[-1000:].decode(errors="replace")).split())[-200:]
-        if (target := self._route[-1]).sudo and re.search(r"\bsudo(?:ers)?\b|not allowed to", said):
+        shown = " ".join(redaction.scrub((out.data + err.data)[-1000:].decode(errors="replace")).split())[-200:]
+        if (target := self._route[-1]).sudo and re.search(r"\bsudo(?:ers)?\b|not allowed to", shown):
             raise AuthRefused(
-                f"{target.who} can't run commands as root without a password ({said}). As root on that node, type: "
+                f"{target.who} can't run commands as root without a password ({shown}). As root on that node, type: "
                 f"apt-get install sudo; echo '{target.user} ALL=(root) NOPASSWD: ALL' > /etc/sudoers.d/pveha"
             )
         raise ProtocolError(
             f"{self._route[-1].who} ran another command than ours, or none: it ended with status {status} and said "
-            f"{said!r}. Look at that user's shell (getent passwd), at an `exit` in its ~/.bashrc, at command= in its "
+            f"{shown!r}. Look at that user's shell (getent passwd), at an `exit` in its ~/.bashrc, at command= in its "
             f"authorized_keys and at ForceCommand in the sshd_config"
         )
 
@@ -438,29 +446,29 @@ def _converse(channel: paramiko.Channel, input: bytes, out: Stream, err: Stream)
     """Write the input while reading both streams as they come: reading one after the other deadlocks at 2 MiB."""
     waiting = select.poll()
     waiting.register(channel.fileno(), select.POLLIN)
-    rest = memoryview(input)
-    if not rest:
+    unsent = memoryview(input)
+    if not unsent:
         channel.shutdown_write()
     while True:
-        moved = False
+        progressed = False
         while channel.recv_ready():
             out.add(channel.recv(CHUNK))
-            moved = True
+            progressed = True
         while channel.recv_stderr_ready():
             err.add(channel.recv_stderr(CHUNK))
-            moved = True
+            progressed = True
         if channel.eof_received or channel.closed:
             if not (channel.recv_ready() or channel.recv_stderr_ready()):
                 return
             continue
-        if rest and channel.send_ready():
-            rest = rest[channel.send(bytes(rest[:CHUNK])) :]
-            moved = True
-            if not rest:
+        if unsent and channel.send_ready():
+            unsent = unsent[channel.send(bytes(unsent[:CHUNK])) :]
+            progressed = True
+            if not unsent:
                 channel.shutdown_write()
-        if not moved:
+        if not progressed:
             # output and the end wake the poll, but room for more input doesn't: so look again after a while
-            waiting.poll(_INPUT_POLL_MS if rest else None)
+            waiting.poll(_INPUT_POLL_MS if unsent else None)
 
 
 def _transport(sock: paramiko.Channel | socket.socket) -> paramiko.Transport:
@@ -509,19 +517,20 @@ def shown_host_key(sock: paramiko.Channel | socket.socket, login: SshTarget | No
 
 
 def _authenticate(transport: paramiko.Transport, target: SshTarget) -> None:
+    """Try the key file, then the agent's keys, until one logs in. AuthRefused lists why each failed."""
     keys = [(f"key file {target.key}", _private_key(target.key))] if target.key is not None else []
     if target.agent:
         keys += [("a key of the agent", key) for key in paramiko.Agent().get_keys()]
     refused: list[str] = []
-    for named, key in keys:
+    for description, key in keys:
         try:
-            if not transport.auth_publickey(target.user, key):
+            if not transport.auth_publickey(target.user, key):  # it returns the methods that are still needed
                 return
-            refused.append(f"{named}: it wants another factor too")
+            refused.append(f"{description}: it wants another factor too")
         except paramiko.AuthenticationException as error:
             if not refused and "transport shut down" in str(error):  # paramiko says the same about a lost link
                 raise EOFError("closed during authentication") from None
-            refused.append(f"{named} ({_fingerprint(key)}): {reason(error)}")
+            refused.append(f"{description} ({_fingerprint(key)}): {reason(error)}")
         except (paramiko.SSHException, EOFError, OSError):
             if not refused:
                 raise
@@ -539,6 +548,7 @@ def _authenticate(transport: paramiko.Transport, target: SshTarget) -> None:
 
 
 def _private_key(path: Path) -> paramiko.PKey:
+    """Load the key file. UsageError if others may read it, or it is unreadable or has a passphrase."""
     try:
         mode = stat.S_IMODE(path.expanduser().stat().st_mode)
     except OSError as error:
@@ -584,11 +594,11 @@ def _host_keys(target: SshTarget) -> _HostKeys:
     given = tuple((_public_key(line), "the inventory's host_keys") for line in target.host_keys)
     if target.known_hosts is None:
         return _HostKeys(given)
-    known = _known(target.known_hosts, target)
+    known = _read_known_hosts(target.known_hosts, target)
     return _HostKeys((*given, *known.expected), known.revoked, known.authorities)
 
 
-def _known(path: Path, target: SshTarget) -> _HostKeys:
+def _read_known_hosts(path: Path, target: SshTarget) -> _HostKeys:
     """Return what the file says about the host, as OpenSSH reads it (sshd(8), SSH_KNOWN_HOSTS FILE FORMAT; hostfile.c).
 
     It parses only lines that name the host: others may hold what we don't know, in any encoding.
@@ -606,7 +616,7 @@ def _known(path: Path, target: SshTarget) -> _HostKeys:
         if not words or words[0].startswith("#") or marker not in ("", _REVOKED, _AUTHORITY):
             continue
         # a type that we don't know: the host has it besides others, and we don't ask for it
-        if len(words) < 3 or words[1] not in _KEY_TYPES or not _names(words[0], wanted):
+        if len(words) < 3 or words[1] not in _KEY_TYPES or not _entry_matches(words[0], wanted):
             continue
         where = f"{path}:{number}"
         if marker == _AUTHORITY:
@@ -622,7 +632,7 @@ def _known(path: Path, target: SshTarget) -> _HostKeys:
     return _HostKeys(tuple(keys[""]), tuple(keys[_REVOKED]), tuple(authorities))
 
 
-def _names(patterns: str, host: str) -> bool:
+def _entry_matches(patterns: str, host: str) -> bool:
     """Return whether an entry is for the host: hashed, or a list of names in any case, with ``*``, ``?`` and ``!``."""
     if patterns.startswith("|"):
         with contextlib.suppress(Exception):  # anything but a valid hash matches no host

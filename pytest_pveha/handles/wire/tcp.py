@@ -95,7 +95,7 @@ class Address:
             OSError: no address accepts, the host has none, or the call was severed.
         """
         is_lost = CONNECTION_IS_LOST.get()
-        if is_lost():
+        if is_lost():  # a simulated site drops this connection, so hang until the deadline as a real one would
             severed = threading.Event()
             hold.wake(severed)
             severed.wait(BACKSTOP)

@@ -92,7 +92,7 @@ def open_tls(address: Address, trust: Trust, context: ssl.SSLContext, hold: Hold
         trust.check(who, tls.getpeercert(binary_form=True))
     except BaseException as error:
         tls.close()
-        failure = _told(who, error)
+        failure = _handshake_error(who, error)
         if failure is None:
             raise
     else:
@@ -100,7 +100,8 @@ def open_tls(address: Address, trust: Trust, context: ssl.SSLContext, hold: Hold
     raise failure
 
 
-def _told(who: str, error: BaseException) -> UnknownCertificate | ProtocolError | OSError | None:
+def _handshake_error(who: str, error: BaseException) -> UnknownCertificate | ProtocolError | OSError | None:
+    """Translate an error of ssl into the one to raise; None for any other error."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return UnknownCertificate(
             f"certificate of {who} is not the one in the inventory: {error.verify_message}. Nothing was sent to it. "

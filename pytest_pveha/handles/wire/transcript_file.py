@@ -35,7 +35,7 @@ def writing(file: Path, command: str) -> Iterator[None]:
     """
     file = file.expanduser().absolute()
     _check(file)
-    before, os.environ[_VARIABLE] = path(), str(file)
+    outer_path, os.environ[_VARIABLE] = path(), str(file)
     _last_replies.clear()
     append(
         f"{_TITLE} {command}\n# {_REVEALS}\n"
@@ -48,11 +48,12 @@ def writing(file: Path, command: str) -> Iterator[None]:
         raise
     finally:
         del os.environ[_VARIABLE]
-        if before:
-            os.environ[_VARIABLE] = before
+        if outer_path:
+            os.environ[_VARIABLE] = outer_path
 
 
 def _check(file: Path) -> None:
+    """Create the file if it is missing. UsageError if it is sealed, has other content, or can't be opened."""
     if (sealed := sealed_around(file)) is not None:
         raise UsageError(f"{file} is in the sealed folder {sealed}; name another file for the transcript")
     try:

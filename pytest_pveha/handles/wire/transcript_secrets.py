@@ -120,6 +120,7 @@ def _as_json(value: object) -> str:
 
 
 def _safe_value(value: object) -> object:
+    """Return a copy of parsed JSON in which the values of secret settings, and secrets inside texts, are blanked."""
     if isinstance(value, str):
         return _safe_text(value)
     if isinstance(value, list):
