@@ -39,6 +39,7 @@ class AnswerTimes:
         self._write(kind, data)
 
     def _add(self, line: Took) -> None:
+        """Count the line's response times for the present period, and for the baseline if they precede the fault."""
         with self._lock:
             if line.since >= self._since:
                 self._took[line.subject, line.probe].update(dict(line.took))
@@ -46,7 +47,7 @@ class AnswerTimes:
                 self._before[line.subject, line.probe].update(dict(line.took))
 
     def slowdowns(self, sid: str) -> list[Measured]:
-        """Return how many times as long answers take since ``afresh`` as before the first fault, for each probe.
+        """Return the guest's slowdown for each probe: its median since ``afresh``, divided by that before any fault.
 
         Probes with few answers before, or none now, are left out.
         """

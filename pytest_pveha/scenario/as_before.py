@@ -38,13 +38,13 @@ class Baseline:
     def __init__(
         self, observer: Observer, running: Iterable[str], levels: Levels, gate: Iterable[CheckResult] = ()
     ) -> None:
-        """Ask the site. ``running`` are all guests that run; of VMs outside the inventory only the agent is asked."""
+        """Read the baseline from the site. Running VMs outside the inventory are included, by their agents alone."""
         self._observer = observer
         self.checks = RepeatedChecks(observer, levels, gate)
         self.nodes = SameNodes(observer)
-        named = observer.site.guests
-        others = [sid for sid in running if GuestId.of(sid).is_vm and sid not in named.sids]
-        self._guests = Guests([*named, *(Guest(sid, "", None, ()) for sid in others)])
+        inventory_guests = observer.site.guests
+        others = [sid for sid in running if GuestId.of(sid).is_vm and sid not in inventory_guests.sids]
+        self._guests = Guests([*inventory_guests, *(Guest(sid, "", None, ()) for sid in others)])
         self._since = observer.site.clock.now().utc / SECOND
         self._marks = same_guest.read_marks(observer, self._guests)
         comparable = [sid for sid, marks in self._marks.items() if marks.pages or marks.name is not None]
@@ -67,9 +67,10 @@ class Baseline:
         return self._compare(places, matters=_was_seen)
 
     def guests(self, scene: Scene, earlier: Iterable[Finding] = ()) -> Answer:
-        """Say whether the guests that run are the same, and work.
+        """Say whether the running guests still have their identity and work. A guest that never restarted only warns.
 
-        Writes for each that was started anew what can't be observed: the report lists that as not proven.
+        Records what can't be observed of a restarted guest, which the report lists as not proven. A guest that changed
+        without a restart gets new marks, so that later tests don't report it again.
 
         Args:
             earlier: what was found wrong with guests during the test.
@@ -86,35 +87,38 @@ class Baseline:
         # agents that the inventory doesn't name are only asked after a restart: there may be a thousand
         watched = {guest.sid for guest in self._guests if guest.pages or guest.agent or guest.canary}
         running = {sid: node for sid, node in running.items() if sid in watched or sid in restarted}
-        found = self._compare(running, matters=lambda finding: True)
-        kept_running = [finding for finding in found if finding.subject not in restarted]
+        differences = self._compare(running, matters=lambda finding: True)
+        kept_running = [finding for finding in differences if finding.subject not in restarted]
         if changed := {finding.subject for finding in kept_running if _was_seen(finding)}:
             to_read_again = [guest for guest in self._guests if guest.sid in changed]
             self._marks |= same_guest.read_marks(self._observer, to_read_again)
-        findings = [*earlier, *(finding for finding in found if finding.subject in restarted)]
+        findings = [*earlier, *(finding for finding in differences if finding.subject in restarted)]
         for finding in kept_running:
             findings.append(finding.at("warning").noting("it kept running, so its owners may have done that"))
         return unless(findings, yes(f"{guests_are(len(running))} the same"))
 
     def _compare(self, places: Mapping[str, str], matters: Callable[[Finding], bool]) -> list[Finding]:
-        """Compare these guests, each on its node, with their marks. Wait a while for those that differ."""
+        """Return how these guests (id → node) differ from their marks, after giving them time to boot.
+
+        Only findings for which ``matters`` is true count.
+        """
         guests = {guest.sid: guest for guest in self._guests if guest.sid in places}
         differing: dict[str, list[Finding]] = {sid: [] for sid in guests}
 
         def compare(observer: Observer) -> Answer:
             for sid in list(differing):
-                found = same_guest.compare(observer, guests[sid], places[sid], self._marks[sid])
-                differing[sid] = list(filter(matters, found))
+                findings = same_guest.compare(observer, guests[sid], places[sid], self._marks[sid])
+                differing[sid] = list(filter(matters, findings))
                 if not differing[sid] or self._forget_if_replaced(sid):
                     del differing[sid]
-            return unless([finding for found in differing.values() for finding in found], yes("they are"))
+            return unless([finding for findings in differing.values() for finding in findings], yes("they are"))
 
         if compare(self._observer).verdict != "yes":
-            silent = [guests[sid] for sid, found in differing.items() if not any(map(_was_seen, found))]
+            silent = [guests[sid] for sid, findings in differing.items() if not any(map(_was_seen, findings))]
             within = STARTS if all(guest.probes for guest in silent) else BOOTS
             with suppress(NotMet, CantTell):
                 wait_until(Condition("guests are the same as before", compare), within, self._observer, every=EVERY)
-        return [finding for found in differing.values() for finding in found]
+        return [finding for findings in differing.values() for finding in findings]
 
     def _forget_if_replaced(self, sid: str) -> bool:
         """Return whether somebody has given the VMID to a new guest. That one is compared with nothing."""

@@ -78,7 +78,7 @@ class Outlook:
 
     @property
     def unproven(self) -> str:
-        """Why the end of the rebuild is not proven; empty where it is waited for."""
+        """Why the test can't wait for the end of the rebuild; empty if it can."""
         if not self.told.clean_again:
             return f"it cannot become clean without what was lost: {self.told.in_words}"
         if self._too_long:
@@ -176,12 +176,12 @@ def outlook(observer: Observer, *nodes: Node, osds: tuple[OsdDaemon, ...] = (), 
     maps = ceph_map.read(observer)
     deadline = observer.site.clock.deadline
     lost = _lost(maps, nodes) | {osd.id for osd in osds}
-    reply = ask_any_node(observer, lambda node: shell.mons(node, deadline(ASK)))
+    mons = ask_any_node(observer, lambda node: shell.mons(node, deadline(ASK)))
     names = {node.name for node in nodes}
     return Outlook(
         without(maps, lost, noout=noout),
         _down_out(observer),
-        tuple(name for name in reply.quorum if name not in names),
+        tuple(name for name in mons.quorum if name not in names),
         host_rebuild(maps),
     )
 

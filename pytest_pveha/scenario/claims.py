@@ -46,7 +46,7 @@ class Claims:
             self._claim(measure, "at_most", at_most)
 
     def _claim(self, measure: Measure, op: str, limit: Objective | float | str | None) -> None:
-        """Write a claim for each guest of the measure, or one if it is about none.
+        """Write the claim to the journal, or a note if the measure doesn't apply. The first claim calls ``begin``.
 
         Args:
             op: ``at_most``, ``at_least`` or ``none``.
@@ -95,28 +95,35 @@ class Claims:
     def _provable(
         self, measure: Measure, op: str, objective: Objective | float
     ) -> Iterator[tuple[Measure, str, Objective | float]]:
-        """Split off what a site without Proxmox VE cannot prove: the journal says so, and why."""
+        """Yield the claim's parts as (measure, op, objective): normally just the claim itself.
+
+        On a site without Proxmox VE, whatever needs it becomes a part that is marked as not watched, with the reason.
+        """
         if self._observer.site.cluster.proxmox or UNWATCHED in measure.params:
             yield measure, op, objective
             return
-        why = {UNWATCHED: str(NoProxmox())}
+        unwatched = {UNWATCHED: str(NoProxmox())}
         if not MEASURES[measure.measure].without_proxmox:
-            yield replace(measure, params={**measure.params, **why}), op, objective
+            yield replace(measure, params={**measure.params, **unwatched}), op, objective
             return
         if measure.measure == "violations":
-            lacking = {audit.name for audit in CLUSTER if audit.of_proxmox}
+            need_proxmox = {audit.name for audit in CLUSTER if audit.of_proxmox}
             audits = measure.params["audits"]
-            if gone := [name for name in audits if name in lacking]:
-                yield replace(measure, subject=", ".join(gone), params={"audits": gone, **why}), "none", 0.0
-                left = [name for name in audits if name not in lacking]
-                measure = replace(measure, params={**measure.params, "audits": left})
+            if unprovable := [name for name in audits if name in need_proxmox]:
+                yield (
+                    replace(measure, subject=", ".join(unprovable), params={"audits": unprovable, **unwatched}),
+                    "none",
+                    0.0,
+                )
+                provable = [name for name in audits if name not in need_proxmox]
+                measure = replace(measure, params={**measure.params, "audits": provable})
         yield measure, op, objective
 
 
 def _is_written_in_test(measure: Measure, limit: object) -> bool:
-    """Return whether the limit is a time or another quantity that doesn't come from the inventory.
+    """Return whether the test itself gives the limit, instead of the inventory. Counts and zero never count.
 
-    The inventory's limits are floats. Those for a guest's outage are never plain floats, because they depend on a tier.
+    We tell by the type: the inventory gives no texts or ints, and its limits for outages are never plain floats.
     """
     if measure.unit == "count" or limit == 0:
         return False

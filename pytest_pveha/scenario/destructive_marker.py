@@ -45,9 +45,9 @@ class Declared:
         Raises:
             UsageError: an argument or a kind of fault is unknown, or a value has the wrong type.
         """
-        strange = [name for name in words if name not in WORDS]
-        if strange:
-            raise UsageError(f"the mark destructive has no {', '.join(strange)}; it knows {', '.join(WORDS)}")
+        unknown = [name for name in words if name not in WORDS]
+        if unknown:
+            raise UsageError(f"the mark destructive has no {', '.join(unknown)}; it knows {', '.join(WORDS)}")
         kinds, may = (_kinds(name, words.get(name, ())) for name in ("breaks", "may"))
         flags = {name: words.get(name, False) for name in ("site_reset", "combined")}
         for name, value in flags.items():
@@ -63,7 +63,10 @@ class Declared:
         return cls(str(words.get("blast", "")), expected, kinds, may, **flags, in_a_row=in_a_row)
 
     def on_site(self, inventory: Inventory) -> Declared:
-        """Return a copy with the site's stand-ins for a power cut, and without faults that it lacks or has disabled."""
+        """Return a copy for this site: with its stand-ins for a power cut, and without a disabled Ceph load.
+
+        If the inventory has no block ``ceph``, setting noout becomes optional.
+        """
         no_load = inventory.ceph is not None and not inventory.ceph.load.enabled
         may = tuple(kind for kind in self.may if not (no_load and kind == CephLoad.kind))
         breaks = self.breaks

@@ -128,8 +128,11 @@ class Drill:
             note_age(self._observer, takeover.saved(guest.sid).usable[0], *takeover.gaps(guest.sid))
 
     def take_over(self) -> None:
-        """Restore, start and check each guest. One that fails doesn't stop the others."""
-        calculated = self._calculated_room()
+        """Restore, start and check each guest: first those that fit together, then the others one by one.
+
+        A guest that fails doesn't stop the others. Each guest's turn goes into the journal at the end.
+        """
+        capacity_checks = self._calculated_room()
         possible = []
         for turn in self._turns:
             if turn.step.hindrance is None:
@@ -146,22 +149,23 @@ class Drill:
             if not turn.step.has_memory:
                 self._report(CROWDED(turn.step.sid, node=turn.step.node))
         if alone:  # otherwise the drill has seen that the guests fit
-            self._run.check_each(calculated)
+            self._run.check_each(capacity_checks)
         for turn in self._turns:
             turn.line.write_to(self._observer.write)
 
     @cached_property
     def _turns(self) -> list[_Turn]:
+        """A turn for each guest, in the runbook's order. Its line says why the guest must run alone, if it must."""
         with one_pass(self._clock):
             steps = takeover_steps(self._takeover, self._objectives)
         turns = []
         for step in steps:
-            alone = ""
+            why_alone = ""
             if not self._may_connect:
-                alone = f"the consent doesn't grant {ClosedNetwork.family}"
+                why_alone = f"the consent doesn't grant {ClosedNetwork.family}"
             elif not step.is_together:
-                alone = "it doesn't fit on one node with the others"
-            line = replace(planned_turn(self._takeover, step), alone=alone)
+                why_alone = "it doesn't fit on one node with the others"
+            line = replace(planned_turn(self._takeover, step), alone=why_alone)
             turns.append(_Turn(step, Guest(step.sid, step.tier, None, ()), line))
         return turns
 
@@ -239,7 +243,10 @@ class Drill:
     # --- one guest
 
     def _take(self, turn: _Turn, copies: ExitStack) -> None:
-        """Take the guest's step. Its copy stays until ``copies`` is closed, unless it doesn't come up."""
+        """Try the guest's turn, and repeat it while other work is in the way. Errors become findings.
+
+        The copy stays until ``copies`` is closed. A guest without room beside the others is marked to run alone.
+        """
         self._observer.advanced = self._now()  # the dead-men of the earlier copies begin anew
         with self._only_about(turn):
             for tries_left in reversed(range(TRIES)):
@@ -251,7 +258,7 @@ class Drill:
                     if self._network is not None and reasons and all(why.code in _NO_ROOM for why in reasons):
                         turn.line = replace(turn.line, alone=reasons[0].headline)
                         return
-                    if not (tries_left and reasons and all(map(_passes, reasons))):
+                    if not (tries_left and reasons and all(map(_is_temporary, reasons))):
                         raise
                     Note(f"{turn.step.sid} is tried again in {PAUSE}: {refused}").write_to(self._observer.write)
                     self._run.hold(PAUSE)
@@ -265,8 +272,8 @@ class Drill:
         if self._network is not None and _has_outgrown(choice, turn.step, self._network):
             turn.line = replace(turn.line, alone="a newer backup has arrived, which needs other bridges or more memory")
             return
-        with ExitStack() as own:
-            copy = own.enter_context(copy_of(self._run, choice, LASTS, beside=self._running))
+        with ExitStack() as this_copy:
+            copy = this_copy.enter_context(copy_of(self._run, choice, LASTS, beside=self._running))
             copy = replace(copy, network=self._with_copies(copy.sid))
             turn.line = replace(turn.line, began=began, delay=copy.delay)
             try:
@@ -277,7 +284,7 @@ class Drill:
                     turn.line = replace(turn.line, ended=self._now())
                 raise
             turn.line = replace(turn.line, ended=self._now())
-            copies.enter_context(own.pop_all())
+            copies.enter_context(this_copy.pop_all())
         if copy.network is not None:
             turn.copy = copy
             self._await_delay(turn)
@@ -333,23 +340,29 @@ class Drill:
             self._run.hold(f"{left:.0f} s")
 
     def _judge_command(self, turn: _Turn) -> None:
-        """Report a command that never succeeded. It fails only a guest that could reach all the others."""
+        """Report the site's check command if it never succeeded in this guest's copy.
+
+        That fails the guest only if it could reach all other copies. Otherwise we can't tell.
+        """
         answer, sid = turn.command, turn.step.sid
         if answer is None or answer.verdict == "yes":
             return
-        absent = [other.step.sid for other in self._turns if other is not turn and not _reaches(turn, other)]
-        if answer.verdict == "no" and not absent:
+        unreached = [other.step.sid for other in self._turns if other is not turn and not _reaches(turn, other)]
+        if answer.verdict == "no" and not unreached:
             self._report(answer.findings[0].advising(_CHECK_APPLICATION))
         elif answer.verdict == "no":
             headline = f"the command in {sid} failed, but it may need a guest that it couldn't reach"
-            details = f"{answer.findings[0].details}; {turn.line.alone or f'{absent[0]} was not up in its network'}"
+            details = f"{answer.findings[0].details}; {turn.line.alone or f'{unreached[0]} was not up in its network'}"
             self._report(COMMAND_FAILED.unknown(headline, sid, details).advising(_CHECK_APPLICATION))
         else:
             self._report(COMMAND_FAILED.unknown(f"we couldn't run the command in {sid}", sid, answer.saw))
 
     @contextmanager
     def _only_about(self, turn: _Turn) -> Iterator[None]:
-        """While open, findings are about that guest. Its errors don't end the drill. A failed undo or a leak does."""
+        """Turn an error in the block into a finding about that guest, so that the drill goes on.
+
+        The error is raised only if an undo has failed, or if the copies' network is no longer closed.
+        """
         sid = turn.step.sid
         try:
             with self._run.about(sid):
@@ -385,7 +398,7 @@ def _answered(check: Check, answer: Answer) -> Check:
     return replace(check, ask=lambda _: answer)
 
 
-def _passes(reason: Finding) -> bool:
+def _is_temporary(reason: Finding) -> bool:
     return reason.code == SITE_CHANGING.name or cause_of(reason) is ObjectionKind.PASSING
 
 

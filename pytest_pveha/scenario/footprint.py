@@ -187,15 +187,15 @@ def footprint_of(
     if stops_vital_unit and faults:
         faults.append(DaemonKilled)
     harmful = [fault for fault in faults if _may_harm_guests(fault)]
-    of_nodes = [fault for fault in harmful if fault.hits != "sid" and fault.effect is not Effect.NONE]
-    resets = not any(need in needs for need in _NO_RESET)
+    node_faults = [fault for fault in harmful if fault.hits != "sid" and fault.effect is not Effect.NONE]
+    resets = not any(need in needs for need in _NO_RESET)  # the cut lasts until a watchdog expires
     kills_multiplexer = DaemonKilled in faults and params.get("daemon") == MUX
     watchdog_may_reset = any(fault.may_reset and fault is not KernelCrash for fault in faults)
-    lost = any(map(loses_a_node, faults))
+    any_node_lost = any(map(loses_a_node, faults))
     moves_services = any(
         fault.family == "maintenance" or fault in (ServiceRestarted, ServiceStopped) for fault in faults
     )
-    taken = Footprint(
+    footprint = Footprint(
         kinds=frozenset(kinds),
         families=declared.families,
         site_reset=declared.site_reset,
@@ -204,28 +204,28 @@ def footprint_of(
         targets=targets,
         storage_loss=_storage_loss(faults, of_one_node=target_needs.disks_of_one_node in needs),
         losses=losses,
-        on_nodes=_effects(of_nodes, resets=resets) if faults else frozenset({Effect.CRASH}),
+        on_nodes=_effects(node_faults, resets=resets) if faults else frozenset({Effect.CRASH}),
         on_guests=_effects([fault for fault in harmful if fault.hits == "sid"], resets=resets),
         tours=target_needs.other_nodes in needs,
-        loses_a_node=lost,
-        hits_a_node=not faults or bool(of_nodes) or StorageCut in faults,
+        loses_a_node=any_node_lost,
+        hits_a_node=not faults or bool(node_faults) or StorageCut in faults,
         spares_guests=bool(faults) and not harmful,
-        may_unseat=not faults or lost or moves_services,
+        may_unseat=not faults or any_node_lost or moves_services,
         waits_for_watchdog=watchdog_may_reset and resets and not kills_multiplexer,
         stalls=sum(fault.stalls_ceph for fault in faults),
     )
-    return _with_premises(taken, faults, kills_multiplexer=kills_multiplexer)
+    return _with_premises(footprint, faults, kills_multiplexer=kills_multiplexer)
 
 
-def _with_premises(taken: Footprint, faults: Sequence[type[Fault]], *, kills_multiplexer: bool) -> Footprint:
+def _with_premises(footprint: Footprint, faults: Sequence[type[Fault]], *, kills_multiplexer: bool) -> Footprint:
     """Return the footprint with its risk, with what its faults try, and with what they rely on."""
-    tries, relies_on = Premise.NOTHING, _relied_on(taken, faults)
+    tries, relies_on = Premise.NOTHING, _relied_on(footprint, faults)
     for fault in faults:
         tries |= _tried_by(fault)
     if kills_multiplexer:  # without a reset, the node keeps its locks and its guests, so none runs twice
         tries |= Premise.WATCHDOG
         relies_on &= ~Premise.WATCHDOG
-    return replace(taken, risk=_risk(taken), tries=tries, relies_on=relies_on)
+    return replace(footprint, risk=_risk(footprint), tries=tries, relies_on=relies_on)
 
 
 def announced_kinds(declared: Declared) -> list[str]:
@@ -266,47 +266,49 @@ def _tried_by(fault: type[Fault]) -> Premise:
     return Premise.PARTS
 
 
-def _relied_on(taken: Footprint, faults: Sequence[type[Fault]]) -> Premise:
-    """Return what must hold, so that a test that takes this away does no more harm than its plan announces."""
+def _relied_on(footprint: Footprint, faults: Sequence[type[Fault]]) -> Premise:
+    """Return the premises that must hold, so that the test does no more harm than its plan announces."""
     relied = Premise.HEALED
     for fault in faults:
         if fault.hits != "sid":  # what has done harm isn't repeated, but each guest has its own test
             relied |= _tried_by(fault)
-    if taken.on_guests or Effect.MOVE in taken.on_nodes:
+    if footprint.on_guests or Effect.MOVE in footprint.on_nodes:
         relied |= Premise.GUEST
-    if Effect.CRASH in taken.on_guests:
+    if Effect.CRASH in footprint.on_guests:
         relied |= Premise.WRITES
-    may_crash = taken.loses_a_node or taken.crashes_a_node or taken.site_reset
-    if may_crash or taken.shuts_down:  # a node takes its guests, OSDs, paths and links with it
+    may_crash = footprint.loses_a_node or footprint.crashes_a_node or footprint.site_reset
+    if may_crash or footprint.shuts_down:  # a node takes its guests, OSDs, paths and links with it
         relied |= Premise.GUEST | Premise.HA | Premise.CEPH | Premise.STORAGE | Premise.PARTS
         relied |= Premise.REBOOT | Premise.POWER_CONTROL
-    if Effect.POWER_OFF in taken.on_nodes:
+    if Effect.POWER_OFF in footprint.on_nodes:
         relied |= Premise.FENCING
     if may_crash:
         relied |= Premise.FENCING | Premise.FAILOVER | Premise.WRITES
-    if taken.site_reset or not faults or any(fault.may_reset for fault in faults):
+    if footprint.site_reset or not faults or any(fault.may_reset for fault in faults):
         relied |= Premise.WATCHDOG
     return relied
 
 
-def _risk(taken: Footprint) -> Risk:
-    cuts = Partition.kind in taken.kinds
-    planned = "maintenance" in taken.families
-    if taken.site_reset:
-        return Risk.QUORUM if cuts else Risk.SITE
-    if cuts and not {"victim", "minority", "node"} & taken.targets.keys():
+def _risk(footprint: Footprint) -> Risk:
+    """Return the test's risk. A test that declares no kinds of fault counts as the loss of a node."""
+    is_partition = Partition.kind in footprint.kinds
+    is_planned_work = "maintenance" in footprint.families
+    if footprint.site_reset:
+        return Risk.QUORUM if is_partition else Risk.SITE
+    # a partition that names no side may hit any node
+    if is_partition and not {"victim", "minority", "node"} & footprint.targets.keys():
         return Risk.SITE
-    if taken.combined or (taken.loses_a_node and planned):
+    if footprint.combined or (footprint.loses_a_node and is_planned_work):
         return Risk.NODES
-    if taken.loses_a_node or not taken.kinds:
-        if side_size(taken.side) > 1:
+    if footprint.loses_a_node or not footprint.kinds:
+        if side_size(footprint.side) > 1:
             return Risk.NODES
-        return Risk.MASTER if taken.side == "crm-master" else Risk.NODE
-    if planned:
+        return Risk.MASTER if footprint.side == "crm-master" else Risk.NODE
+    if is_planned_work:
         return Risk.PLANNED
-    if taken.families == ("restore",):
+    if footprint.families == ("restore",):
         return Risk.RESTORE
-    return Risk.GUEST if taken.families == ("guest",) else Risk.PART
+    return Risk.GUEST if footprint.families == ("guest",) else Risk.PART
 
 
 def _storage_loss(faults: Sequence[type[Fault]], *, of_one_node: bool) -> StorageLoss:

@@ -69,7 +69,9 @@ class Homes:
         """
         of = self.of
         text = f"{guests_are(len(guests))} where the rules prefer"
-        return self._where(guests, lambda guest: of.get(guest.sid) or frozenset(self.nodes.names), text, self._finding)
+        return self._where(
+            guests, lambda guest: of.get(guest.sid) or frozenset(self.nodes.names), text, self._remark_on_preference
+        )
 
     def _where(
         self,
@@ -78,38 +80,43 @@ class Homes:
         text: str,
         remark: Callable[[Guest, str], str] = lambda guest, saw: "",
     ) -> Condition:
-        """Each guest is started on one of its ``places``, and guests that a rule keeps together share a node."""
-        kept, untold = self.together, self.rules.untold()
+        """Return the condition that each guest is started on one of its ``places``, and that affinity rules hold.
+
+        ``text`` names the condition, and ``remark`` adds to what was seen of a guest.
+        """
+        kept_together, unknown_rules = self.together, self.rules.untold()
 
         def ask(observer: Observer) -> Answer:
             saw = []
             for guest in guests:
-                if guest.sid in untold:
-                    return cant_tell(untold[guest.sid])
-                on = Nodes(node for node in self.nodes if node.name in places(guest))
-                answer = ha.started(Guests([guest]), on=on).ask(observer)
+                if guest.sid in unknown_rules:
+                    return cant_tell(unknown_rules[guest.sid])
+                allowed = Nodes(node for node in self.nodes if node.name in places(guest))
+                answer = ha.started(Guests([guest]), on=allowed).ask(observer)
                 if answer.verdict != "yes":
                     return answer
                 saw.append(answer.saw + remark(guest, answer.saw))
-            return _parted(observer, [bundle for bundle in kept if bundle & {*guests.sids}]) or yes("; ".join(saw))
+            return _parted(observer, [bundle for bundle in kept_together if bundle & {*guests.sids}]) or yes(
+                "; ".join(saw)
+            )
 
         return Condition(text, ask, limit=limits.HA_ACTS, progress=progress.migrations)
 
-    def _finding(self, guest: Guest, saw: str) -> str:
+    def _remark_on_preference(self, guest: Guest, saw: str) -> str:
         if self.of.get(guest.sid) or guest.preferred_node in (None, saw.rpartition(" ")[2]):
             return ""
         return f" (no HA rule brings it back to {guest.preferred_node}, which the inventory prefers)"
 
 
 def _parted(observer: Observer, bundles: list[frozenset[str]]) -> Answer | None:
-    """Return the answer for guests that should be on one node and are not; None if there are none."""
+    """Return a "no" if the guests of a bundle are on different nodes; None if each bundle is together."""
     view = observer.look()
     if (manager := view.manager) is None:
         return view.unseen()
     for bundle in bundles:
-        on = {sid: manager.services[sid].node for sid in sorted(bundle) if sid in manager.services}
-        if len({*on.values()}) > 1:
-            return no(f"to be kept on one node: {', '.join(f'{sid} on {node}' for sid, node in on.items())}")
+        node_of = {sid: manager.services[sid].node for sid in sorted(bundle) if sid in manager.services}
+        if len({*node_of.values()}) > 1:
+            return no(f"to be kept on one node: {', '.join(f'{sid} on {node}' for sid, node in node_of.items())}")
     return None
 
 

@@ -47,7 +47,10 @@ class MeasuredMoves:
 
     @contextmanager
     def watched(self) -> Iterator[None]:
-        """While open, the guests move. If that ends well, their downtime is claimed; a long one only warns."""
+        """Watch the site while the block moves the guests. Afterwards, claim the downtime of those that responded.
+
+        The limits are only defaults, so a long downtime warns, and doesn't fail.
+        """
         watch, observer, moved = self._watch, self._observer, self._evacuation.moves
         observer.afresh("")
         try:
@@ -72,6 +75,7 @@ class MeasuredMoves:
                     claims.claim(downtime([guest]), at_most=Default(limit))
         finally:
             with observer.site.clock.shielded(), ExitStack() as ending:
+                # these run from the last to the first, even if one fails
                 ending.callback(watch.ledger.clear)
                 ending.callback(watch.stop)
                 ending.callback(watch.note_tasks, ())

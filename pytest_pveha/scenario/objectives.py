@@ -69,12 +69,13 @@ class Objectives:
     """The objectives of one scenario."""
 
     def __init__(self, inventory: InventoryFile, scenario: str) -> None:
+        """Read the objectives from the inventory, with this scenario's own values. Times are in seconds by default."""
         block = inventory.model.objectives
         tiers = {name: block.tier(name, scenario) for name in block.tiers}
         self.rto = Objective("rto", {name: tier.rto for name, tier in tiers.items()})
-        promised = {name for name, tier in block.scenarios.get(scenario, {}).items() if tier.rto is not None}
+        tiers_with_own_rto = {name for name, tier in block.scenarios.get(scenario, {}).items() if tier.rto is not None}
         self.planned = Objective(
-            "rto", {name: rto if name in promised else Default(rto) for name, rto in self.rto.by_tier.items()}
+            "rto", {name: rto if name in tiers_with_own_rto else Default(rto) for name, rto in self.rto.by_tier.items()}
         )
         """For planned work. A tier's RTO is a promise only about failures, unless this scenario has its own."""
         self.live = Live("live", self.rto.by_tier)
@@ -101,8 +102,10 @@ class Objectives:
         self.settle = block.settle
         self.restore_rto = block.restore_rto
         """None if the inventory promises no time."""
-        oldest = preferred(inventory.model.backup, "max_age") if inventory.model.backup is not None else 0.0
-        self.restore_rpo = Objective("restore_rpo", {name: tier.restore_rpo or oldest for name, tier in tiers.items()})
+        max_backup_age = preferred(inventory.model.backup, "max_age") if inventory.model.backup is not None else 0.0
+        self.restore_rpo = Objective(
+            "restore_rpo", {name: tier.restore_rpo or max_backup_age for name, tier in tiers.items()}
+        )
 
 
 def tier_of_test_guest(tiers: Mapping[str, Mapping[str, float]], *, replicated: bool) -> str:
@@ -137,9 +140,10 @@ def as_json(inventory: InventoryFile) -> dict[str, object]:
 
 
 def drills(inventory: InventoryFile) -> dict[str, str]:
-    """Return a checksum of how a standby restores and checks each guest, and of the guests that may precede it.
+    """Return a checksum for each guest of a standby. It changes whenever the guest's drill would change.
 
-    It is too short to confirm a guess at a password in the guest's command.
+    It covers how the guest is restored and checked, and which guests may start before it. It is kept too short to
+    confirm a guess at a password in the guest's command.
     """
     standby, backup = inventory.model.standby, inventory.model.backup
     if standby is None or backup is None or (restore := backup.restore) is None:
@@ -148,8 +152,8 @@ def drills(inventory: InventoryFile) -> dict[str, str]:
     for sid, guest in standby.guests.items():
         source, command = guest.storage or backup.storage, restore.of(sid).command
         waits_for = sorted(other for other in ranks if ranks[other] <= ranks[sid])
-        terms = [guest.name, source, restore.storage, restore.node, command, standby.by_operator, waits_for]
-        checksums[sid] = sha256(json.dumps(terms).encode()).hexdigest()[:4]
+        settings = [guest.name, source, restore.storage, restore.node, command, standby.by_operator, waits_for]
+        checksums[sid] = sha256(json.dumps(settings).encode()).hexdigest()[:4]
     return checksums
 
 

@@ -44,7 +44,7 @@ class Operator:
         self._observer = observer
 
     def follow(self, steps: Iterable[Step], runbook: str, *, at: Nodes) -> None:
-        """Ask for one step after the other, each when the operator has said that the last one is done.
+        """Ask the operator for each step in turn, and wait until they say that it is done.
 
         Args:
             at: the nodes that are left. The operator of the first of them that has one in the inventory is called.

@@ -63,7 +63,7 @@ def policy_name(site: Site) -> str:
 def policy_of(
     site: Site, guests: Guests, victim: Node, objectives: Objectives, *, must_migrate: bool = False
 ) -> Policy:
-    """Return the site's present policy.
+    """Return the site's shutdown policy, with what it promises for these guests when the victim reboots or is off.
 
     Args:
         must_migrate: the inventory requires that guests migrate before a reboot.
@@ -73,21 +73,28 @@ def policy_of(
     """
     name = policy_name(site)
     others, home = site.nodes - {victim}, Nodes([victim])
-    unfenced, lost = nodes.not_fenced(victim), ha.shut_down(victim)
+    unfenced, is_shut_down = nodes.not_fenced(victim), ha.shut_down(victim)
     at_home, elsewhere = ha.started(guests, on=home), ha.started(guests, on=others)
     anywhere = ha.started(guests, on=site.nodes)
     returned = homes_of(site).returned(guests, victim)
     moved = Promise(elsewhere, elsewhere, returned, unfenced, downtime(guests), objectives.live)
     frozen_there = nodes.frozen(guests, victim)
     frozen = Promise(frozen_there, frozen_there, at_home, unfenced, time_after_return(guests, victim), objectives.rto)
-    recovered = Promise(lost, elsewhere, anywhere, ha.fenced(victim), downtime(guests), objectives.rto)
-    unless_back = Promise(
-        lost, lost, anywhere, nodes.recovered_or_home(guests, victim), downtime(guests), objectives.rto, FENCED
+    recovered = Promise(is_shut_down, elsewhere, anywhere, ha.fenced(victim), downtime(guests), objectives.rto)
+    # a rebooting node may be back before HA has fenced it
+    recovered_unless_back = Promise(
+        is_shut_down,
+        is_shut_down,
+        anywhere,
+        nodes.recovered_or_home(guests, victim),
+        downtime(guests),
+        objectives.rto,
+        FENCED,
     )
     if name not in POLICIES:
         raise SiteError(f"the shutdown policy is {name!r}; this version knows {', '.join(POLICIES)}")
     of_power_off = {Handling.MIGRATED: moved, Handling.FROZEN: frozen, Handling.RECOVERED: recovered}
-    of_reboot = of_power_off | {Handling.RECOVERED: unless_back}
+    of_reboot = of_power_off | {Handling.RECOVERED: recovered_unless_back}
     on_reboot, on_power_off = of_reboot[POLICIES[name].on_reboot], of_power_off[POLICIES[name].on_power_off]
     if must_migrate or name == MIGRATE:
         return Policy(name, on_reboot, on_power_off, moved, not_moved(guests, victim, name))

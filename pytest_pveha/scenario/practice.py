@@ -37,9 +37,10 @@ class Practice:
     """The replicated test guests of a node, and what people do when it is lost."""
 
     def __init__(self, observer: Observer, inventory: InventoryFile, victim: Node, lost: Guests) -> None:
-        site, own = observer.site, Guests(guest for guest in lost if guest.test_guest)
+        """Build the operator's steps for the victim's replicated test guests. Skip the test if there are none."""
+        site, test_guests = observer.site, Guests(guest for guest in lost if guest.test_guest)
         self._observer, self._is_ignored = observer, False
-        self.replicas = SiteGuests(site, site.guests).replicas_of(own, at_least=0)
+        self.replicas = SiteGuests(site, site.guests).replicas_of(test_guests, at_least=0)
         if not self.replicas:
             pytest.skip(f"not proven: no test guest on {victim.name} is replicated")
         self._targets = {sid: min(self.replicas.targets(sid)) for sid in self.replicas.sids}

@@ -31,18 +31,18 @@ class RestoredTier:
 
 
 def whole_tier(observer: Observer, name: str, restore_rto: float) -> RestoredTier:
-    """Return the tier as the site has it now."""
+    """Return the tier's guests in start order, and the backup sizes of all other guests."""
     site = observer.site
     rows = site.cluster.guests()
 
-    def turn(guest: Guest) -> tuple[float, int]:
+    def start_position(guest: Guest) -> tuple[float, int]:
         settings = site.copies.settings(guest.sid, rows[guest.sid].node) if guest.sid in rows else None
         return start_order((settings or {}).get("startup", "")), GuestId.of(guest.sid).vmid
 
-    guests = Guests(sorted((guest for guest in site.guests if guest.tier == name), key=turn))
+    guests = Guests(sorted((guest for guest in site.guests if guest.tier == name), key=start_position))
     newest = newest_backups(site, rows).newest
-    ours = set(guests.sids)
-    others = (sid for sid, row in rows.items() if sid not in ours and not row.template)
+    in_tier = set(guests.sids)
+    others = (sid for sid, row in rows.items() if sid not in in_tier and not row.template)
     return RestoredTier(name, guests, restore_rto, tuple(newest[sid].size if sid in newest else None for sid in others))
 
 

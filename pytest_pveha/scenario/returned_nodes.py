@@ -63,29 +63,32 @@ class SameNodes:
             self._sizes = read_sizes(observer)
 
     def after_test(self) -> Answer:
-        """Say whether the nodes that booted have their size, and the LRMs have confirmed the inventory's guests."""
-        observer, earlier, self._boots = self._observer, self._boots, self._boot_ids()
+        """Say whether each node that has booted still has its memory and CPUs, and whether the LRMs work.
+
+        The present boot ids and sizes become the baseline for the next test.
+        """
+        observer, old_boots, self._boots = self._observer, self._boots, self._boot_ids()
         if not observer.site.cluster.proxmox:
             return yes("nothing is compared without Proxmox VE")
-        booted = [name for name, boot_id in self._boots.items() if boot_id != earlier[name]]
-        before = {name: self._sizes.pop(name) for name in booted if name in self._sizes}
-        for name in (name for name in booted if name not in before):
+        booted = [name for name, boot_id in self._boots.items() if boot_id != old_boots[name]]
+        old_sizes = {name: self._sizes.pop(name) for name in booted if name in self._sizes}
+        for name in (name for name in booted if name not in old_sizes):
             note_unobserved(
                 observer, f"memory and CPUs of {name} after its boot", "the cluster didn't report them before"
             )
 
-        def sized(observer: Observer) -> Answer:
+        def read_new_sizes(observer: Observer) -> Answer:
             now = read_sizes(observer) if booted else {}
             self._sizes |= now
-            unknown = [name for name in before if name not in now]
+            unknown = [name for name in old_sizes if name not in now]
             return cant_tell(f"the cluster doesn't report the size of {', '.join(unknown)}") if unknown else yes("")
 
         findings = []
-        if (sizes := self._wait(Condition("the nodes report their size", sized))).verdict != "yes":
+        if (sizes := self._wait(Condition("the nodes report their size", read_new_sizes))).verdict != "yes":
             findings.append(
                 SMALLER.unknown("we can't tell whether the nodes have their memory and CPUs", "", sizes.saw)
             )
-        for name, size in before.items():
+        for name, size in old_sizes.items():
             if name in self._sizes and (missing := self._sizes[name].lacks(size)):
                 findings.append(SMALLER(name, missing=missing))
         lrms = self._wait(Condition("the LRMs have confirmed their services", _confirmed))
@@ -93,7 +96,7 @@ class SameNodes:
         return unless(findings, yes("each node that booted has its memory and CPUs, and the LRMs work"))
 
     def _wait(self, condition: Condition) -> Answer:
-        """Return the condition's last answer. One that isn't yes gets some time."""
+        """Wait up to ``REPORTS`` seconds for the condition, and return its last answer instead of raising."""
         answers = [ask(condition.ask, self._observer)]
 
         def again(observer: Observer) -> Answer:

@@ -82,7 +82,7 @@ class NodeChooser:
     ) -> Hits:
         """Return how often each node was chosen for that test, and for these families of faults.
 
-        If the test waits for a watchdog, the nodes on which this run has tried that come before all others.
+        If the test relies on a watchdog, nodes whose watchdog this run has tried get -1, so that they are chosen first.
         """
         if waits_for_watchdog and self._tried_watchdogs:
             return Hits(self._counts.get(test, {}), dict.fromkeys(self._tried_watchdogs, -1), turns)
@@ -142,9 +142,10 @@ def cast(
         best = next(_best_first(others, fit))
         # if only the master may be hit, its lack is the reason to give
         return master if fit(best) is Fit.BARRED and master in nodes and fit(master) is Fit.LACKING else best
-    had = [name for name in others if hits.here.get(name)]
-    in_turn = chain(_best_first([name for name in others if name not in had], fit), had)
-    return next(islice(in_turn, max(0, place - 1 - sum(hits.here[name] for name in had)), None))
+    # nodes that this test has already hit come last, and each such hit has used up one place
+    already_hit = [name for name in others if hits.here.get(name)]
+    in_turn = chain(_best_first([name for name in others if name not in already_hit], fit), already_hit)
+    return next(islice(in_turn, max(0, place - 1 - sum(hits.here[name] for name in already_hit)), None))
 
 
 class _Rank(NamedTuple):
@@ -171,24 +172,26 @@ def _best_first(nodes: Sequence[str], fit: Fits) -> Iterator[str]:
 
 
 def possible(role: str, nodes: Sequence[str], fit: Fits, *, hands_over: bool) -> list[str]:
-    """Return the nodes that may play the role when nobody knows yet which one will be CRM master.
+    """Return the nodes that may come to play the role, while nobody knows which one will be CRM master.
+
+    These are the nodes that suit the test best. If too few suit it, they are the unsuitable ones.
 
     Args:
         hands_over: whether the run can make another node CRM master.
     """
     if not is_single(role) or (role == "crm-master" and not hands_over):
         return list(nodes)
-    suitable, place = sorted(fit(name) for name in nodes if fit(name).suits), place_of(role)
-    if len(suitable) < max(place, 1):
-        left = [name for name in nodes if not fit(name).suits]
-        return [name for name in left if fit(name) is not Fit.BARRED] or left
+    sorted_fits, place = sorted(fit(name) for name in nodes if fit(name).suits), place_of(role)
+    if len(sorted_fits) < max(place, 1):
+        unsuitable = [name for name in nodes if not fit(name).suits]
+        return [name for name in unsuitable if fit(name) is not Fit.BARRED] or unsuitable
     if role in LED and hands_over:
-        worst = suitable[0]
-    elif 0 < place < len(suitable):
-        worst = suitable[place]  # one more than the role's place, because the master may be one of the best
+        worst_fit = sorted_fits[0]
+    elif 0 < place < len(sorted_fits):
+        worst_fit = sorted_fits[place]  # one more than the role's place, because the master may be one of the best
     else:
-        worst = suitable[-1]
-    return [name for name in nodes if fit(name) <= worst]
+        worst_fit = sorted_fits[-1]
+    return [name for name in nodes if fit(name) <= worst_fit]
 
 
 def cast_side(
@@ -211,13 +214,15 @@ def cast_side(
     """
     if role in ROOM_ROLES:
         rooms = {room: members for room, members in rooms.items() if room != third_room(rooms)}
-        mine = next((room for room, members in rooms.items() if master in members), None)
-        wanted = mine if role == "room-with-master" else next((room for room in rooms if room != mine), None)
+        masters_room = next((room for room, members in rooms.items() if master in members), None)
+        wanted = (
+            masters_room if role == "room-with-master" else next((room for room in rooms if room != masters_room), None)
+        )
         return None if wanted is None or master not in nodes else tuple(rooms[wanted])
-    with_master, _, more = role.removeprefix("others-").rpartition("+")
+    with_master, _, other_count = role.removeprefix("others-").rpartition("+")
     if role.startswith("others-") or with_master:
         side = [master] if with_master else []
-        side += islice(_best_first(_others(nodes, master, busy, hits), fit), int(more))
+        side += islice(_best_first(_others(nodes, master, busy, hits), fit), int(other_count))
         if len(side) != side_size(role) or (with_master and master not in nodes):
             return None
         return tuple(side)
@@ -234,19 +239,21 @@ def leaders(
     fit: Fits = any_node,
     turns: Turns = NO_TURNS,
 ) -> tuple[str, ...]:
-    """Return the nodes of which one must become CRM master for the best nodes to play the role; empty if none.
+    """Return the nodes of which one should become CRM master, so that the role falls to better nodes.
+
+    The result is empty if the present master will do.
 
     Args:
         busy: how many HA services each node runs; empty if a room need not run any.
     """
     if role == "room-with-master":
-        apart = rooms.get(third_room(rooms), ())
-        return tuple(name for name in nodes if name not in apart) if master in apart else ()
+        tiebreaker = rooms.get(third_room(rooms), ())
+        return tuple(name for name in nodes if name not in tiebreaker) if master in tiebreaker else ()
     if master not in nodes:
         return ()
-    if role == "other-room" and busy:
-        other = cast_side(role, nodes, master, busy, rooms) or ()
-        return () if busy.keys() & {*other} else other
+    if role == "other-room" and busy:  # an idle room proves nothing, so the rooms then swap their roles
+        other_room = cast_side(role, nodes, master, busy, rooms) or ()
+        return () if busy.keys() & {*other_room} else other_room
     others = tuple(name for name in nodes if name != master)
     if role == "crm-master" and fit(master) is not Fit.GOOD:
         best = min(map(fit, nodes))

@@ -93,28 +93,28 @@ class SiteGuests(Guests):
         rules = self._site.cluster.ha_rules()
         if why := rules.untold().get(guest.sid):
             pytest.skip(f"not proven: {why}")
-        along: set[str] = set()
+        kept_together: set[str] = set()
         for together, sids in company(rules):
             if together and guest.sid in sids:
-                along |= sids
-        if partners := sorted(along - {guest.sid}):
+                kept_together |= sids
+        if partners := sorted(kept_together - {guest.sid}):
             pytest.skip(f"not applicable: HA would also move {', '.join(partners)}, which it keeps with {guest.sid}")
         allowed = rules.candidates().get(guest.sid, frozenset(self._site.nodes.names)) - {home.name}
         if not allowed:
             pytest.skip(f"not proven: by its rules {guest.sid} may run on no other node than {home.name}")
         if not (allowed := allowed & suitable(facts.state, guest.sid)):
             pytest.skip(f"not applicable: {guest.sid} is kept apart from a guest on each other node that suits it")
-        kept = keepable(rules, self._site.nodes.names, guest.sid)
-        nodes = [node for node in self._site.nodes if node.name in allowed & kept]
+        stays_on = keepable(rules, self._site.nodes.names, guest.sid)
+        nodes = [node for node in self._site.nodes if node.name in allowed & stays_on]
         if not nodes:
-            best = ", ".join(sorted(kept))
+            best = ", ".join(sorted(stays_on))
             pytest.skip(
                 f"not applicable: by its rules {guest.sid} belongs on {best}, and HA takes it back there at once"
             )
         if beside := sorted(neighbours(facts, guest.sid)):
             pytest.skip(f"not proven: {guest.sid} reaches {', '.join(beside)} only on their common node")
-        against = against_migration if live else against_relocation
-        hindrances = {node.name: next(against(facts, guest.sid, node.name), None) for node in nodes}
+        objections = against_migration if live else against_relocation
+        hindrances = {node.name: next(objections(facts, guest.sid, node.name), None) for node in nodes}
         if all(hindrances.values()):
             pytest.skip(f"not proven: {guest.sid} can't move and come back, because {hindrances[nodes[0].name]}")
         return sorted((node for node in nodes if not hindrances[node.name]), key=lambda node: node.room == home.room)
@@ -139,7 +139,7 @@ class SiteGuests(Guests):
             if sid in networks and service.state == "started"
         }
         allowed = {sid: keepable(rules, self._site.nodes.names, sid) & suitable(facts.state, sid) for sid in running}
-        allowed |= dict.fromkeys(running.keys() & rules.untold().keys(), frozenset[str]())
+        allowed |= dict.fromkeys(running.keys() & rules.untold().keys(), frozenset[str]())  # we don't know their rules
         allowed[guest.sid] = frozenset(node.name for node in possible)
         names = untried(guest.sid, running, networks, allowed)
         return Nodes(node for node in self._site.nodes if node.name in names) or Nodes(possible[:1])
@@ -205,7 +205,7 @@ def _several(nodes: Nodes | Node) -> Nodes:
 def untried(
     sid: str, running: Mapping[str, str], networks: Mapping[str, frozenset[str]], may: Mapping[str, frozenset[str]]
 ) -> frozenset[str]:
-    """Return the nodes that this guest tries: those on which no guest of one of its networks runs.
+    """Return this guest's share of the nodes on which no guest of one of its networks runs.
 
     Any node's switch port may lack a VLAN. The guests of a network share these nodes, so that each is tried once.
 

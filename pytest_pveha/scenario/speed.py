@@ -41,18 +41,18 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
         return yes("no guest was timed")
     guests = [guest for guest in observer.site.guests if guest.sid in places]
     timeable = {guest.sid: places[guest.sid] for guest in guests if guest.probes or guest.canary}
-    until = observer.site.clock.deadline(WARMS_UP)
-    glanced = list(watch.slowdowns(timeable, GLANCE)) if timeable else []
-    timed = {sid for sid, _, _ in glanced}
+    deadline = observer.site.clock.deadline(WARMS_UP)
+    first_timings = list(watch.slowdowns(timeable, GLANCE)) if timeable else []
+    timed = {sid for sid, _, _ in first_timings}
     for sid in (guest.sid for guest in guests if guest.sid not in timed):
         why = "it responded or wrote too seldom" if sid in timeable else "it has neither a `tcp` probe nor a `canary`"
         note_unobserved(observer, f"speed of {sid} after its move or restart", why)
     slower = {
         sid: _unsure(sid, places[sid], "it seemed slower, and couldn't be timed again")
-        for sid, _, times in glanced
-        if max(times.low, times.value or 0) > objective
+        for sid, _, ratio in first_timings
+        if max(ratio.low, ratio.value or 0) > objective
     }
-    while slower and not until.expired():
+    while slower and not deadline.expired():
         observer.tell("guests are as fast as before", in_words(slower.values()))
         _time_again(watch, slower, places, objective)
     if slower and (work := work_under_way(observer)):
@@ -67,10 +67,10 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
 def _time_again(watch: Watch, slower: dict[str, Finding], places: dict[str, str], objective: float) -> None:
     """Time the guests in ``slower`` closely. Remove each that may meet the objective, and renew the others' finding."""
     timings = watch.slowdowns({sid: places[sid] for sid in slower}, CLOSELY)
-    for sid, what, times in sorted(timings, key=lambda timing: timing.ratio.low):  # a guest's worst comes last
+    for sid, what, ratio in sorted(timings, key=lambda timing: timing.ratio.low):  # a guest's worst comes last
         slower.pop(sid, None)
-        if times.low > objective:
-            saw = f"{what} {times} as long ({times.about}; allowed: {objective:g})"
+        if ratio.low > objective:
+            saw = f"{what} {ratio} as long ({ratio.about}; allowed: {objective:g})"
             slower[sid] = SLOWER(sid, saw, node=places[sid])
 
 

@@ -51,26 +51,26 @@ class TakeoverStep:
 
 
 def takeover_steps(takeover: Takeover, objectives: Objectives) -> list[TakeoverStep]:
-    """Return a step for each guest, in order.
+    """Return a step for each guest in start order, each placed on a node.
 
     Guests that no drill can restore are last, because nobody knows how long they would keep the others waiting.
     """
     block = takeover.block
     ranks = block.ranks(objectives)
-    room = _Room(takeover)
+    capacity = _Room(takeover)
     possible, hindered = [], []
     for sid in sorted(takeover.in_start_order(block.guests), key=ranks.__getitem__):
         step = TakeoverStep(sid, block.guests[sid].tier, hindrance=takeover.obstacle(sid))
         if step.hindrance is None:
             step = replace(step, settings=takeover.saved(sid).contents.settings, size=takeover.size(sid))
-            step = replace(step, hindrance=_not_allowed(takeover, step) or room.too_large(step))
+            step = replace(step, hindrance=_not_allowed(takeover, step) or capacity.too_large(step))
         if step.hindrance is None:
             possible.append(step)
         else:
             hindered.append(step)
-    hub = room.best_node(possible)
-    steps = [room.place(step, hub) for step in possible]
-    return steps + [room.place(step, "") if step.settings else step for step in hindered]
+    closed_network_node = capacity.best_node(possible)
+    steps = [capacity.place(step, closed_network_node) for step in possible]
+    return steps + [capacity.place(step, "") if step.settings else step for step in hindered]
 
 
 def planned_turn(takeover: Takeover, step: TakeoverStep) -> TakeoverTurn:
@@ -81,13 +81,15 @@ def planned_turn(takeover: Takeover, step: TakeoverStep) -> TakeoverTurn:
 
 
 def _not_allowed(takeover: Takeover, step: TakeoverStep) -> Finding | None:
-    """Return why our token may not restore the guest, or why its copy wouldn't be a copy."""
-    terms, guest = takeover.terms, GuestId.of(step.sid)
+    """Return why the guest may not be restored: the copy would keep an original's volume, or our token lacks rights."""
+    restore, guest = takeover.terms, GuestId.of(step.sid)
     if guest.is_vm and (kept := kept_volumes(step.settings, takeover.saved(step.sid).contents.saved)):
         return carried_by(refusal(COPY_NOT_ISOLATED, "; ".join(kept)))[0]
-    copy = str(GuestId(guest.kind, str(terms.ids[0])))
-    inside = AGENT_USED if terms.runs_programs(step.sid) else AGENT_ASKED
-    if why := not_restorable(takeover.site, step.settings, copy, terms.storage, inside, takeover.nodes_for(step.sid)):
+    copy_sid = str(GuestId(guest.kind, str(restore.ids[0])))
+    privilege = AGENT_USED if restore.runs_programs(step.sid) else AGENT_ASKED
+    if why := not_restorable(
+        takeover.site, step.settings, copy_sid, restore.storage, privilege, takeover.nodes_for(step.sid)
+    ):
         return carried_by(refusal(RESTORE_DENIED, why))[0]
     return None
 
@@ -117,7 +119,7 @@ class _Room:
         return NO_MEMORY(step.sid, f"it needs {gib(step.memory)}, and {gib(self._free[node])} are left", node=node)
 
     def best_node(self, steps: Sequence[TakeoverStep]) -> str:
-        """Return the node that can start the most guests, and has the most memory for them.
+        """Return the node for the closed network: it can start the most guests, and has the most memory for them.
 
         Memory that they don't need doesn't count, or the day's load would move the runbook away from the drill's node.
         """
@@ -129,7 +131,10 @@ class _Room:
         return max(sorted(startable), key=lambda node: (startable[node], useful[node]), default="")
 
     def place(self, step: TakeoverStep, hub: str) -> TakeoverStep:
-        """Return the step with its node: ``hub`` as long as that has room, and otherwise the emptiest one."""
+        """Return the step with its node, and reserve its memory and space there.
+
+        The node is ``hub``, which has the closed network, while that has room. Otherwise it is the emptiest one.
+        """
         takeover = self._takeover
         nodes = self._fitting_alone(step) or takeover.nodes_for(step.sid)
         if not takeover.storage(takeover.terms.storage).shared:

@@ -72,7 +72,10 @@ class Need:
     """The code of a test that is not proven without it. None if such a test never applies."""
 
     def lacked_by(self, asked: TargetSurvey, target: str) -> Finding | None:
-        """Return why the target doesn't have it; None if it does, or nobody can tell."""
+        """Return why the target lacks this need; None if it has it, or if the site can't be read.
+
+        The need's question skips or refuses as the test would, and we turn that into a finding.
+        """
         try:
             self.ask(asked, target)
         except (pytest.skip.Exception, PreflightRefused) as error:

@@ -79,7 +79,7 @@ class Update:
     """Watches the site from before an update until it is at rest again."""
 
     def __init__(self, observer: Observer, run: str, before: Snapshot, objectives: Objectives, levels: Levels) -> None:
-        """Ask the readiness checks that an update can affect. ``before`` is the site now."""
+        """Remember which guests run, and which readiness checks pass, before the update. ``before`` is the site now."""
         self._observer = observer
         self._site = site = observer.site
         self._before = before
@@ -97,7 +97,7 @@ class Update:
 
     @contextmanager
     def watched(self, lines: Callable[[], Sequence[Line]]) -> Iterator[None]:
-        """While open, everything is watched. The block begins once there are answers from before the update.
+        """Take a baseline, and then probe the whole site fast during the block. At the end, audit the reboots.
 
         Args:
             lines: returns the journal so far.
@@ -174,7 +174,7 @@ class Update:
     def _at_rest(self, observer: Observer) -> Answer:
         """Say whether the cluster has been whole, with no work under way, for ``QUIET`` seconds."""
         now = observer.site.clock.now().mono
-        since, self._quiet_since = self._quiet_since, None
+        since, self._quiet_since = self._quiet_since, None  # any early return starts the quiet time anew
         whole = self._whole(observer)
         if whole.findings:
             return no(f"not yet back: {', '.join(dict.fromkeys(finding.subject for finding in whole.findings))}")
@@ -208,8 +208,8 @@ class Update:
         if not view.membership.quorate:  # such a node calls all others offline
             return no("the node that answers has no quorum") if self._before.quorate else cant_tell("no quorum")
         online, services = view.membership.online, view.manager.services if view.manager else {}
-        were = [node for node, state in self._before.nodes.items() if state != "offline"]
-        findings = [NODE_MISSING(node) for node in were if not online.get(node)]
+        were_online = [node for node, state in self._before.nodes.items() if state != "offline"]
+        findings = [NODE_MISSING(node) for node in were_online if not online.get(node)]
         findings += [
             GUEST_SILENT(guest.sid, observer.guest_answers.trouble(guest))
             for guest in self._responded
@@ -231,7 +231,7 @@ class Update:
         return unless(stopped, yes("each guest without probes runs that ran before"))
 
     def _audit_shutdowns(self, lines: Sequence[Line]) -> None:
-        """Write for each reboot how the node went down."""
+        """Record for each reboot in the journal whether the node shut down cleanly, and audit that none was reset."""
         findings: list[Finding] = []
         boots = [seen for _, seen in of_kind(list(lines), Seen) if seen.what.startswith("boots/")]
         for boot in boots:
