@@ -302,6 +302,7 @@ def _test() -> dict[str, Any]:
             "without_fault": {"type": "boolean"},
             "content_checked": {"type": "boolean"},
             "content_checks": _TEXTS,
+            "takeovers": {"type": "array", "items": {"type": "object"}},
             "forecasts": {"type": "array", "items": _forecast()},
             "phases": {
                 "type": "array",
@@ -317,6 +318,7 @@ def _test() -> dict[str, Any]:
             "forecasts",
             "content_checked",
             "content_checks",
+            "takeovers",
             "stand_in",
             "notes",
             "without_fault",

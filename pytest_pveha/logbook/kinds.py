@@ -816,7 +816,7 @@ class Took(LineData):
     since: int = 0
     until: int = 0
     took: Sequence[tuple[int, int]] = ()
-    """Each step of length (see ``record.latency``), with its number of answers."""
+    """Each step of length (see ``logbook.latency``), with its number of answers."""
 
     @property
     def is_sound(self) -> bool:
@@ -1377,7 +1377,7 @@ class LoadWindow(LineData):
     since: int = 0
     until: int = 0
     took: Sequence[tuple[int, int]] = ()
-    """Each step of length (see ``record.latency``), with its number of writes."""
+    """Each step of length (see ``logbook.latency``), with its number of writes."""
     hung: int = 0
     """Writes that had been waiting for a second or longer at the end."""
 

@@ -1,4 +1,4 @@
-"""Turns the models of ``record.kinds`` into JSON data and back. Neither direction ever raises.
+"""Turns the models of ``logbook.kinds`` into JSON data and back. Neither direction ever raises.
 
 A model is a plain dataclass, so making one checks nothing: a run that has broken something must reach its heal. Reading
 checks every field against its annotation with pydantic, and converts nothing: 5 stays 5, and "5" is no number.

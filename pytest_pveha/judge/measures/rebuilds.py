@@ -269,7 +269,7 @@ class Writes:
     seconds: float
     block: int
     took: Counter[int]
-    """Step of ``record.latency`` → number of writes."""
+    """Step of ``logbook.latency`` → number of writes."""
     hung: int
     """Writes that had been waiting for a second or longer when the phase ended."""
 

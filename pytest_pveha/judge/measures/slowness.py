@@ -115,7 +115,7 @@ def _median(stretches: Iterable[Took], whose: str, enough: int) -> Median:
 
 
 def median_of(spread: Counter[int]) -> Median:
-    """Return the median length of the answers. ``spread`` counts them by the steps of ``record.latency``.
+    """Return the median length of the answers. ``spread`` counts them by the steps of ``logbook.latency``.
 
     Within three standard deviations the true median is between the answers with the ranks (n ∓ 3√n)/2, whatever the
     distribution is.

@@ -74,7 +74,7 @@ def verify_run(
 ) -> VerifyReport:
     """Verify the manifest, the signature and the verdict of a run folder. Its defects are findings, not errors.
 
-    Today's judge may give another verdict to a run that was judged by other rules (``record.rules``). The report names
+    Today's judge may give another verdict to a run that was judged by other rules (``logbook.rules``). The report names
     that, and it is not a finding.
 
     Args:

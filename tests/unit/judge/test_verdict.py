@@ -14,7 +14,7 @@ from jsonschema import Draft202012Validator
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import Verdict, dump, exit_code, judge
-from pytest_pveha.logbook.kinds import KINDS
+from pytest_pveha.logbook.kinds import KINDS, TakeoverTurn
 from pytest_pveha.terms.finding import Finding
 from tests.support.journal_builder import (
     TEST,
@@ -661,3 +661,10 @@ def test_what_others_changed_is_listed_apart(line: dict[str, list[str]]) -> None
 def test_only_a_foreign_error_is_named_by_its_class(error, is_named):
     entries = changed(accepted_run(), "test.close", outcome="failed", error=error, reason="because")
     assert (error in the_test(judged(entries))[1]) == is_named
+
+
+def test_a_drills_verdict_fits_the_schema() -> None:
+    entries = accepted_run()
+    closing = next(place for place, entry in enumerate(entries) if (entry.kind, entry.test) == ("test.close", TEST))
+    entries.insert(closing, Entry("takeover", TakeoverTurn("vm:101", "pve1").to_json(), TEST))
+    assert any(test.takeovers for test in judged(entries).tests)
