@@ -357,7 +357,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
                 "boot_seconds": play.boot_seconds or simulator.guest_boot_seconds,
                 "memory_bytes": play.memory or simulator.guest_memory,
                 "used_bytes": play.memory_used,
-                **_ha_of(play),
+                **_guest_behaviour(play),
                 "probes": 0 if guest and _only_agent(guest.probes) else max(1, len(served)),
                 "tls": [at for at, probe in enumerate(served) if speaks_tls(inventory, probe)],
                 **_texts(served),
@@ -448,7 +448,7 @@ def _first_site(inventory: Inventory, simulator: Simulator) -> list[dict[str, An
             "node": "",
             "memory_bytes": play.memory or simulator.guest_memory,
             **({"boot_seconds": play.boot_seconds} if play.boot_seconds else {}),
-            **_ha_of(play),
+            **_guest_behaviour(play),
         }
         for sid, play in played.items()
     ]
@@ -521,7 +521,8 @@ def simulates_pdu(simulator: Simulator, node: str) -> bool:
     return simulator.pdus and node not in simulator.without_pdu
 
 
-def _ha_of(play: SimulatedGuest) -> dict[str, Any]:
+def _guest_behaviour(play: SimulatedGuest) -> dict[str, Any]:
+    """Return the keys of a guest's description that say how it behaves: HA settings, agent, delays and so on."""
     return {
         "state": "stopped" if play.template else play.state,
         "start_seconds": play.start_seconds,

@@ -106,9 +106,9 @@ class Contents:
 
         A uid that is younger than the backup proves nothing, because an older node may have dropped the earlier one.
         """
-        (saved, _), (uid, since) = (identity(one.get("meta", "")) for one in (self.settings, guest))
-        if saved and uid and (saved == uid or since < self.taken):
-            return saved != uid
+        (saved_uid, _), (uid, uid_since) = (identity(config.get("meta", "")) for config in (self.settings, guest))
+        if saved_uid and uid and (saved_uid == uid or uid_since < self.taken):
+            return saved_uid != uid
         theirs, ours = _marks(self.settings), _marks(guest)
         return bool(theirs and ours) and theirs.isdisjoint(ours)
 
@@ -150,9 +150,9 @@ class Backups:
         Args:
             sid: ask only for that guest's number, which is much faster on a large datastore.
         """
-        if sid and is_planning() and self.shared(deadline):  # it asks about each guest, and on several nodes
+        if sid and is_planning() and self.shared(deadline):  # a plan asks for each guest: list them all once
             key = self._api, self.block.storage
-            once_per_plan((*key, node), lambda: self._listed(node, deadline, sid))  # the node reaches the storage
+            once_per_plan((*key, node), lambda: self._listed(node, deadline, sid))  # only to raise if that fails there
             by_number = once_per_plan(key, lambda: self._by_number(node))
             if by_number is not None:
                 return tuple(by_number.get(GuestId.of(sid).number, ()))
@@ -170,6 +170,7 @@ class Backups:
         return by_number
 
     def _listed(self, node: str, deadline: Deadline | None, sid: str) -> tuple[Backup, ...]:
+        """Ask the node for the finished backups of that guest's number, or of all guests, newest first."""
         path = api_path("nodes", node, "storage", self.block.storage, "content")
         only = {"vmid": GuestId.of(sid).number} if sid else {}
         rows = some_rows(self._api.get(path, deadline=deadline, content="backup", **only).value, f"GET {path}")
@@ -186,19 +187,20 @@ class Backups:
 
     def hidden(self, sids: Iterable[str], deadline: Deadline | None = None) -> dict[str, frozenset[access.Right]]:
         """Return the guests whose backups our token may not see, each with the missing rights."""
-        here = f"/storage/{self.block.storage}"
+        storage_path = f"/storage/{self.block.storage}"
         guests = list(sids)
-        held = access.privileges(self._api, here, deadline) if guests else {}
+        held = access.privileges(self._api, storage_path, deadline) if guests else {}
         if "Datastore.Allocate" in held:
             return {}
+        # without that privilege, PVE shows a guest's backups only to a token that has both of the next two
         hidden = {}
         for sid in guests:
-            guest = f"/vms/{GuestId.of(sid).number}"
-            lacks = frozenset() if "Datastore.AllocateSpace" in held else {(here, "Datastore.AllocateSpace")}
-            if "VM.Backup" not in access.privileges(self._api, guest, deadline):
-                lacks = lacks | {(guest, "VM.Backup")}
-            if lacks:
-                hidden[sid] = frozenset(lacks)
+            guest_path = f"/vms/{GuestId.of(sid).number}"
+            missing = frozenset() if "Datastore.AllocateSpace" in held else {(storage_path, "Datastore.AllocateSpace")}
+            if "VM.Backup" not in access.privileges(self._api, guest_path, deadline):
+                missing = missing | {(guest_path, "VM.Backup")}
+            if missing:
+                hidden[sid] = frozenset(missing)
         return hidden
 
     def settings(self, backup: Backup, node: str, deadline: Deadline | None = None) -> dict[str, str]:
@@ -218,7 +220,7 @@ class Backups:
             raise ProtocolError(f"GET {path}: expected a configuration, got {kind(text)}")
         settings: dict[str, str] = {}
         for line in text.splitlines():
-            if line.startswith("["):
+            if line.startswith("["):  # the snapshots begin
                 break
             if match := _SETTING.fullmatch(line):
                 settings[match["key"]] = match["value"]
@@ -267,13 +269,13 @@ class Backups:
         """
         path, number = api_path("nodes", node, "storage", storage, "content"), GuestId.of(sid).number
         rows = some_rows(self._api.get(path, deadline=deadline, vmid=number).value, f"GET {path}")
-        mine = [row for row in rows if row.count("vmid", 0) == int(number)]
-        sizes = {row.word("volid"): row.count("size", 0) for row in mine if row.values.get("content") != "backup"}
+        guest_rows = [row for row in rows if row.count("vmid", 0) == int(number)]
+        sizes = {row.word("volid"): row.count("size", 0) for row in guest_rows if row.values.get("content") != "backup"}
         if not sizes:
-            self._must_list(storage, f"/vms/{number}", deadline)
+            self._require_right_to_list(storage, f"/vms/{number}", deadline)
         return sizes
 
-    def _must_list(self, storage: str, guest: str, deadline: Deadline | None) -> None:
+    def _require_right_to_list(self, storage: str, guest: str, deadline: Deadline | None) -> None:
         """Raise AuthRefused unless our token may see that guest's disks there."""
         here = f"/storage/{storage}"
         held = access.privileges(self._api, here, deadline)

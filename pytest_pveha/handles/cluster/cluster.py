@@ -223,7 +223,7 @@ class Cluster:
         return Totem(token=token_ms / 1000, consensus=consensus_ms / 1000 if consensus_ms else None)
 
     def preferred_link(self, deadline: Deadline | None = None) -> int:
-        """Return the place in ``ring_addresses`` of the link that corosync uses while all are up.
+        """Return the index in ``ring_addresses`` of the link that corosync uses while all are up.
 
         That is the first link of the highest ``knet_link_priority`` (corosync.conf(5), link_mode passive).
         """
@@ -278,6 +278,7 @@ class Cluster:
         return once_per_pass((self._api, Rules), lambda: self._read_rules(deadline))
 
     def _read_rules(self, deadline: Deadline | None) -> Rules:
+        """Ask the API for HA's rules and resources, and for its groups unless those are known to be gone."""
         rule_rows = self._rows_if_supported("/cluster/ha/rules", deadline)
         resources = settings_by_name(self._rows("/cluster/ha/resources", deadline), "sid")
         uses_group = any("group" in resource for resource in resources.values())
@@ -291,7 +292,7 @@ class Cluster:
 
         rules = rule_settings(rule_rows)
         all_nodes = frozenset[str]()
-        if any(map(avoids, rules.values())):
+        if any(map(avoids, rules.values())):  # such a rule allows all other nodes, so it needs their names
             all_nodes = frozenset(self.membership(deadline).online)
         return Rules(rules, groups, resources, broken=rule_errors(rule_rows), nodes=all_nodes)
 

@@ -204,7 +204,7 @@ class Storages:
         Args:
             sids: the guests that matter. Backups of others may be missing.
         """
-        backups, having = self.backups(storage.name), [node for node in nodes if storage.on(node)]
+        backups, with_storage = self.backups(storage.name), [node for node in nodes if storage.on(node)]
 
         def listed(node: str) -> Sequence[Backup]:
             if storage.type != PBS or not sids:
@@ -212,6 +212,7 @@ class Storages:
             if len(sids) > 1:
                 with suppress(Unreachable):  # pveproxy gives up on a large datastore
                     return backups.every(node)
+            # a backup server lists one guest's backups much faster than all
             return [backup for sid in sids for backup in backups.every(node, sid=sid) if backup.sid == sid]
 
         def on(*nodes: str) -> list[Backup]:
@@ -221,11 +222,11 @@ class Storages:
             return sorted(chain.from_iterable(lists), key=lambda backup: -backup.taken)
 
         if not storage.shared:
-            return on(*having)
-        for node in having[:-1]:
+            return on(*with_storage)
+        for node in with_storage[:-1]:
             with suppress(SiteError):
                 return on(node)
-        return on(*having[-1:])
+        return on(*with_storage[-1:])  # only the last node's error is raised
 
     def pools(self, node: str, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the health of each ZFS pool of that node (zpoolprops(7)): GET /nodes/{node}/disks/zfs."""
