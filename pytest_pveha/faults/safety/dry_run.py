@@ -38,6 +38,7 @@ class DryRun:
         return self._found[reach]
 
     def _ask(self, reach: Reach) -> list[Finding]:
+        """Return the interlock's objections. Each survey starts with the cached ``SHARED`` answers of the last one."""
         survey = SiteSurvey(self._observer, self._terms, reach)
         vars(survey).update(self._answers)
         try:

@@ -82,7 +82,7 @@ _OF_POWER: dict[str, Callable[[str], Fault]] = {
 
 
 def _try(undo: DirectUndo, observer: Observer) -> Answer:
-    """Carry the undo out, and return whether it is seen done."""
+    """Carry out the undo once, and answer whether the site now shows the earlier state."""
     site, target = observer.site, undo.target
     try:
         if undo.what in _OF_POWER:
@@ -97,10 +97,10 @@ def _try(undo: DirectUndo, observer: Observer) -> Answer:
             request(observer, target, undo.before)
         else:
             site.cluster.set_failback(target, undo.before, site.clock.deadline(READ))
-        now = as_it_is(observer, undo.what, target, undo.unit)
+        present = as_it_is(observer, undo.what, target, undo.unit)
     except SiteError as error:
         return cant_tell(str(error))
-    return (yes if now == undo else no)(f"it is {now.before}")
+    return (yes if present == undo else no)(f"it is {present.before}")
 
 
 def as_it_is(observer: Observer, what: str, target: str, unit: str = "") -> DirectUndo:

@@ -38,6 +38,7 @@ class GuestsWithoutHa:
     """Starts and shuts down guests without HA until they are as found. What people did to them stays."""
 
     def __init__(self, observer: Observer, found: Snapshot) -> None:
+        """``found`` is the state to restore. Nodes that have returned before now need nothing."""
         self._observer, self._found, self._clock = observer, found, observer.site.clock
         self._guests: dict[str, Placement] = {}
         self.nodes: list[str] = []
@@ -61,27 +62,28 @@ class GuestsWithoutHa:
         self.nodes = sorted({was.node for was in self._guests.values()})
 
     def after_return(self, view: View) -> None:
-        """Restore the guests of each node that has just returned. A listener: they don't wait for the test's end."""
+        """Restore the guests of each node that has rejoined. This runs at each poll, so they needn't await the end."""
         if view.membership is None or not view.membership.quorate:
             return
         for node in self.nodes:
-            returned = self._observer.change(f"membership/{node}")
-            if returned is None or returned == self._returns[node] or not view.membership.online.get(node):
+            rejoined = self._observer.change(f"membership/{node}")
+            if rejoined is None or rejoined == self._returns[node] or not view.membership.online.get(node):
                 continue
-            _, seen_back = returned
-            settling = self._clock.now().mono - seen_back < SOON * SECOND
-            if settling or (node in self._due and not self._due[node].expired()):
+            _, seen_back = rejoined
+            is_too_early = self._clock.now().mono - seen_back < SOON * SECOND
+            if is_too_early or (node in self._due and not self._due[node].expired()):
                 continue
             try:
+                # if nothing differs any more, this return is dealt with
                 if not self.restore(node, held=self._measured()):
-                    self._returns[node] = returned
+                    self._returns[node] = rejoined
             except SiteError:
                 self._due[node] = self._clock.deadline(AFTER_ERROR)
             else:
                 self._due[node] = self._clock.deadline(SOON)
 
     def _measured(self) -> frozenset[str]:
-        """Return the guests whose start could improve a result, so that the test would measure our repair.
+        """Return the guests that we must not start yet, because the test would then measure our repair.
 
         Those are the members of services, and all guests while a service or a guest of the inventory is still down.
         """
@@ -92,7 +94,7 @@ class GuestsWithoutHa:
         return frozenset(sid for service in site.services for sid in service.members)
 
     def restore(self, node: str, held: frozenset[str] = frozenset()) -> list[str]:
-        """Request what the node's guests need, a few at a time, and return what isn't as found yet, in words.
+        """Start or shut down the node's guests that differ, a few at a time. Describe each that still differs.
 
         Args:
             held: guests that mustn't be started yet.
@@ -104,7 +106,7 @@ class GuestsWithoutHa:
             return [f"{node} is still starting or stopping its guests"]
         now = {sid: Placement(state, node) for sid, state in self._observer.site.cluster.guests_on(node).items()}
         self.repairs.look(replace(self._found, guests={sid: str(place) for sid, place in now.items()}))
-        rows, requests = [], 0
+        differences, requests = [], 0
         for sid, was in self._differing(node, now):
             ran = was.state == "running"
             must_wait = self._was_just_asked(sid) or requests == MAX_WORKERS or (ran and sid in held)
@@ -113,14 +115,14 @@ class GuestsWithoutHa:
                 if not is_ours:
                     continue
                 requests += 1
-            rows.append(f"guest {sid}: {was} → {now[sid]}")
-        return rows
+            differences.append(f"guest {sid}: {was} → {now[sid]}")
+        return differences
 
     def _was_just_asked(self, sid: str) -> bool:
         return sid in self._next_request and not self._next_request[sid].expired()
 
     def shown_running(self, now: Snapshot) -> list[str]:
-        """Return the guests that we shut down and that the cluster still lists as running, in words.
+        """Describe the guests that we have just shut down, and that the cluster still lists as running.
 
         It learns of a stop with the node's next broadcast (pvestatd).
         """
@@ -132,6 +134,7 @@ class GuestsWithoutHa:
         return rows
 
     def _has_booted(self, name: str) -> bool:
+        """Return whether the node is up and has ended the start of its ``onboot`` guests, or will never begin it."""
         node = self._observer.site.nodes[name]
         if (state := system.state(node)) != system.STARTING:
             self._delays.pop(name, None)
@@ -160,6 +163,7 @@ class GuestsWithoutHa:
             SiteError: we can't tell who has stopped it, or the node refuses the start.
         """
         found = self._found
+        # ask who would be to blame for a site on which only this guest is stopped
         stopped = replace(found, guests=found.guests | {sid: str(Placement("stopped", node))})
         meant = as_people_left_it(self._observer, found, stopped)
         if sid in meant.unclear:
@@ -171,11 +175,11 @@ class GuestsWithoutHa:
         return True
 
     def _shut_down(self, sid: str, node: str) -> bool:
-        """Shut the guest down if the node's boot started it. Return whether it is still ours to restore."""
+        """Ask the guest to shut down if the node's boot started it. Return whether we should go on waiting for that."""
         tasks = shutdowns_after_boot(self._observer, self._found, sid, node)
-        if tasks is None:
+        if tasks is None:  # the boot didn't start it
             return False
-        if any(task.took is None for task in tasks):
+        if any(task.took is None for task in tasks):  # a shutdown is under way
             return True
         if max(len(tasks), self._requests[sid]) >= SHUTDOWNS:
             return False

@@ -148,7 +148,7 @@ def _connected(declared: InventoryFile) -> Iterator[Site | None]:
 
 @contextmanager
 def _logged_changes(declared: InventoryFile, site: Site, runs: list[Path], by: str, tell: Tell) -> Iterator[ChangeLog]:
-    """List the heal's changes for each of these runs, and tell the warnings at the end."""
+    """Yield a log that lists the heal's changes in these runs' folders. Print its warnings at the end."""
     change_log = ChangeLog(site, by)
     try:
         for path in runs:
@@ -187,23 +187,28 @@ def _heal(
     release: bool = False,
     dead: Path | None = None,
 ) -> int:
-    """Heal the runs in ``left`` and, if ``elsewhere``, those of other machines; release the lease of ``dead`` too."""
+    """Heal the runs whose folders are in ``left``, and release the cluster's lease. Return how many runs left anything.
+
+    Args:
+        elsewhere: also heal the runs that only the nodes know, such as those of other machines.
+        dead: the folder of a run that is known to have ended, so that its lease may be released.
+    """
     harmless_runs = 0
     if elsewhere:
-        for kept in _known_only_to_nodes(site, left):
-            if path := _take_over(declared, site, runs, kept, change_log, by=by, tell=tell):
+        for on_nodes in _known_only_to_nodes(site, left):
+            if path := _take_over(declared, site, runs, on_nodes, change_log, by=by, tell=tell):
                 left.append(path)
             else:
                 harmless_runs += 1
     for index, path in enumerate(left):
-        if survivor := _copies_of_deleted_run(site, path):
-            left[index] = rebuilt = _rebuild_folder(declared, site, survivor, by)
+        if copies := _copies_of_deleted_run(site, path):
+            left[index] = rebuilt = _rebuild_folder(declared, site, copies, by)
             tell(f"{path} has been deleted, so we heal from the nodes' copies: {rebuilt}")
             runs.add(rebuilt)
             if rebuilt.resolve() != path:
                 runs.remove(path)
             change_log.write_to(changes_of_heals(rebuilt))
-            _recall_questions(survivor, tell)
+            _recall_questions(copies, tell)
     failed: list[PvehaError] = []
     for path in left:
         try:
@@ -234,24 +239,31 @@ def _known_only_to_nodes(site: Site, left: list[Path]) -> list[RunOnNodes]:
 
 
 def _take_over(
-    declared: InventoryFile, site: Site, runs: OpenRuns, kept: RunOnNodes, change_log: ChangeLog, *, by: str, tell: Tell
+    declared: InventoryFile,
+    site: Site,
+    runs: OpenRuns,
+    copies: RunOnNodes,
+    change_log: ChangeLog,
+    *,
+    by: str,
+    tell: Tell,
 ) -> Path | None:
     """Register a run from the nodes' copies, and return its folder. If it broke nothing, only remove those copies."""
-    if kept.unreadable:
+    if copies.unreadable:
         raise HealFailed(
-            f"the nodes remember run {kept.run} and what it broke ({', '.join(sorted(kept.unreadable))}), and "
-            f"no copy of how to undo it can be read: look into {STORE}/{kept.run} there, heal it by hand, "
+            f"the nodes remember run {copies.run} and what it broke ({', '.join(sorted(copies.unreadable))}), and "
+            f"no copy of how to undo it can be read: look into {STORE}/{copies.run} there, heal it by hand, "
             f"then remove that folder on every node"
         )
-    if not kept.plans and "found" not in kept.about:  # the nodes may hold a request to stop, for example
-        DeadMen(site, kept.run).clear()
-        tell(f"the nodes remember run {kept.run}, which broke nothing, so we only remove what it left")
+    if not copies.plans and "found" not in copies.about:  # the nodes may hold a request to stop, for example
+        DeadMen(site, copies.run).clear()
+        tell(f"the nodes remember run {copies.run}, which broke nothing, so we only remove what it left")
         return None
-    path = _rebuild_folder(declared, site, kept, by)
-    tell(f"the nodes remember run {kept.run} of {kept.about.get('host', 'an unknown machine')}: {path}")
+    path = _rebuild_folder(declared, site, copies, by)
+    tell(f"the nodes remember run {copies.run} of {copies.about.get('host', 'an unknown machine')}: {path}")
     runs.add(path)
     change_log.write_to(changes_of_heals(path))
-    _recall_questions(kept, tell)
+    _recall_questions(copies, tell)
     return path
 
 
@@ -306,11 +318,11 @@ def _heal_run(
     tell(f"{path}: healed, the site is as it {'is meant to be' if accept else 'was found'}")
 
 
-def _recall_questions(kept: RunOnNodes, tell: Tell) -> None:
+def _recall_questions(copies: RunOnNodes, tell: Tell) -> None:
     """Copy the run's questions to its operators to this machine, and report those that aren't settled."""
-    desk = OperatorInbox(kept.run)
-    for step, asked in sorted(kept.asked.items()):
-        desk.recall(step, asked.text, asked.who, asked.settled, asked.said)
+    inbox = OperatorInbox(copies.run)
+    for step, asked in sorted(copies.asked.items()):
+        inbox.recall(step, asked.text, asked.who, asked.settled, asked.said)
         if asked.settled:
             continue
         answer = (
@@ -318,7 +330,7 @@ def _recall_questions(kept: RunOnNodes, tell: Tell) -> None:
             if asked.said
             else "no answer is known: an operator may still do it"
         )
-        tell(f"run {kept.run} asked {asked.who} ({step}): {asked.text} {answer}")
+        tell(f"run {copies.run} asked {asked.who} ({step}): {asked.text} {answer}")
 
 
 def _sweep(site: Site, tell: Tell) -> None:
@@ -364,8 +376,8 @@ def may_live(site: Site, holder: LeaseHolder) -> int:
         return left
     if not _lives(holder.pid):
         return 0
-    renewed = RUNS_FOR - left  # seconds ago, by that process: a younger process has only got the same number
-    if not site.simulated and _age(holder.pid) < renewed - CLOCKS_DIFFER:
+    renewed_ago = RUNS_FOR - left  # seconds ago, by that process: a younger process has only got the same number
+    if not site.simulated and _age(holder.pid) < renewed_ago - CLOCKS_DIFFER:
         return 0
     return left
 
@@ -390,27 +402,27 @@ def _age(pid: int) -> float:
         return float("inf")
 
 
-def _rebuild_folder(declared: InventoryFile, site: Site, kept: RunOnNodes, by: str) -> Path:
+def _rebuild_folder(declared: InventoryFile, site: Site, on_nodes: RunOnNodes, by: str) -> Path:
     """Create a run folder from the nodes' copies, with enough of a journal to heal from."""
-    folder = state_home(os.environ) / "elsewhere" / quote(declared.name, safe="").replace(".", "%2E") / kept.run
+    folder = state_home(os.environ) / "elsewhere" / quote(declared.name, safe="").replace(".", "%2E") / on_nodes.run
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     path = folder / "journal.jsonl"
     if path.exists():  # left by an earlier attempt; the nodes' present copies count
         path.rename(path.with_name(f"journal-{site.clock.now().utc}.jsonl"))
     with Journal(path, site.clock, by=by) as journal:
         # the nodes know no more than this about the run's opening
-        journal.write(RunOpen.KIND, {"run": kept.run, "site": declared.name, "simulated": declared.simulated})
-        if "found" in kept.about:
-            snapshot = kept.about["found"]
+        journal.write(RunOpen.KIND, {"run": on_nodes.run, "site": declared.name, "simulated": declared.simulated})
+        if "found" in on_nodes.about:
+            snapshot = on_nodes.about["found"]
             SnapshotLine("found", snapshot).write_to(journal.write)
             requested = snapshot.get("wanted") if isinstance(snapshot, dict) else None
             text = "what this run asked of HA is not known here, so whatever is asked for counts as its doing"
             Note(text, requested=sorted(requested or ())).write_to(journal.write)
-        if "stage" in kept.about:
-            journal.write(StageLine.KIND, kept.about["stage"])
-        if kept.changes:
-            for change in kept.changes[max(kept.changes)]:
+        if "stage" in on_nodes.about:
+            journal.write(StageLine.KIND, on_nodes.about["stage"])
+        if on_nodes.changes:
+            for change in on_nodes.changes[max(on_nodes.changes)]:
                 journal.write(ChangeLine.KIND, change)
-        for name, plan in sorted(kept.plans.items()):
+        for name, plan in sorted(on_nodes.plans.items()):
             journal.write(FaultPlan.KIND, {**plan, "fault": name})
     return folder

@@ -62,18 +62,18 @@ def heal(
     """
     if not (accept or release):
         _refuse_while_unproven(read_with_heals(run_dir))
-    with _record(run_dir, site, by) as record:
+    with _record(run_dir, site, by) as write_line:
         lines = read_with_heals(run_dir)
-        if release:
+        if release:  # close those changes, so that nothing keeps production off their nodes
             for change in left_in(lines):
                 if isinstance(change, Unproven):
-                    record(ChangeLine.KIND, ChangeLine(name_of(change), ChangeLine.THEIRS).to_json(), None)
+                    write_line(ChangeLine.KIND, ChangeLine(name_of(change), ChangeLine.THEIRS).to_json(), None)
             lines = read_with_heals(run_dir)
         test = next((fault.test for fault in reversed(open_faults(lines)) if fault.test), None)
         dead_men = DeadMen(site, run_id(run_dir, lines))
         observer = Observer(
             site,
-            lambda kind, data: record(kind, data, test),
+            lambda kind, data: write_line(kind, data, test),
             _once(tell),
             contact=Contact(OperatorInbox(dead_men.run), keep=dead_men.asked),
             requested=requested_of_ha(lines),
@@ -81,13 +81,13 @@ def heal(
         for _, plan in of_kind(lines, FaultPlan):
             observer.boot_seconds.update(plan.boots or {})
         recall(observer, lines)
-        whole = False
+        is_healed = False
         try:
             with observer.deferring_journal_errors():
                 _heal_all(observer, dead_men, run_dir, lines, within=within, tell=tell, accept=accept)
-                whole = True
+                is_healed = True
         except EvidenceError as error:
-            if not whole:
+            if not is_healed:
                 raise
             raise EvidenceError(
                 f"the site is as it was found, and that could not be written down ({error}); make room there, then "
@@ -112,7 +112,10 @@ def _refuse_while_unproven(lines: list[Line]) -> None:
 
 @contextmanager
 def _record(run_dir: Path, site: Site, by: str) -> Iterator[Callable[[str, dict[str, Any], str | None], object]]:
-    """Yield a function that records the heal; it raises EvidenceError if the record can't be opened."""
+    """Yield the function that writes the heal's journal lines.
+
+    If the journal can't be opened, each call of that function raises the error, so that the heal still takes place.
+    """
     try:
         journal = open_for_healing(run_dir, site.clock, by=by)
     except EvidenceError as error:
@@ -137,6 +140,10 @@ def _heal_all(
     tell: Callable[[str], None],
     accept: bool,
 ) -> None:
+    """Undo the run's faults, direct changes and moves, wait until the site is as found, and clean up the nodes.
+
+    A failed undo doesn't stop the other undos. It raises HealFailed afterwards, instead of that wait.
+    """
     _refuse_another(run_dir, observer, lines)
     failed: list[Exception] = []
     for fault in by_danger(open_faults(lines)):
@@ -161,16 +168,16 @@ def _heal_all(
         failed.append(error)
     if failed:
         raise _failure(failed, observer, lines) from failed[0]
-    before = site_as_found(lines)
-    if before is None:
+    found = site_as_found(lines)
+    if found is None:
         raise HealFailed(f"{run_dir}: its journal has no snapshot of the site as found; compare by hand")
     try:
         if accept:
-            before, rows = accepted(observer, before, within)
+            found, rows = accepted(observer, found, within)
             for row in rows:
                 tell(f"accepted: {row}")
                 Note(f"accepted by `pveha heal --accept`: {row}").write_to(observer.write)
-        heal_site(observer, before, within)
+        heal_site(observer, found, within)
     except HealFailed as error:
         raise _failure([error], observer, lines) from error
     for name, fired in dead_men.clear().items():

@@ -30,9 +30,10 @@ def recall(observer: Observer, lines: Sequence[Line]) -> None:
 
 
 def _times(lines: Sequence[Line]) -> HealedRun | None:
-    """Return the run's times; None if it never saw the site.
+    """Return when the run saw the site, began its last test's faults, and asked HA about each guest.
 
-    A journal that was rebuilt from the nodes' copies names no tests, and its lines have the time of the heal.
+    Returns None if it never saw the site. A journal that was rebuilt from the nodes' copies names no tests, and its
+    lines have the time of the heal.
     """
     snapshots = [(line, snapshot) for line, snapshot in of_kind(lines, SnapshotLine) if snapshot.as_ == "found"]
     if not snapshots:
@@ -58,12 +59,16 @@ def _left_as_found(lines: Sequence[Line]) -> set[str]:
 
     Whatever has happened to them since is the work of others, even if the cluster has long forgotten its tasks.
     """
-    ends = [index for index, line in enumerate(lines) if line.kind == SnapshotLine.KIND and line.data["as"] == "left"]
-    if not ends or open_faults(run := lines[: ends[-1] + 1]):
+    final_snapshots = [
+        index for index, line in enumerate(lines) if line.kind == SnapshotLine.KIND and line.data["as"] == "left"
+    ]
+    if not final_snapshots or open_faults(of_the_run := lines[: final_snapshots[-1] + 1]):
         return set()
-    guests = {snapshot.as_: snapshot.site.get("guests", {}) for _, snapshot in of_kind(run, SnapshotLine)}
-    meant = dict(guests.get("found", {}))
-    for _, note in of_kind(run, Note):
-        meant.update(note.placed or {})
-    as_found = {sid for sid, place in meant.items() if guests["left"].get(sid) == place}
-    return as_found - {change.guest for change in open_changes(run)}
+    guests_by_snapshot = {
+        snapshot.as_: snapshot.site.get("guests", {}) for _, snapshot in of_kind(of_the_run, SnapshotLine)
+    }
+    expected = dict(guests_by_snapshot.get("found", {}))
+    for _, note in of_kind(of_the_run, Note):
+        expected.update(note.placed or {})
+    as_found = {sid for sid, place in expected.items() if guests_by_snapshot["left"].get(sid) == place}
+    return as_found - {change.guest for change in open_changes(of_the_run)}

@@ -110,27 +110,27 @@ def heal_site(
         HealFailed: the site still differs after that time; the message says how.
     """
     clock = observer.site.clock
-    asked: dict[str, _Asked] = {}
+    requests: dict[str, _Asked] = {}
     search, repairs = _Search(observer, found), Repairs(observer)
-    others = without_ha or GuestsWithoutHa(observer, found)
+    unmanaged = without_ha or GuestsWithoutHa(observer, found)
 
     def ask(observer: Observer) -> Answer:
         try:
-            meant, now, rows = _compare(observer, found, keeps_migrations=keeps_migrations)
+            meant, now, diffs = _compare(observer, found, keeps_migrations=keeps_migrations)
         except SiteError as error:
             return cant_tell(str(error))
         repairs.look(now)
-        if rows and meant.why_unclear:
-            rows.append(meant.why_unclear)
-        rows += [row for row in _restore(others, now) if row not in rows]
-        if not rows and found.settings:
-            rows = _compare_settings(observer, found, search)
-        if not rows:
+        if diffs and meant.why_unclear:
+            diffs.append(meant.why_unclear)
+        diffs += [row for row in _restore(unmanaged, now) if row not in diffs]
+        if not diffs and found.settings:
+            diffs = _compare_settings(observer, found, search)
+        if not diffs:
             return yes("as found")
         if _is_whole(observer, now):
-            rows += _request(observer, meant, now, asked, repairs, may_relocate=may_relocate)
-            _free_lrms(observer, found, now, asked, repairs)
-        return no("; ".join(rows))
+            diffs += _request(observer, meant, now, requests, repairs, may_relocate=may_relocate)
+            _free_lrms(observer, found, now, requests, repairs)
+        return no("; ".join(diffs))
 
     as_found = Condition(AS_FOUND, ask, progress=partial(_progress, ceph=Recovery()))
     with clock.shielded(), observer.deferring_journal_errors():
@@ -138,7 +138,7 @@ def heal_site(
             return wait_until(as_found, within, observer, every=PAUSE, share=TWENTIETH, seldom=SELDOM)
         except (NotMet, CantTell) as error:
             why = _why_dirty(observer, found, error)
-            failures = chain(repairs.failures(), others.repairs.failures())
+            failures = chain(repairs.failures(), unmanaged.repairs.failures())
             why += "".join(f"; {failure}" for failure in islice(failures, SHOWN))
             raise HealFailed(
                 f"the site is DIRTY: {why}. Repair it by hand, then type `pveha heal`. "
@@ -150,20 +150,24 @@ def _compare(observer: Observer, found: Snapshot, *, keeps_migrations: bool) -> 
     """Return how nodes and guests are meant to be, how they are, and the differences in words. Raises SiteError."""
     meant = HealTarget(as_before_faults(observer, found))
     now = outline(observer)
-    rows = differences(meant.site, now, observer.requested)
-    if rows and _is_whole(observer, now):
+    diffs = differences(meant.site, now, observer.requested)
+    # in a whole cluster, a difference may be other people's work, which must stay
+    if diffs and _is_whole(observer, now):
         if keeps_migrations:
             remember_migrations(observer, found, now)
         meant = as_people_left_it(observer, found, now)
-        rows = differences(meant.site, now, observer.requested)
-    if not rows:  # earlier, nodes may still be booting
+        diffs = differences(meant.site, now, observer.requested)
+    if not diffs:  # earlier, nodes may still be booting
         now = closer(observer, now)
-        rows = differences(meant.site, now, observer.requested)
-    return meant, now, rows
+        diffs = differences(meant.site, now, observer.requested)
+    return meant, now, diffs
 
 
 def _compare_settings(observer: Observer, found: Snapshot, search: _Search) -> list[str]:
-    """Return the settings and leftovers that differ, in words; if there are none, the storages that are lost."""
+    """Describe the settings and our leftovers on the nodes that differ; if none does, the lost storages.
+
+    Searching the nodes also removes those leftovers. While other settings differ, we search only once a minute.
+    """
     cluster = of_the_cluster(observer)
     meant = settings_as_left(observer, found, cluster)
     rows = changed(meant, {**ours_in(found.settings), **cluster}, observer.requested)
@@ -176,6 +180,7 @@ def _compare_settings(observer: Observer, found: Snapshot, search: _Search) -> l
 
 
 def _why_dirty(observer: Observer, found: Snapshot, error: NotMet | CantTell) -> str:
+    """Say how long we waited, what still differed, and what may be the cause."""
     waited = error.within if isinstance(error, CantTell) else carried_by(error)[0].fields["within"]
     why = f"it didn't return to its earlier state within {limit(waited)}. Last seen: {error.last_seen}"
     if apart := divided(observer):
@@ -205,12 +210,12 @@ def _restore(others: GuestsWithoutHa, now: Snapshot) -> list[str]:
 
 def _last_known(observer: Observer, found: Snapshot) -> str:
     """Return the HA services that weren't as found when HA last answered, to end a sentence with."""
-    rows = []
+    clauses = []
     for sid, was in as_before_faults(observer, found).services.items():
         last = observer.last(f"service/{sid}")
         if last not in (None, was):
-            rows.append(f"{sid} was {last} instead of {was}")
-    return f"; when HA last answered, {', '.join(rows)}" if rows else ""
+            clauses.append(f"{sid} was {last} instead of {was}")
+    return f"; when HA last answered, {', '.join(clauses)}" if clauses else ""
 
 
 def _reconfigured(observer: Observer, found: Snapshot) -> str:
@@ -226,7 +231,7 @@ def _reconfigured(observer: Observer, found: Snapshot) -> str:
 
 
 def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapshot, list[str]]:
-    """Return the present site as the one to compare with, and the differences that this accepts, in words.
+    """Return the present site as the new baseline, and the differences from ``found`` that this accepts, in words.
 
     The cluster must be quorate with all nodes, and no HA service may be moving. Leftovers of ours aren't accepted.
 
@@ -250,24 +255,24 @@ def _request(
     observer: Observer,
     meant: HealTarget,
     now: Snapshot,
-    asked: dict[str, _Asked],
+    last_requests: dict[str, _Asked],
     repairs: Repairs,
     *,
     may_relocate: bool,
 ) -> list[str]:
-    """Move or start HA guests that aren't as found, each at most once a minute. Return why some must wait.
+    """Ask HA to move or start the guests that aren't as found, each at most once a minute. Return why some must wait.
 
     Guests that didn't run are never started, but move home: HA takes stopped services off a lost node, too
     (pve-ha-manager, Manager.pm, next_state_stopped). Guests that other people changed stay as they are.
     """
     site, found = observer.site, meant.site
-    present = site.clock.now().mono
+    mono = site.clock.now().mono
     obstacles = _Obstacles(observer)
     reasons = set()
     for sid in _ours_under_ha(observer, meant, now):
-        if not _is_due(asked.get(sid), present):
+        if not _is_due(last_requests.get(sid), mono):
             continue
-        moves = asked[sid].moves_home if sid in asked else 0
+        moves_so_far = last_requests[sid].moves_home if sid in last_requests else 0
         was = Placement.of(found.guests[sid])
         guest = Placement.of(now.guests.get(sid, "absent"))
         service = Placement.of(now.services.get(sid, "")).state
@@ -278,17 +283,19 @@ def _request(
             if why := obstacles.against_move(sid, guest.node, was.node, runs=service == "started"):
                 reasons.add(why)
                 continue
-            move = site.cluster.relocate if may_relocate and moves == ALIVE else site.cluster.migrate
-            asked[sid] = _Asked(present, moves)
+            move = site.cluster.relocate if may_relocate and moves_so_far == ALIVE else site.cluster.migrate
+            last_requests[sid] = _Asked(mono, moves_so_far)
             repairs.ask(_moving(sid, guest.node, was.node))
             move(sid, was.node, site.clock.deadline(READ))
-            asked[sid] = _Asked(present, moves + 1)  # a lost request doesn't show that the VM can't migrate live
+            last_requests[sid] = _Asked(
+                mono, moves_so_far + 1
+            )  # a lost request doesn't show that the VM can't migrate live
         elif service == "error" and Placement.of(found.services[sid]).state == "started":
-            asked[sid] = _Asked(present, moves)  # disabled first, then started like any stopped service
+            last_requests[sid] = _Asked(mono, moves_so_far)  # disabled first, then started like any stopped service
             repairs.ask(_disabling(sid))
             request(observer, sid, "disabled")
         elif was.state == "running" and guest.state == "stopped" and service == "stopped":
-            asked[sid] = _Asked(present, moves)
+            last_requests[sid] = _Asked(mono, moves_so_far)
             repairs.ask(starting(sid, guest.node))
             site.cluster.start(sid, guest.node, site.clock.deadline(READ))
     return sorted(reasons)
@@ -412,19 +419,22 @@ class _Search:
         return self._last is None or self._clock.now().mono - self._last > AGAIN * SECOND
 
     def anew(self) -> dict[str, str]:
-        """Return our leftovers on the nodes, and remove the new ones. The next search shows whether they are gone."""
+        """Return our leftovers on the nodes, as settings, and remove those that weren't there when the run began.
+
+        A removal is recorded as a repair only once the next search confirms it.
+        """
         self._last = self._clock.now().mono
         ours, _ = on_the_nodes(self._observer, self._there)
         for node in self._observer.site.nodes:
-            before: set[str] = set()
-            present: set[str] = set()
+            old_items: set[str] = set()
+            items: set[str] = set()
             for setting, text in ours.items():
                 if is_ours_on(node.name, setting):
-                    before.update(self._before.get(setting, "").split(BETWEEN))
-                    present.update(text.split(BETWEEN))
-            if UNKNOWN not in present:
-                self._note_removals(node.name, present)
-            for item in leftovers.in_order(frozenset(present - before - {NOTHING, UNKNOWN})):
+                    old_items.update(self._before.get(setting, "").split(BETWEEN))
+                    items.update(text.split(BETWEEN))
+            if UNKNOWN not in items:
+                self._note_removals(node.name, items)
+            for item in leftovers.in_order(frozenset(items - old_items - {NOTHING, UNKNOWN})):
                 self._removed.setdefault(node.name, []).append(item)
                 with self._observer.tolerating(f"{item} may still be on {node.name}", SiteError):
                     leftovers.remove(node, item, self._clock.deadline(READ))

@@ -41,17 +41,18 @@ class Supervisor:
     """The run's handle of its supervisor."""
 
     def __init__(self, run_dir: Path, inventory: Path) -> None:
+        """Start the supervisor in a session of its own, with our socket as its standard input. Don't wait for it."""
         environment = {name: value for name, value in os.environ.items() if not _JENKINS.fullmatch(name)}
         environment["PYTHONPATH"] = os.pathsep.join(path for path in sys.path if path)
         # the supervisor runs in /, where a relative path would lead elsewhere
         environment["PVEHA_STATE"] = str(state_home(os.environ))
         self._log, self._ready = run_dir / LOG, False
         with private_file(self._log) as log, _sigterm_blocked():
-            self._channel, theirs = socket.socketpair()
+            self._channel, child_end = socket.socketpair()
             try:
                 self._process = subprocess.Popen(
                     [sys.executable, "-m", _MODULE, str(run_dir), str(inventory), str(os.getpid())],
-                    stdin=theirs.fileno(),
+                    stdin=child_end.fileno(),
                     stdout=log,
                     stderr=log,
                     start_new_session=True,
@@ -62,7 +63,7 @@ class Supervisor:
                 self._channel.close()
                 raise
             finally:
-                theirs.close()
+                child_end.close()
 
     def confirm(self) -> None:
         """Wait until the supervisor has said that it is ready. Raises PreflightRefused if it doesn't, or has ended."""

@@ -43,8 +43,9 @@ def interrupted_on_purpose(
     if any(task.type not in but and not task.error and task_type(task.type).does & how for task in tasks):
         return True
     now = site.clock.now().utc / SECOND
-    asking = [as_task(task, now) for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
-    return bool(read_power_offs(site, site.nodes[node], [sid], since, asking))
+    other_tasks = [as_task(task, now) for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
+    # a guest that has powered itself off leaves no task
+    return bool(read_power_offs(site, site.nodes[node], [sid], since, other_tasks))
 
 
 def placed_by_others(site: Site, move: Moved, row: GuestRow) -> bool:

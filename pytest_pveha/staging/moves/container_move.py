@@ -16,18 +16,21 @@ from pytest_pveha.terms.guest_id import GuestId
 
 
 def begin(site: Site, dead_men: DeadMen, row: GuestRow, target: str) -> None:
-    """Have the container shut down, migrated and started. If a step fails, it runs on its old node again."""
+    """Start a script on the container's node that shuts it down, migrates it, and starts it on the target.
+
+    If it doesn't run there afterwards, the script moves it back and starts it on its old node.
+    """
     number, name = GuestId.of(row.sid).number, _name(row.sid)
-    there = f"/nodes/{target}/lxc/{number}"
-    status = quote("pvesh", "get", f"{there}/status/current", "--output-format=json")
+    path_on_target = f"/nodes/{target}/lxc/{number}"
+    status = quote("pvesh", "get", f"{path_on_target}/status/current", "--output-format=json")
     lines = (
         all_of(
             quote("pct", "shutdown", number, f"--timeout={ha_timers.start_or_stop(row.memory):.0f}"),
             quote("pct", "migrate", number, target),
-            quote("pvesh", "create", f"{there}/status/start"),
+            quote("pvesh", "create", f"{path_on_target}/status/start"),
         ),
         all_of(piped(status, quote("grep", "-Eq", '"status": ?"running"')), quote("exit", "0")),
-        quote("pvesh", "create", f"{there}/migrate", f"--target={row.node}"),
+        quote("pvesh", "create", f"{path_on_target}/migrate", f"--target={row.node}"),
         one_of(piped(quote("pct", "status", number), quote("grep", "-q", "running")), quote("pct", "start", number)),
     )
     node, script, deadline = site.nodes[row.node], f"{dead_men.base_path(name)}.sh", site.clock.deadline(ACT)

@@ -32,16 +32,16 @@ def with_versions(observer: Observer, settings: Sequence[Held], home: str, other
     If a guest would come back to older software, no timer may restore them. Otherwise a timer may, as long as the nodes
     have their present versions.
     """
-    now = routes.read_patiently(observer, home, *others)
-    is_older = any(routes.objection(node, home, now, observer.found_software) for node in now)
-    versions = " ".join(f"{node}={packages[routes.MANAGER]}" for node, packages in now.items())
+    software = routes.read_patiently(observer, home, *others)
+    is_older = any(routes.objection(node, home, software, observer.found_software) for node in software)
+    versions = " ".join(f"{node}={packages[routes.MANAGER]}" for node, packages in software.items())
     return [replace(held, protects=is_older, versions=versions) if held.moves_guests else held for held in settings]
 
 
 def keep_ha_away(changes: OpenChanges, node: str, *, protects: bool) -> None:
-    """Decide whether the settings that keep HA from moving guests to the node stay, even if the runner is lost.
+    """Mark the settings that keep HA from moving guests to the node as protecting, so no timer restores them.
 
-    They also stay without ``protects``, unless the node's software is known to be as new as that of its guests' nodes.
+    Without ``protects``, remove that mark, but only if the node's software is as new as that of its guests' nodes.
     """
     held = [setting for setting in changes.of(Held) if setting.node == node and setting.moves_guests]
     if protects:

@@ -166,10 +166,10 @@ class GuardedMoves:
             heed_interrupt(self._site.clock)  # the checks above may have taken long
             self._announce(batch, leaving=leaving)
             is_first = planned_moves.is_first(batch[0], arrived)
-            going = [self._start_watch(move, FIRST_SETTLES if is_first else SETTLES) for move in batch]
+            batch_watches = [self._start_watch(move, FIRST_SETTLES if is_first else SETTLES) for move in batch]
             another_waits = at_once == 1 and bool(waiting)
-            self._travel(going, watches, trouble, settle_later=another_waits and not is_first)
-            watches += going
+            self._travel(batch_watches, watches, trouble, settle_later=another_waits and not is_first)
+            watches += batch_watches
         self._await_settling(watches, trouble)
         return trouble
 
@@ -195,7 +195,7 @@ class GuardedMoves:
             self._travel([], [watch for watch in watches if watch.responds], trouble)
 
     def confirm_starts(self) -> MoveTrouble:
-        """Wait until the guests that we had shut down and have started respond as before."""
+        """Wait until the guests that we shut down and started again respond as before. Return any trouble."""
         ours = [sid for sid in self.shut_down if sid not in self._observer.left_to_others]
         started = [sid for sid in ours if not self.changes.of(Stopped, sid)]
         watches = [self._start_watch(self.shut_down[sid], 0.0) for sid in started]
@@ -207,7 +207,7 @@ class GuardedMoves:
         return trouble
 
     def record_late(self, harm: LateHarm) -> None:
-        """Record what a guest has suffered since its move, and that it must run and respond again."""
+        """Record harm that showed after a guest's move, and open the change that must undo its crash or silence."""
         self._record(harm.finding)
         move = replace(harm.move, source=harm.node, target=harm.node)
         with self.changes.undoing():
@@ -226,10 +226,10 @@ class GuardedMoves:
         Seen(f"responds/{harm.move.sid}", "yes", "no", low, high, "move").write_to(self._observer.write)
 
     def _take_out_of_ha(self, held: Held, home: str) -> bool:
-        """Hold the test guest's setting, and wait until a move is over that HA may have begun, such as its failback.
+        """Take the test guest out of HA, wait until any move that HA had begun is over, and return whether it runs.
 
         HA drops the guest in the CRM's next round, but its node's LRM may carry out an earlier order one round later.
-        Return whether it runs then. It doesn't if HA was still recovering it.
+        The guest doesn't run if HA was still recovering it.
         """
         service = self._site.cluster.manager().services.get(held.sid)
         hold(self._site, held)
@@ -249,15 +249,17 @@ class GuardedMoves:
         return row is not None and self._site.cluster.guest_status(held.sid, row.node) == "running"
 
     def _two_way_targets(self, node: str, others: set[str]) -> list[str]:
-        """Return the nodes to which a guest may go, and from which it may return. A trial tries a one-way route."""
+        """Return those of ``others`` whose software lets a guest migrate there from the node, and back."""
         if not others:
             return []
-        now = routes.read_patiently(self._observer, node, *others)
-        found = self._observer.found_software
-        managers = {name: packages[routes.MANAGER] for name, packages in now.items()}
+        software = routes.read_patiently(self._observer, node, *others)
+        at_opening = self._observer.found_software
+        managers = {name: packages[routes.MANAGER] for name, packages in software.items()}
 
         def is_open(other: str) -> bool:
-            is_older = routes.objection(node, other, now, found) or routes.objection(other, node, now, found)
+            is_older = routes.objection(node, other, software, at_opening) or routes.objection(
+                other, node, software, at_opening
+            )
             return not is_older and not one_way(managers, node, other)
 
         return sorted(filter(is_open, others))
@@ -266,15 +268,15 @@ class GuardedMoves:
         """Return a running test guest that can migrate between both nodes, if possible one on shared storage."""
         rows = self._site.cluster.guests()
         harmed = {finding.subject for finding in self.harm}
-        able = []
+        candidates = []
         for change in self.changes.of(Created):
             guest = change.guest
             limited_to = guest.replicas or guest.only_on
             if guest.node != node or (limited_to and other not in limited_to):
                 continue
             if guest.sid in rows and guest.sid not in harmed and self._runs(rows[guest.sid]):
-                able.append(guest)
-        return min(able, key=lambda guest: len(guest.replicas)).sid if able else None
+                candidates.append(guest)
+        return min(candidates, key=lambda guest: len(guest.replicas)).sid if candidates else None
 
     def _runs(self, row: GuestRow) -> bool:
         """Return whether the guest runs. Its node is asked too, because the cluster's list lags behind pvestatd."""
@@ -366,20 +368,23 @@ class GuardedMoves:
                 trouble.unseen = watch.unseen or f"we can't tell whether {sid} works on {watch.node}"
 
     def _conclude(self, watch: MoveWatch) -> None:
-        """End the outage of a guest that works or that a colleague has taken over, and keep watching ours."""
+        """Close the open outages of a guest that works, or that somebody else has taken over.
+
+        A production guest that is well again stays watched for the rest of the run.
+        """
         move, changes = watch.move, self.changes
         silences = changes.of(Silent, move.sid)
-        ended = silences
+        ended_silences = silences
         if not watch.theirs:
-            ended = [silence for silence in silences if move.liveness.show_life(by_network=silence.by_network)]
-        changes.close(*changes.of(Stopped, move.sid), *ended)
-        is_well = watch.works and ended == silences
+            ended_silences = [silence for silence in silences if move.liveness.show_life(by_network=silence.by_network)]
+        changes.close(*changes.of(Stopped, move.sid), *ended_silences)
+        is_well = watch.works and ended_silences == silences
         is_recovering = move.source == move.target and any(harm.subject == move.sid for harm in self.harm)
         if is_well and not is_recovering and not changes.of(Created, move.sid):
             self.moved.add(watch, self._longest_boot(move.sid))
 
     def _watch(self, journey: _Journey) -> None:
-        """Look at each guest, and turn a harmed one round with its group."""
+        """Check each guest once. Record new harm, and send a harmed production guest back with its group."""
         mover, trouble = journey.mover, journey.trouble
         rows = self._site.cluster.guests()
         watches = journey.current_watches
@@ -400,7 +405,7 @@ class GuardedMoves:
                 journey.retreating[member.move.sid] = self._turn_round(member, rows, mover)
 
     def _turn_round(self, watch: MoveWatch, rows: Mapping[str, GuestRow], mover: Mover) -> MoveWatch:
-        """Send the guest back to where it worked, and return the watch of that move. It stays if that node is older."""
+        """Give the mover the goal of sending the guest back to its source, and return a watch for that move."""
         move = watch.move
         self.moved.forget(move.sid)
         mover.goals[move.sid] = Goal(move.source, "running", rescue=True)

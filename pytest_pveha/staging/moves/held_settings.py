@@ -89,7 +89,7 @@ class Held:
 
 
 def to_hold(site: Site, evacuation: Evacuation) -> tuple[Held, ...]:
-    """Return the settings that this evacuation must change. Only reads."""
+    """Return the settings to change while the node is empty: failback, HA state, onboot and rebalancing. Only reads."""
     node, rules = evacuation.node, site.cluster.ha_rules()
     settings = []
     for path, key, during in dict.fromkeys(_wanted(site, rules, evacuation)):
@@ -132,10 +132,10 @@ def ignored_by_ha(site: Site, sid: str, node: str) -> Held | None:
 
 
 def _wanted(site: Site, rules: Rules, evacuation: Evacuation) -> Iterator[tuple[str, str, str]]:
-    """Yield the path, key and value of each setting of a guest or group."""
-    ruled = rightful(rules, site.nodes.names).keys() & evacuation.moves.keys()
-    bundles = [bundle for bundle in together(rules) if bundle & ruled]
-    for sid in sorted(ruled.union(*bundles)):
+    """Yield (path, key, value) to switch failback off for the guests that leave, and HA and onboot for the others."""
+    with_preferred_node = rightful(rules, site.nodes.names).keys() & evacuation.moves.keys()
+    affinity_groups = [bundle for bundle in together(rules) if bundle & with_preferred_node]
+    for sid in sorted(with_preferred_node.union(*affinity_groups)):
         if group := rules.resources[sid].get("group"):
             yield _GROUP + group, "nofailback", "1"
         else:
@@ -153,7 +153,10 @@ def _members(rules: Rules, path: str) -> list[str]:
 
 
 def _present_forms(site: Site, setting: Held) -> list[Held]:
-    """Return the setting as it exists now: unchanged, as the heirs of a group that has become a rule, or not at all."""
+    """Return the settings that now stand for this one: usually itself, and none if its resource or group is gone.
+
+    If PVE 9 has turned its group into a rule, they are the ``failback`` settings of the group's members.
+    """
     if not setting.path.startswith((_RESOURCE, _GROUP)):
         return [setting]
     rules, name = site.cluster.ha_rules(), setting.path.rpartition("/")[2]

@@ -119,7 +119,7 @@ class LaterWatch:
         result, began = Round(), self._now
         waiting = [sid for sid, guest in self._guests.items() if excused or began - guest.last_good >= older_than]
 
-        def decided(_: Observer) -> Answer:
+        def all_decided(_: Observer) -> Answer:
             for sid, sight in self._look(waiting, emptied).items():
                 if self._is_decided(self._guests[sid], sight, self._now - began, result, excused=excused):
                     waiting.remove(sid)
@@ -128,7 +128,9 @@ class LaterWatch:
         if waiting:
             within = max(self._guests[sid].boot_limit for sid in waiting) + UNASKED
             try:
-                wait_until(Condition("the guests that we have moved respond", decided), within, self._observer, every=5)
+                wait_until(
+                    Condition("the guests that we have moved respond", all_decided), within, self._observer, every=5
+                )
             except (NotMet, CantTell) as error:
                 result.unseen += [f"we can't tell whether {sid} still works: {error.last_seen}" for sid in waiting]
         return result
@@ -146,7 +148,7 @@ class LaterWatch:
             return in_parallel(sids, lambda sid: self._sight(self._guests[sid], rows.get(sid), emptied))
 
     def _sight(self, guest: _Guest, row: GuestRow | None, emptied: str) -> _Sight:
-        """Return how the guest is, by its place, its process and its probes."""
+        """Return the guest's state, by its node, its process and its probes. If the probes fail, look for new ones."""
         if row is None:
             return _Sight(_State.GONE)
         if row.node != guest.node:
@@ -168,24 +170,24 @@ class LaterWatch:
         return sight
 
     def _by_process(self, guest: _Guest, row: GuestRow) -> _Sight:
-        """Return whether the process that we moved still runs. Raises SiteError."""
-        stay = self._now - guest.arrived
+        """Return the state of the process that we moved: well, paused or ended. Raises SiteError."""
+        seconds_there = self._now - guest.arrived
         state = self._site.cluster.guest_state(row.sid, row.node)
         guest.pid = guest.pid or state.pid
         if GuestId.of(row.sid).is_vm:
-            is_another = state.pid != guest.pid
+            is_new_process = state.pid != guest.pid
         else:
-            is_another = state.uptime < stay - SLACK and self._was_started_again(guest)
-        if state.status == "stopped" or is_another:
+            is_new_process = state.uptime < seconds_there - SLACK and self._was_started_again(guest)
+        if state.status == "stopped" or is_new_process:
             return _Sight(_State.ENDED, f"its process ended on {row.node}", runs_anew=state.status != "stopped")
         if state.status != "running":
             return _Sight(_State.PAUSED, f"it is {state.status}")
         return _Sight(_State.WELL)
 
     def _was_started_again(self, guest: _Guest) -> bool:
-        """Return whether a task has started the container since its arrival. A reboot from inside needs none.
+        """Return whether a task has started the container since its arrival. A reboot from inside leaves no task.
 
-        If so, its last response before that start is what counts.
+        If so, set ``last_good`` back to that start, because later responses came from the new process.
         """
         tasks = self._site.cluster.guest_tasks(guest.move.sid, guest.node, guest.arrived)
         starts = [task.began for task in tasks if task.type in STARTS and not task.error]
@@ -200,7 +202,11 @@ class LaterWatch:
         return _Sight(_State.SILENT, f"{missing} doesn't respond") if missing else _Sight(_State.WELL)
 
     def _is_decided(self, guest: _Guest, sight: _Sight, waited: float, result: Round, *, excused: bool) -> bool:
-        """Put what the sight shows into the result. Return False if the guest must be asked again."""
+        """Decide on one observation of a guest. Return False if it must be asked again.
+
+        Harm and guests that we can't see go into ``result``. We stop watching a guest that is harmed, gone, excused,
+        or stopped on purpose.
+        """
         sid = guest.move.sid
         if sight.state is not _State.UNKNOWN:
             guest.missed = guest.missed or self._now
@@ -246,6 +252,7 @@ class LaterWatch:
         return by_task(ChangeKind.INTERRUPTED, self._now - EXPLAINS)
 
     def _harm(self, guest: _Guest, sight: _Sight) -> LateHarm:
+        """Return the finding for a guest that has crashed or fallen silent after its move or start."""
         move = guest.move
         code = CRASHED if sight.state is _State.ENDED else SILENCED
         details = f"{sight.details}; we noticed that {length(self._now - guest.arrived)} later"

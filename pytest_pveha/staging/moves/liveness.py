@@ -55,7 +55,7 @@ class LivenessProbes:
 
 
 def learn(observer: Observer, sid: str, node: str, target: str = "") -> LivenessProbes:
-    """Ask the guest on that node in every way. Its agent counts only if nothing reaches it over the network."""
+    """Return the probes to which the guest responds now: the inventory's, else pings, else its agent, else none."""
     if ways := dict(_probes(observer, sid)) or dict(_pings(observer, sid, node, target)):
         return LivenessProbes(ways, by_network=True)
     agent = partial(_agent_responds, observer, sid, {})
@@ -74,17 +74,17 @@ def unseen(observer: Observer, evacuations: Iterable[Evacuation]) -> Iterator[st
     for evacuation in evacuations:
         for sid, target in evacuation.moves.items():
             routes[sid] = evacuation.node, target
-    blind, inside = [], []
+    without_probe, by_agent_only = [], []
     for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
         if not probes.ways:
-            blind.append(sid)
+            without_probe.append(sid)
         elif not probes.by_network:
-            inside.append(sid)
-    if blind:
-        yield f"we can't see into {', '.join(blind)}: no agent or address responds, so we would miss a freeze"
-    if inside:
-        yield f"we can't reach {', '.join(inside)} over the network, so we would miss a lost VLAN"
-    if (blind or inside) and not observer.site.simulated and shutil.which("ping") is None:
+            by_agent_only.append(sid)
+    if without_probe:
+        yield f"we can't see into {', '.join(without_probe)}: no agent or address responds, so we would miss a freeze"
+    if by_agent_only:
+        yield f"we can't reach {', '.join(by_agent_only)} over the network, so we would miss a lost VLAN"
+    if (without_probe or by_agent_only) and not observer.site.simulated and shutil.which("ping") is None:
         yield "this machine lacks ping, which might reach them; install the package iputils-ping"
 
 
@@ -118,7 +118,10 @@ def _probes(observer: Observer, sid: str) -> Iterator[tuple[str, LivenessProbe]]
 
 
 def _pings(observer: Observer, sid: str, node: str, target: str) -> Iterator[tuple[str, LivenessProbe]]:
-    """Yield the addresses that answer the runner or a third node. A guest's own node reaches it without a switch."""
+    """Yield a name and a probe for each of the guest's addresses that answers our ping, or a third node's.
+
+    The guest's own node and its target don't count, because they would reach it without a switch.
+    """
     site = observer.site
     third_nodes = site.nodes.named({*site.cluster.online_nodes()} - {node, target}).names
 
@@ -148,7 +151,7 @@ def _echoes(observer: Observer, sid: str, address: str, known: Collection[str], 
 
 
 def _addresses(observer: Observer, sid: str) -> list[str]:
-    """Return the addresses of the guest's own NICs, by its configuration and its own word. IPv6 is the last choice."""
+    """Return the addresses of the guest's NICs, as configured and as the guest reports them. IPv6 only without IPv4."""
     site, found = observer.site, set[str]()
 
     def read() -> bool:

@@ -65,9 +65,9 @@ def enter(changes: OpenChanges, node: str) -> None:
 
 
 def disarm(observer: Observer, node: str) -> None:
-    """Return when nothing holds the watchdog of a node in maintenance. Raises SiteError.
+    """Wait until no daemon holds the watchdog of a node in maintenance. Raises SiteError.
 
-    A CRM master keeps its watchdog even then. It hands over when its daemon restarts, as with each new package.
+    A CRM master keeps its watchdog even in maintenance, so we restart its CRM, which hands the role over.
     """
     site = observer.site
     hand_over = _every(

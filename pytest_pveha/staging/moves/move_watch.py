@@ -107,10 +107,10 @@ class MoveWatch:
         return self._pids.get(self.node, 0)
 
     def look(self, row: GuestRow | None, *, moving: bool, others_restart: bool = False) -> None:
-        """Ask the guest, if that is due.
+        """Check the guest's process and probes, if that is due, and update ``works``, ``harm`` and the other results.
 
         Args:
-            moving: its requests are still under way.
+            moving: its move or start is still under way.
             others_restart: we have taken down another guest, which may be its router or its database.
         """
         if row is None:
@@ -143,16 +143,16 @@ class MoveWatch:
             if row.node != self.move.target and not self._has_only_migrated(row):
                 return None
             self.node, self._there_since = row.node, self._clock.now().mono
-        if self._boots is not None:
+        if self._boots is not None:  # a guest that starts anew has a new process anyway
             return None
-        stay = (self._clock.now().mono - self._there_since) / SECOND
+        seconds_there = (self._clock.now().mono - self._there_since) / SECOND
         state = self._site.cluster.guest_state(row.sid, row.node)
         first_pid = self._pids.setdefault(row.node, state.pid)
-        is_too_young = state.uptime < stay * (1 - DRIFT) - SLACK
+        is_too_young = state.uptime < seconds_there * (1 - DRIFT) - SLACK
         if state.status != "stopped" and state.pid == first_pid and not is_too_young:
             return state
         if self._site.cluster.guests().get(row.sid, row).node == row.node:  # otherwise it has just migrated
-            self._suffers(CRASHED, f"its process ended on {row.node}", how=ChangeKind.DOWN | ChangeKind.ASKED_OFF)
+            self._note_harm(CRASHED, f"its process ended on {row.node}", how=ChangeKind.DOWN | ChangeKind.ASKED_OFF)
         return None
 
     def _has_only_migrated(self, row: GuestRow) -> bool:
@@ -166,8 +166,8 @@ class MoveWatch:
         online = self._site.cluster.online_nodes()
         tasks = self._tasks_during_watch(row.sid, {self.node, self.move.target}.intersection(online))
         if self.node not in online or any(task.type in STARTS and task.error for task in tasks):
-            self._suffers(CRASHED if self._boots is None else SILENCED, f"HA took it to {row.node}", left=True)
-        elif self._is_asked_for(ChangeKind.INTERRUPTED, left=True):
+            self._note_harm(CRASHED if self._boots is None else SILENCED, f"HA took it to {row.node}", left=True)
+        elif self._was_done_by_others(ChangeKind.INTERRUPTED, left=True):
             self.theirs = True
         elif any(task.type in MIGRATIONS and task.node == self.node and not task.error for task in tasks):
             return True
@@ -187,6 +187,10 @@ class MoveWatch:
     def _check_liveness(
         self, row: GuestRow, asked: Instant, state: GuestState | None, *, moving: bool, may_wait: bool
     ) -> None:
+        """Probe the guest, record the answer, and judge a silence that has lasted too long, unless ``may_wait``.
+
+        While the guest is still on its source, an answer only updates ``last_good``.
+        """
         trouble = self._trouble(state or self._site.cluster.guest_state(row.sid, row.node))
         if self.move.liveness.ways:
             self._observer.note(f"responds/{row.sid}", "no" if trouble else "yes", asked, self._clock.now(), "move")
@@ -207,20 +211,23 @@ class MoveWatch:
         if row.lock in _SAVING:
             if not may_be_silent:
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {trouble} during its {row.lock}"
-        elif self._is_asked_for(_LASTING):
+        elif self._was_done_by_others(_LASTING):
             self.theirs = True
-        elif not (may_be_silent and (self._has_worked or self._is_asked_for(ChangeKind.SILENT))):
+        elif not (may_be_silent and (self._has_worked or self._was_done_by_others(ChangeKind.SILENT))):
             self._judge_unexplained(row, trouble, may_be_silent=may_be_silent)
 
     def _judge_unexplained(self, row: GuestRow, trouble: str, *, may_be_silent: bool) -> None:
-        """Note the harm, unless the guest may still boot. One that has no other node to go back to may just wait."""
+        """Record an unexplained silence as harm, unless the guest may still be booting and has time left.
+
+        If that time is over and it may still be booting, the finding is only "can't tell".
+        """
         has_stayed = self.move.source == self.move.target
         if may_be_silent and has_stayed and self._boots is not None:
             return
         may_still_boot = self._may_still_boot(row)
         if may_be_silent and may_still_boot:
             return
-        self._suffers(NOT_BACK if has_stayed else SILENCED, trouble, how=_LASTING)
+        self._note_harm(NOT_BACK if has_stayed else SILENCED, trouble, how=_LASTING)
         if may_still_boot and self.harm is not None:
             headline = f"we can't tell whether {row.sid} still boots on {row.node} after {length(self._reboots)}"
             self.harm = replace(self.harm, level="unknown", verdict="inconclusive", headline=headline)
@@ -254,7 +261,7 @@ class MoveWatch:
         if self.works or moving or not self._settled.expired():
             return
         if self._page_faults and not self._has_worked and 0 < self._count_page_faults() < self._page_faults:
-            self._suffers(CRASHED, "its system has booted anew")
+            self._note_harm(CRASHED, "its system has booted anew")
         else:
             self.works = self._has_worked = True
 
@@ -272,18 +279,18 @@ class MoveWatch:
                 return counts.page_faults or 0
         return 0
 
-    def _is_asked_for(self, how: ChangeKind, *, left: bool = False) -> bool:
+    def _was_done_by_others(self, how: ChangeKind, *, left: bool = False) -> bool:
         """Return whether somebody else's task has done that to the guest. ``left`` says that it has left its node."""
         # after our own arrival only others migrate it; HA also does if it can't start the guest
         ours = () if left and self.works else MIGRATIONS
         return interrupted_on_purpose(self._site, self.move.sid, self.node, self._began, but=ours, how=how)
 
-    def _suffers(
+    def _note_harm(
         self, code: Code, details: str, *, left: bool = False, how: ChangeKind = ChangeKind.INTERRUPTED
     ) -> None:
         """Note the harm, unless somebody has asked for it with a task that does one of these things."""
         move = self.move
-        if self._is_asked_for(how, left=left):
+        if self._was_done_by_others(how, left=left):
             self.theirs = True
         else:
             self.works = False

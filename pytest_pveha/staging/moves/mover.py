@@ -95,7 +95,7 @@ class Mover:
         watch: Callable[[], list[str]] = list,
         is_worth_waiting: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Go on until each guest has arrived or failed, or nothing has progressed for ``within`` seconds.
+        """Drive each guest towards its goal. Give up after ``within`` seconds without progress; ``failed`` says why.
 
         Args:
             watch: is called before each step, may change the goals, and returns what else to wait for.
@@ -173,6 +173,7 @@ class Mover:
         return self._cluster.guest_status(row.sid, row.node) != "stopped"
 
     def _with_ha(self, row: GuestRow, goal: Goal, service: HaService, manager: Manager) -> str:
+        """Take the next step for a guest under HA. Return what it waits for; empty if it has arrived or failed."""
         if service.state == "error" and goal.state == "running":
             return self._request(row, "leaves HA's state error", goal)
         if service.state not in ("started", "stopped") or service.node != row.node:
@@ -190,6 +191,7 @@ class Mover:
         return self._request(row, "starts", goal) if disabled_by_us else ""
 
     def _without_ha(self, row: GuestRow, goal: Goal) -> str:
+        """Take the next step for a guest without HA. Return what it waits for; empty if it has arrived or failed."""
         is_container = GuestId.of(row.sid).is_container
         if is_container and container_move.is_under_way(self._observer.site, self._dead_men, row.sid):
             return "restarts"
@@ -207,13 +209,16 @@ class Mover:
         return ""
 
     def _request(self, row: GuestRow, step: str, goal: Goal) -> str:
-        """Ask for the step if that is due and allowed. Return what the guest waits for; empty if we give it up."""
-        asked = _Request(row.sid, step, goal)
+        """Request the step, unless it was requested recently, its tries are used up, or the nodes' versions forbid it.
+
+        Returns what the guest waits for; empty if we give it up. A container gets only one try at a move.
+        """
+        key = _Request(row.sid, step, goal)
         costs_a_restart = GuestId.of(row.sid).is_container and step in ("restarts", "is moved by HA")
-        has_no_try_left = self._tries[asked] == (1 if costs_a_restart else progress.TRIES)
-        if self._has_new_failure(row, step) and asked in self._due:
-            self._due[asked] = self._clock.deadline(0 if has_no_try_left else AFTER_FAILURE)
-        if asked in self._due and not self._due[asked].expired():
+        has_no_try_left = self._tries[key] == (1 if costs_a_restart else progress.TRIES)
+        if self._has_new_failure(row, step) and key in self._due:
+            self._due[key] = self._clock.deadline(0 if has_no_try_left else AFTER_FAILURE)
+        if key in self._due and not self._due[key].expired():
             return step
         if has_no_try_left:
             self._give_up(row, step)
@@ -223,8 +228,8 @@ class Mover:
             return self._fall_back(row, goal)
         heed_interrupt(self._clock)  # arming the nodes and reading their versions may have taken long
         self.unanswered.discard(row.sid)
-        self._tries[asked] += 1
-        self._due[asked] = self._clock.deadline(AGAIN)
+        self._tries[key] += 1
+        self._due[key] = self._clock.deadline(AGAIN)
         try:
             self._send(row, step, goal.node)
         except SiteError as error:
@@ -263,6 +268,7 @@ class Mover:
         return routes.against(self._observer, row.node, goal.node)
 
     def _send(self, row: GuestRow, step: str, target: str) -> None:
+        """Send the request for that step to the site, without waiting for its effect."""
         sid, cluster, deadline = row.sid, self._cluster, self._clock.deadline(READ)
         match step:
             case "is moved by HA":

@@ -112,22 +112,22 @@ def _with_groups(chosen: Collection[PlannedMove], among: Sequence[PlannedMove]) 
 
 
 def _on_different_networks(ready: Sequence[PlannedMove], arrived: Collection[PlannedMove]) -> list[PlannedMove]:
-    """Leave out the guests that can wait until another one has shown that their network works on the target."""
+    """Return the guests that may move together: only one may try each network that is unproven on its target."""
 
     def needs(move: PlannedMove) -> set[tuple[str, str]]:
         return {(move.target, network) for network in move.networks}
 
-    shown: set[tuple[str, str]] = set()
+    proven: set[tuple[str, str]] = set()
     for move in arrived:
         if move.liveness.by_network:
-            shown |= needs(move)
-    tried: set[tuple[str, str]] = set()
+            proven |= needs(move)
+    being_tried: set[tuple[str, str]] = set()
     batch = []
     for move in sorted(ready, key=lambda move: not move.liveness.by_network):
-        if needs(move).isdisjoint(tried):
+        if needs(move).isdisjoint(being_tried):
             batch.append(move)
             if move.liveness.by_network:
-                tried |= needs(move) - shown
+                being_tried |= needs(move) - proven
     return batch
 
 
@@ -184,9 +184,11 @@ def at_once(site: Site, nodes: Collection[str], tolerate: Tolerate = unrecorded)
         addresses = site.cluster.addresses()
         for node in site.nodes.named(nodes):
             wired = wiring(node)
-            sending = wired.link_in(network) if network else wired.addresses.get(addresses.get(node.name, ""), "")
-            ring_links = [wired.addresses.get(address, sending) for address in rings.get(node.name, ())]
-            if all(_share_a_nic(wired, link, sending) for link in ring_links):
+            migration_link = (
+                wired.link_in(network) if network else wired.addresses.get(addresses.get(node.name, ""), "")
+            )
+            ring_links = [wired.addresses.get(address, migration_link) for address in rings.get(node.name, ())]
+            if all(_share_a_nic(wired, link, migration_link) for link in ring_links):
                 return 1
         return site.cluster.max_workers()
     except SiteError as error:

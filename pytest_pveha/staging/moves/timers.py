@@ -41,7 +41,7 @@ class Timers:
         self._paused = True
 
     def cover(self, changes: Sequence[Change]) -> list[str]:
-        """Let the nodes undo these changes, and no others. Return why a node won't do as it should."""
+        """Arm, replace or remove the nodes' timers, so that they would undo just these changes. Return problems."""
         wanted, troubles = self._scripts_for(changes), []
         if wanted == self._scripts:
             return []
@@ -81,6 +81,7 @@ class Timers:
             task.join()
 
     def _renew(self) -> None:
+        """Restart each node's timer every ``RENEWAL`` seconds until ``close``, so that none fires while we live."""
         clock = self._site.clock
         while True:
             for node in self._site.nodes.named(self._scripts):
@@ -100,11 +101,11 @@ class Timers:
 
     def _waiting(self) -> Script:
         """Return the lines that put the script off while the node has no quorum, or a fault is still to be undone."""
-        later = quote("systemctl", "restart", self._timer), quote("exit", "0")
+        postpone = quote("systemctl", "restart", self._timer), quote("exit", "0")
         quorate = piped(quote("corosync-quorumtool", "-s"), quote("grep", "-Ec", "Quorate: +Yes"))
         units = quote("systemctl", "list-units", "--all", "--no-legend", "--plain", self._dead_men.tag("*"))
         faults = piped(units, quote("grep", "-Fv", self._dead_men.tag(LASTING)), quote("grep", "-q", " waiting "))
-        return all_of(piped(quorate, quote("grep", "-q", "0")), *later), all_of(faults, *later)
+        return all_of(piped(quorate, quote("grep", "-q", "0")), *postpone), all_of(faults, *postpone)
 
     def _scripts_for(self, changes: Sequence[Change]) -> dict[str, Script]:
         scripts = {node: tuple(self._lines(node, changes)) for node in self._site.nodes.names}

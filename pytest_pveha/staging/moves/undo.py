@@ -51,11 +51,13 @@ def restore_production(
     barred: str = "",
     ask_moved: Callable[[], object] = lambda: None,
 ) -> None:
-    """Start the guests that are down, move all home, and restore the settings.
+    """Start the guests that are down, move all home, and restore the settings. What fails stays an open change.
+
+    Stopped guests are started again after each step that may have found more of them, or brought their node back.
 
     Args:
         within: seconds to wait for a node that is offline.
-        accept: leave the guests where they are.
+        accept: leave the guests where they are, and close their changes as accepted.
         barred: why no guest may move, such as a fault that isn't healed.
         ask_moved: records what the guests have suffered while they were away.
     """
@@ -67,12 +69,12 @@ def restore_production(
             start_stopped(changes)
         with _trying(changes, []):
             ask_moved()
-        unclear = _leave_to_others(changes)
+        maybe_moved_by_others = _leave_to_others(changes)
         start_stopped(changes)
         danger = barred or "we can't tell whether the guests that we have started respond"
         with _trying(changes, []):
             danger = guarded_moves.confirm_starts().danger or barred
-        older = _hold_for_older_homes(changes)
+        barred_by_version = _hold_for_older_homes(changes)
         _end_maintenance(changes, accept=accept)
         left_away = changes.of(Moved) if accept else []
         if accept:
@@ -80,7 +82,7 @@ def restore_production(
             _accept(changes, [*changes.of(Moved), *changes.of(Silent), *changes.of(Unproven), *protecting])
         for home in sorted({move.home for move in changes.of(Moved)}):
             with _trying(changes, changes.of(Moved)), _protecting_after_error(changes, home):
-                _move_home(guarded_moves, home, danger, unclear | older)
+                _move_home(guarded_moves, home, danger, maybe_moved_by_others | barred_by_version)
         start_stopped(changes)
         _give_room_back(guarded_moves, {move.target for move in (*left_away, *changes.of(Moved))})
         if accept:
@@ -121,15 +123,15 @@ def _start_in_order(changes: OpenChanges, stopped: Sequence[Stopped]) -> None:
 
 
 def _give_room_back(guarded_moves: GuardedMoves, crowded: Collection[str]) -> None:
-    """Start the guests that have made room. On the ``crowded`` nodes, where guests of ours remain, they must fit."""
+    """Start the guests that we shut down to make room. On ``crowded`` nodes, start only those that fit again."""
     changes = guarded_moves.changes
     waiting = [guest for guest in changes.of(Stopped) if guest.makes_room]
     if not waiting:
         return
     _start_in_order(changes, [guest for guest in waiting if guest.node not in crowded])
-    if tight := [guest for guest in waiting if guest.node in crowded]:
-        with _trying(changes, tight):
-            _start_in_order(changes, _with_room(changes, tight))
+    if on_crowded_nodes := [guest for guest in waiting if guest.node in crowded]:
+        with _trying(changes, on_crowded_nodes):
+            _start_in_order(changes, _with_room(changes, on_crowded_nodes))
     with _trying(changes, []):
         guarded_moves.confirm_starts()
 
@@ -175,7 +177,7 @@ def require_undone(changes: OpenChanges, *, but_test_guests: bool = False) -> No
 
 @contextmanager
 def _trying(changes: OpenChanges, these: Sequence[Change]) -> Iterator[None]:
-    """Keep an error from the other undos, and note it on those of these changes that are still open."""
+    """Let no error of the block stop the other undos. Record it as the reason for those of ``these`` still open."""
     try:
         yield
     except Exception as error:  # the other undos are as urgent, whatever went wrong
@@ -250,7 +252,7 @@ def _on_live_nodes(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stop
 
 
 def _still_ours(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped]:
-    """Close the stops of the guests that colleagues have retired since, and return the others."""
+    """Return the guests that we should start. Close the changes of those that somebody else has stopped or moved."""
     observer, ours = changes.observer, list(guests)
     for guest in guests:
         with observer.tolerating(f"we start {guest.sid} without having read its tasks", SiteError):
@@ -338,7 +340,10 @@ def _hold_for_older_homes(changes: OpenChanges) -> dict[str, str]:
 
 
 def _move_home(guarded_moves: GuardedMoves, home: str, danger: str, staying: Mapping[str, str]) -> None:
-    """Move the node's guests back, unless there is a ``danger``. ``staying`` has why single guests must not move."""
+    """Move the node's guests back, and record why any stays away. Failback stays off if it could then harm them.
+
+    ``danger`` is a reason to move none. ``staying`` has the reasons for single guests.
+    """
     changes = guarded_moves.changes
     if Unproven(home) in changes:
         danger = str(Unproven(home))
@@ -389,14 +394,14 @@ def _still_away(changes: OpenChanges, home: str) -> list[Moved]:
     mover = Mover(observer, changes.dead_men, dict.fromkeys(_under_way(observer.site, moves), Goal()))
     mover.reach("no guest of ours is on its way")
     rows = cluster.guests()
-    away, over = [], []
+    away, finished = [], []
     for move in moves:
         is_elsewhere = move.sid in rows and rows[move.sid].node != home
         if is_elsewhere or move.sid in mover.failed:
             away.append(move)
         else:
-            over.append(move)
-    changes.close(*over)
+            finished.append(move)
+    changes.close(*finished)
     return away
 
 
@@ -449,7 +454,7 @@ def _try_routes_home(guarded_moves: GuardedMoves, home: str, nodes: Sequence[str
 
 
 def _recheck_silent(changes: OpenChanges) -> None:
-    """Close the silence of each guest that responds again, is gone, or was stopped by a colleague."""
+    """Close the change ``Silent`` of each guest that responds again, is gone, or was stopped by somebody else."""
     observer, site = changes.observer, changes.observer.site
     for guest in changes.of(Silent):
         with _trying(changes, [guest]):

@@ -180,7 +180,10 @@ def _with_volumes(site: Site, guest: OwnGuest) -> OwnGuest:
 
 
 def building(site: Site, batch: Batch) -> list[Command]:
-    """Send our programs to the node, and return the commands that make the guest. A VM gets its mark before a disk."""
+    """Send our programs to the node, and return the commands that build the guest's disk and create the guest.
+
+    A VM gets our mark before its disk, so that the removal can prove that the disk is ours.
+    """
     disk_image.send_programs(site.nodes[batch.node], batch.folder, site.clock.deadline(ASKING))
     guest, image = batch.guest, f"{batch.folder}/disk.raw"
     settings = flags({**guest.settings, "description": guest.mark(batch.run_id)})
@@ -200,7 +203,10 @@ def building(site: Site, batch: Batch) -> list[Command]:
 
 
 def _cloning(batch: Batch, template: Template) -> list[Command]:
-    """Return the commands that make a clone. It migrates, since only shared storage can be cloned to another node."""
+    """Return the commands that clone the template on its node, drop unwanted settings, and migrate the clone home.
+
+    Only shared storage could be cloned to another node directly.
+    """
     guest = batch.guest
     options = {"full": "1", "storage": guest.storage, "description": guest.mark(batch.run_id)}
     commands: list[Command] = [(guest.tool, "clone", template.number, guest.number, *flags(options))]
@@ -222,7 +228,10 @@ def _in_backups(site: Site, guest: OwnGuest, node: str, *, included: bool) -> li
 
 
 def replicate(observer: Observer, batches: Sequence[Batch]) -> None:
-    """Add the jobs and run them. While the site's own jobs hold a node's lock that fails, and its scheduler does it."""
+    """Add the guests' replication jobs, run them, and wait until each replica exists.
+
+    Our own run of a job may fail while the site's jobs hold the node's lock. The scheduler then runs it.
+    """
     goal = "the test guests are replicated"
     adding: dict[Batch, list[Command]] = {}
     for batch in batches:
@@ -235,11 +244,11 @@ def replicate(observer: Observer, batches: Sequence[Batch]) -> None:
 
     def replicated(_: Observer) -> Answer:
         for guest in guests:
-            told = observer.site.replication.on(guest.node)
+            job_states = observer.site.replication.on(guest.node)
             for job, target in guest.jobs.items():
-                if job in told and told[job].fail_count:
-                    return never(f"the replication of {guest.sid} to {target} failed: {told[job].error}")
-                if job not in told or not told[job].last_sync:
+                if job in job_states and job_states[job].fail_count:
+                    return never(f"the replication of {guest.sid} to {target} failed: {job_states[job].error}")
+                if job not in job_states or not job_states[job].last_sync:
                     return no(f"{guest.sid} has no replica on {target}")
         return yes(goal)
 
@@ -253,21 +262,21 @@ def _starting(batch: Batch, *, by_rule: bool, fails_back: bool, by_ha: bool) -> 
     """
     guest, comment = batch.guest, {"comment": batch.guest.mark(batch.run_id)}
 
-    def adding(what: str, **options: str) -> Command:
+    def create(what: str, **options: str) -> Command:
         return "pvesh", "create", f"/cluster/ha/{what}", *flags(options | comment)
 
-    ranked = {node: node for node in guest.only_on}
+    node_entries = {node: node for node in guest.only_on}
     if fails_back:
-        ranked[guest.node] = f"{guest.node}:1"
-    nodes = ",".join(ranked.values())
+        node_entries[guest.node] = f"{guest.node}:1"
+    nodes = ",".join(node_entries.values())
     strict = "1" if guest.only_on else "0"
-    resource = adding("resources", sid=guest.sid, state="stopped" if by_ha else "started")
+    resource = create("resources", sid=guest.sid, state="stopped" if by_ha else "started")
     commands = [resource]
     if nodes and by_rule:
-        rule = adding("rules", rule=guest.name, type="node-affinity", resources=guest.sid, nodes=nodes, strict=strict)
+        rule = create("rules", rule=guest.name, type="node-affinity", resources=guest.sid, nodes=nodes, strict=strict)
         commands = [resource, rule]
     elif nodes:
-        group = adding("groups", group=guest.name, nodes=nodes, restricted=strict)
+        group = create("groups", group=guest.name, nodes=nodes, restricted=strict)
         commands = [group, (*resource, f"--group={guest.name}")]
     if by_ha:
         return [*commands, ("pvesh", "set", f"/cluster/ha/resources/{guest.sid}", "--state=started")]
@@ -275,6 +284,8 @@ def _starting(batch: Batch, *, by_rule: bool, fails_back: bool, by_ha: bool) -> 
 
 
 def _ready(guest: OwnGuest, *, by_ha: bool) -> Condition:
+    """Return the condition that HA has started the guest, its LRM guards it, it responds, and it is listed."""
+
     def ask(observer: Observer) -> Answer:
         site = observer.site
         manager = site.cluster.manager()

@@ -92,27 +92,28 @@ def lay_out(site: Site, nodes: Iterable[str], *, updating: bool = False) -> tupl
 
 
 def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bool) -> tuple[OwnGuest, ...]:
+    """Choose each home's storages, and plan a guest with a free VMID on each. Raise PreflightRefused if none fit."""
     template = read_template(site, block.template, addressed=bool(block.addresses)) if block.template else None
     states = storage_states(site)
     versions, disks = site.versions(), _disks(site)
     peers = {home: _peers(home, states, versions, template, updating=updating) for home in homes}
     usable = {home: _usable(site, peers[home], template) for home in homes}
-    spots = []
+    placements = []
     for node in homes:
-        spots += [(node, storage) for storage in _one_of_each_kind(site, node, usable[node], disks)]
-    if not spots:
+        placements += [(node, storage) for storage in _one_of_each_kind(site, node, usable[node], disks)]
+    if not placements:
         where = ", ".join(homes)
         if any(peer_states != states for peer_states in peers.values()):
             where += " and on another node of that release, so finish the update first"
         raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {where}")
     members = site.cluster.membership().online.keys()
     guests = []
-    numbers = numbers_for(site, [storage.name for _, storage in spots])
-    for number, (node, storage) in zip(numbers, spots, strict=True):
-        having = usable[node][storage]
-        if template and template.node not in having:
+    numbers = numbers_for(site, [storage.name for _, storage in placements])
+    for number, (node, storage) in zip(numbers, placements, strict=True):
+        storage_nodes = usable[node][storage]
+        if template and template.node not in storage_nodes:
             raise refusal(BAD_TEMPLATE, f"template {template.sid} is on {template.node}, which lacks {storage.name}")
-        guest = _plain_guest(number, node, storage, having, members)
+        guest = _plain_guest(number, node, storage, storage_nodes, members)
         guests.append(template.clone(guest) if template else _attached_alike(guest, disks))
     facts = MoveFacts(site)
     guests = [_portable(guest, facts, guest.only_on or site.nodes.names) for guest in guests]
@@ -149,14 +150,15 @@ def _usable(site: Site, states: States, template: Template | None) -> dict[Defin
     content = "rootdir" if template and GuestId.of(template.sid).is_container else "images"
     usable = {}
     for name, storage in site.storages.defined().items():
-        having = tuple(node for node, state in states.items() if name in state and state[name].active)
+        active_on = tuple(node for node, state in states.items() if name in state and state[name].active)
         fails_over = storage.shared or (storage.replicable and site.replica_age is not None)
-        if fails_over and storage.allocates and content in storage.content and len(having) > 1:
-            usable[storage] = having
+        if fails_over and storage.allocates and content in storage.content and len(active_on) > 1:
+            usable[storage] = active_on
     return usable
 
 
 def _disks(site: Site) -> list[_Disk]:
+    """Return the disks of all the site's guests, without templates and CD images."""
     rows = {sid: row for sid, row in site.cluster.guests().items() if not row.template}
     managed = site.cluster.wanted()
     disks = []
@@ -177,7 +179,7 @@ def _attachment(config: Mapping[str, str], key: str) -> _Attachment | None:
 def _one_of_each_kind(
     site: Site, node: str, usable: Mapping[Defined, tuple[str, ...]], disks: Sequence[_Disk]
 ) -> list[Defined]:
-    """Return the node's most used storage of each type, and each one whose server the inventory has tested.
+    """Return the node's most used storage of each type, and each whose server the inventory names for tests.
 
     A shared storage that no guest uses may be switched off at any time, so it counts only if there is no other.
     """
@@ -197,7 +199,7 @@ def _one_of_each_kind(
 
 
 def numbers_for(site: Site, storages: Sequence[str], least: int = 0) -> list[int]:
-    """Return a free number for a guest on each of these storages, or for the first ``least`` of them or more.
+    """Return a free VMID for a guest on each of these storages. With ``least``, that many suffice.
 
     Raises PreflightRefused if there are too few.
     """
@@ -227,14 +229,14 @@ def _portable(guest: OwnGuest, facts: MoveFacts, nodes: Collection[str]) -> OwnG
     """Give a VM a machine type and a CPU type that all these nodes have. HA may boot it on any, and it must return."""
     if not guest.is_vm:
         return guest
-    given, settings = hardware(guest.inherited), {}
+    template_hardware, settings = hardware(guest.inherited), {}
     machines = set(filter(None, in_parallel(nodes, facts.machines).values()))
     if machines:
         common = frozenset.intersection(*machines)
         newest = machine_types.newest(common, q35="q35" in guest.inherited.get("machine", ""))
-        if newest and given.machine not in common:
+        if newest and template_hardware.machine not in common:
             settings["machine"] = newest
-    processors = {facts.features(node) & given.inherited for node in nodes if given.inherited}
+    processors = {facts.features(node) & template_hardware.inherited for node in nodes if template_hardware.inherited}
     if len(processors) > 1:
         common = frozenset.intersection(*processors)
         settings["cpu"] = next((level for level in reversed(LEVELS) if LEVELS[level] <= common), "kvm64")
@@ -242,6 +244,7 @@ def _portable(guest: OwnGuest, facts: MoveFacts, nodes: Collection[str]) -> OwnG
 
 
 def require_memory(site: Site, guests: Sequence[OwnGuest]) -> None:
+    """Raise PreflightRefused unless each node has the memory for its test guests, with a reserve."""
     memory = site.memory()
     for node in dict.fromkeys(guest.node for guest in guests):
         if node not in memory:
@@ -295,7 +298,7 @@ def _connected(site: Site, block: OwnGuests, guests: Sequence[OwnGuest]) -> tupl
 
 
 def with_writer_elsewhere(site: Site, guests: tuple[OwnGuest, ...], allowed: Iterable[str]) -> tuple[OwnGuest, ...]:
-    """Return the layout with one more guest on Ceph if it has them on only one node; unchanged if none fits.
+    """If all test guests on Ceph are on one node, return the layout with one more on another node, if one fits.
 
     That guest shows how writes to Ceph fare elsewhere, if faults may hit only one node.
 

@@ -155,11 +155,12 @@ class OwnGuest:
 
     @property
     def _network(self) -> dict[str, str]:
+        """The settings of its NIC and address; none without a bridge. Our own disk has its address built in."""
         if not self.bridge:
             return {}
         link = f"bridge={self.bridge}" + (f",tag={self.vlan}" if self.vlan else "")
-        six = "6" if ":" in self.address else ""
-        ip = [f"{key}{six}={value}" for key, value in (("ip", self.address), ("gw", self.gateway)) if value]
+        suffix = "6" if ":" in self.address else ""
+        ip = [f"{key}{suffix}={value}" for key, value in (("ip", self.address), ("gw", self.gateway)) if value]
         if not self.is_vm:
             return {"net0": ",".join(["name=eth0", link, *ip])}
         return {"net0": f"virtio,{link}", **({"ipconfig0": ",".join(ip)} if self.template and ip else {})}

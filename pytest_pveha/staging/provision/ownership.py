@@ -60,10 +60,11 @@ def has_mark(site: Site, backup: StoredVolume, mark: str) -> bool:
 
 
 def free_numbers(site: Site, numbers: Collection[int], storages: Collection[str]) -> Iterator[int]:
-    """Yield those of the numbers that own nothing. Only these storages must respond: we delete disks on no other.
+    """Yield those of the VMIDs that no guest has, and that own no volume on any storage.
 
-    They are always listed anew. The other storages are listed only for a number that isn't ``TRUSTED`` to be free.
-    Backups count, because a job that backs up our guest would prune them. Those of earlier test guests don't.
+    ``storages`` must respond, because we later delete disks there, and they are always listed anew. The others are
+    skipped for a VMID that was found free within ``TRUSTED`` seconds. Backups count as volumes, because a job that
+    backs up our guest would prune them. Backups of earlier test guests don't.
     """
     on_ours, unread = volumes_on(site, lambda storage: storage.name in storages)
     for storage in sorted(unread):

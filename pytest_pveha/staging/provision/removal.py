@@ -102,6 +102,7 @@ class _Look:
 
 class _Removal:
     def __init__(self, site: Site, guests: Sequence[OwnGuest], run_id: str) -> None:
+        """Prepare the removal of that run's guests. ``advance`` does the work, one round at a time."""
         self._site, self._guests, self._run_id = site, guests, run_id
         self._unasked = list(site.nodes.names)
         self._states: dict[Batch, BatchState] = {}
@@ -157,7 +158,10 @@ class _Removal:
         return left
 
     def _follow_batches(self) -> Iterator[str]:
-        """Cancel what was begun before, and update the batches' states. Yield the errors of nodes that don't say."""
+        """Update the states of the batches on the nodes, and yield the error of each node that doesn't respond.
+
+        At the first contact with a node, cancel the batches that were started there before the removal.
+        """
         for node in self._site.nodes:
             batches = [Batch(guest, node.name, self._run_id) for guest in self._guests]
             try:
@@ -174,6 +178,7 @@ class _Removal:
         return [batch for batch, state in self._states.items() if state.running]
 
     def _advance(self, guest: OwnGuest, look: _Look) -> Answer:
+        """Start the guest's next removal step, unless one still runs. Answer yes once it is gone, or not ours."""
         for batch in self._running:
             if batch.guest == guest:
                 self._awaited |= {task.upid: task for task in look.tasks if task.id == guest.number}
@@ -195,7 +200,10 @@ class _Removal:
         return no(f"{guest.sid} is being removed")
 
     def _next(self, guest: OwnGuest, look: _Look) -> _Step | Answer:
-        """Return the guest's next step; else whether it is gone, or what it waits for."""
+        """Return the next step in the guest's removal, or an answer: yes if it is gone or not ours, no if it must wait.
+
+        The order is: delete its HA entries, wait for its tasks, delete its replication jobs, and destroy it.
+        """
         row = next((row for sid, row in look.rows.items() if GuestId.of(sid).number == guest.number), None)
         if row is None:
             if not self._site.copies.free(int(guest.number)):
@@ -223,24 +231,27 @@ class _Removal:
         return abs(manager.silence) > FRESH and len(self._crm_rounds) == 1
 
     def _is_our_stub(self, guest: OwnGuest, settings: Mapping[str, str]) -> bool:
-        """Whether the configuration is empty, and one of our commands that leave such a one was killed.
+        """Whether this is an empty configuration that our own interrupted create, clone or destroy has left.
 
         A restore that fails leaves one too, with 128 MiB of memory (qemu-server 9.2.6, restore_vma_archive).
         """
         for key, text in without_identity(settings).items():
             if key not in ("lock", "digest") and text.strip() != _CLONING and (key, text) != ("memory", "128"):
                 return False
-        cut: list[Command] = []
+        interrupted: list[Command] = []
         for batch, state in self._states.items():
             if batch.guest == guest:
-                cut += state.cut
+                interrupted += state.cut
                 if "state is NOT cleaned up" in state.log:
-                    cut.append(state.command)
+                    interrupted.append(state.command)
         leave_stubs = [(guest.tool, verb) for verb in _LEAVE_STUBS]
-        return any(command[:2] in leave_stubs for command in cut)
+        return any(command[:2] in leave_stubs for command in interrupted)
 
     def _out_of_ha(self, guest: OwnGuest, node: str, look: _Look, *, ours: bool) -> _Step | None:
-        """Delete its entries that have our mark, and any resource of a guest that is ours. That works in any state."""
+        """Return the step that deletes the guest's HA rule, resource and group; None if nothing is to be deleted.
+
+        An entry needs our mark in its comment, except for the resource of a guest that is ``ours``.
+        """
         entries = (
             ("rules", guest.name, look.ha.rules or {}),
             ("resources", guest.sid, look.ha.resources),
@@ -275,7 +286,10 @@ class _Removal:
         return _Step(node, tuple(("pvesr", "delete", job.id, "--force=1") for job in jobs))
 
     def _destroying(self, guest: OwnGuest, node: str, settings: Mapping[str, str]) -> _Step | Answer:
-        """Free its replicas and any half-made disk, which ``destroy`` doesn't know; then destroy it."""
+        """Return the step that frees the guest's replicas or half-made disks, or else the one that destroys it.
+
+        ``destroy`` wouldn't free those. Answers "never" if the guest has a volume that we didn't create.
+        """
         drives = volumes_in(settings)
         named = [*drives.values(), *(volume for key, volume in settings.items() if re.fullmatch(UNUSED, key))]
         owned = [volume for volume in named if re.search(rf"(?<!\d){guest.number}(?!\d)", volume)]
@@ -299,9 +313,9 @@ class _Removal:
         self._deactivated |= new
 
     def _strays(self, guest: OwnGuest, holder: str, attached: Collection[str]) -> list[str]:
-        """Return the guest's disks on that node, apart from the attached ones.
+        """Return the disks that we made for the guest on that node, apart from the attached ones.
 
-        The guests of one round share a list as long as it shows none. Only a new list can have a disk deleted.
+        A round lists each storage once. If that list shows such a disk, we list again before we have it deleted.
         """
 
         def among(volumes: Iterable[StoredVolume]) -> list[str]:
@@ -325,14 +339,17 @@ class _Removal:
         return {name for name, storage in self._defined.items() if storage.shared}
 
     def _leftovers(self, begun: Mapping[str, OwnGuest]) -> Iterator[str]:
-        """Delete the backups of the guests that we began to make, given by number. Say what else stays under those."""
+        """Delete the test guests' backups, and disks that ``destroy`` failed to free. Describe all that stays.
+
+        ``begun`` has the guests that we began to make, by VMID.
+        """
         if not begun:
             return
         site, storages = self._site, {name for guest in begun.values() for name in guest.storages}
         with one_pass(site.clock):
             volumes, unread = volumes_on(site, lambda storage: storage.takes_backups or storage.name in storages)
-        taken = [number for number in begun if not site.copies.free(int(number))]
-        for number in taken:
+        still_in_use = [number for number in begun if not site.copies.free(int(number))]
+        for number in still_in_use:
             yield f"Guest {number} was left, because its description doesn't show that this run created it."
         for storage, error in unread.items():
             yield f"Storage {storage} may still have backups or disks of the test guests, but gives no list: {error}"
@@ -341,7 +358,7 @@ class _Removal:
                 continue
             if volume.is_backup:
                 yield from _delete_backup(site, volume, guest.mark(self._run_id))
-            elif guest.number in taken:
+            elif guest.number in still_in_use:
                 continue
             elif volume.id in self._doomed:
                 yield from _free(site, volume, "disk")

@@ -37,7 +37,7 @@ class Template:
         return sorted({*filter(_DROPPED.fullmatch, self.settings), *hazards(self.settings), *media})
 
     def clone(self, guest: OwnGuest) -> OwnGuest:
-        """Return the guest as a clone of this template."""
+        """Return the planned guest as a clone of this template, with its future settings and volume names."""
         dropped = self.dropped
         kept = {
             key: text for key, text in self.settings.items() if not (key in dropped or _NOT_INHERITED.fullmatch(key))
@@ -69,6 +69,7 @@ def read_template(site: Site, sid: str, *, addressed: bool = False) -> Template:
 
 
 def _obstacle(sid: str, settings: dict[str, str], *, addressed: bool) -> str | None:
+    """Return why clones of that guest couldn't be test guests; None if they can."""
     is_vm, drives = GuestId.of(sid).is_vm, hardware(settings).drives
     if settings.get("template") != "1":
         return f"{sid} is not a template, so its clones might act as that guest"

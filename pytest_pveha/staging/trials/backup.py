@@ -77,45 +77,57 @@ class BackupTrial(PlannedTrial):
         return AROUND + PER_GUEST * len(_kinds(guests))
 
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
+        """Back up and restore test guests of production's kinds, in groups that fit, and yield a result for each kind.
+
+        Without a node, use the one with the newest software. Only production guests that have a backup count.
+        """
         survey = trial_run.survey
-        able = [name for name in survey.nodes if node in (None, name) and self.storage in survey.active(name)]
-        if not able:
+        candidates = [name for name in survey.nodes if node in (None, name) and self.storage in survey.active(name)]
+        if not candidates:
             yield Trial(self.name, self.storage, node or "", Trial.UNKNOWN, (), "that storage isn't active")
             return
-        node = max(able, key=lambda name: (survey.versions[name], len(self._originals_on(name))))
-        before = self._listed(trial_run, node)
-        saved = {str(volume.owner) for volume in before}
-        here = [original for original in self._originals_on(node) if GuestId.of(original.sid).number in saved]
-        kinds = _kinds(here, _passed_before(trial_run, node)) or [VmKind(survey.first_storage(node))]
+        node = max(candidates, key=lambda name: (survey.versions[name], len(self._originals_on(name))))
+        old_backups = self._listed(trial_run, node)
+        backed_up_vmids = {str(volume.owner) for volume in old_backups}
+        production = [
+            original for original in self._originals_on(node) if GuestId.of(original.sid).number in backed_up_vmids
+        ]
+        kinds = _kinds(production, _passed_before(trial_run, node)) or [VmKind(survey.first_storage(node))]
         while kinds:
             group = _next_group(trial_run, node, kinds)
             kinds = kinds[len(group) :]
-            for tested, result in self._try(trial_run, group, before):
-                shown = group[tested].backup_features
-                guests = [original.sid for original in here if original.kind.backup_features <= shown]
+            for tested, result in self._try(trial_run, group, old_backups):
+                features = group[tested].backup_features
+                guests = [original.sid for original in production if original.kind.backup_features <= features]
                 yield Trial(self.name, str(group[tested]), node, result.outcome, guests, result.detail)
             if kinds:
                 trial_run.clear()
-                before = self._listed(trial_run, node)
+                old_backups = self._listed(trial_run, node)
 
     def _originals_on(self, node: str) -> list[ProductionGuest]:
         return [original for original in self.originals if node in original.nodes]
 
     def _try(
-        self, trial_run: TrialRun, group: Mapping[TrialGuest, Kind], before: set[StoredVolume]
+        self, trial_run: TrialRun, group: Mapping[TrialGuest, Kind], old_backups: set[StoredVolume]
     ) -> Iterator[tuple[TrialGuest, StepResult]]:
-        absent = trial_run.create([tested.guest for tested in group])
-        boots = guest_steps.boot(trial_run, {tested: tested.node for tested in group if tested.guest.sid not in absent})
+        """Create, boot, back up and restore these guests, and yield each one's result.
+
+        ``old_backups`` were on the storage before, so a volume that isn't among them is new.
+        """
+        not_created = trial_run.create([tested.guest for tested in group])
+        boots = guest_steps.boot(
+            trial_run, {tested: tested.node for tested in group if tested.guest.sid not in not_created}
+        )
         backups: dict[TrialGuest, _Backup] = {}
         for tested in group:  # a node makes one backup at a time
             if not tested.works:
-                yield tested, StepResult(Trial.UNKNOWN, absent.get(tested.guest.sid) or boots[tested].detail)
+                yield tested, StepResult(Trial.UNKNOWN, not_created.get(tested.guest.sid) or boots[tested].detail)
                 continue
             content = _content(trial_run, tested)
             if (result := self._back_up(trial_run, tested)) != PASSED:
                 yield tested, result
                 continue
-            added = self._listed(trial_run, tested.node) - before
+            added = self._listed(trial_run, tested.node) - old_backups
             new = [volume for volume in added if str(volume.owner) == tested.guest.number]
             if len(new) == 1 and has_mark(trial_run.site, new[0], tested.guest.mark(trial_run.run_id)):
                 backups[tested] = _Backup(group[tested], new[0].id, content)
@@ -125,6 +137,7 @@ class BackupTrial(PlannedTrial):
             yield from _restore(trial_run, backups)
 
     def _back_up(self, trial_run: TrialRun, tested: TrialGuest) -> StepResult:
+        """Back the guest up, live if its storage allows that, and check that it still writes afterwards."""
         guest = tested.guest
         live = guest.is_vm or trial_run.site.storages.defined()[guest.storage].type in _WITH_SNAPSHOTS
         commands = creation.backing_up(trial_run.site, guest, tested.node, self.storage, trial_run.run_id, live=live)
@@ -164,7 +177,7 @@ def _next_group(trial_run: TrialRun, node: str, kinds: Sequence[Kind]) -> dict[T
 
 
 def _restore(trial_run: TrialRun, backups: Mapping[TrialGuest, _Backup]) -> Iterator[tuple[TrialGuest, StepResult]]:
-    """Restore each guest under a new number. The copies take the memory of the originals."""
+    """Stop the guests to free their memory, restore each backup under a new VMID, and yield whether it has its data."""
     guest_steps.attempt(
         trial_run, "the test guests are stopped", {tested: [tested.command("stop")] for tested in backups}
     )
@@ -182,14 +195,15 @@ def _restore(trial_run: TrialRun, backups: Mapping[TrialGuest, _Backup]) -> Iter
         yield tested, _compared(trial_run, copy, backups[tested].content) if result == PASSED else result
 
 
-def _compared(trial_run: TrialRun, copy: TrialGuest, content: str) -> StepResult:
+def _compared(trial_run: TrialRun, copy: TrialGuest, expected: str) -> StepResult:
+    """Return whether the restored copy responds, and its ``CONTENT_FILE`` has the checksum ``expected``."""
     if why := trial_run.silence(copy.guest, copy.node):
         return StepResult(Trial.FAILED, f"after its restore, {why}")
     try:
         restored = _content(trial_run, copy)
     except SiteError as error:
         return StepResult(Trial.UNKNOWN, f"its restored {CONTENT_FILE} can't be read: {error}")
-    if restored != content:
+    if restored != expected:
         return StepResult(Trial.FAILED, f"its restored {CONTENT_FILE} has another content")
     return PASSED
 

@@ -93,13 +93,16 @@ class NetworkTrial(PlannedTrial):
         return _USUAL * len(_in_turns(self.announced))
 
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
-        """Try the announced networks. They are read anew, because a reboot may have changed a node's bridges."""
+        """Exchange frames in each announced network, and yield the results. Only announced MAC addresses are used.
+
+        The networks are read anew, because a reboot may have changed a node's bridges.
+        """
         macs = {port.mac for network in self.announced for port in network.ports.values()}
         networks = [network.limited_to(macs) for network in networks_of(trial_run.survey)]
         if node is None:
             yield from self.remains
-        named = {gap.subject for gap in self.remains}
-        networks = [network for network in networks if str(network.link) not in named]
+        known_gaps = {gap.subject for gap in self.remains}
+        networks = [network for network in networks if str(network.link) not in known_gaps]
         received = ReceivedFrames()
         for turn, joined in enumerate(_in_turns(_shared(networks))):
             if turn:
@@ -137,6 +140,7 @@ class _Exchange:
         """Node → its guest's count of rounds when all were sending."""
 
     def run(self) -> None:
+        """Start the guests, let each send frames, and wait until all hear each other or have been silent for long."""
         self._launch()
         for guest in self._present():
             nics = [_argument(network, guest.node) for network in self._networks_on(guest.node)]
@@ -150,6 +154,7 @@ class _Exchange:
         wait_until(heard, 3 * SILENCE, self._trial_run.observer, every=3.0)
 
     def _launch(self) -> None:
+        """Create and start a guest on each node of these networks. Record in ``received`` where that fails."""
         survey, absent = self._trial_run.survey, self._received.absent
         nodes = [node for node in survey.nodes if self._networks_on(node)]
         absent |= {node: f"no storage for new disks is active on {node}" for node in nodes if not survey.storages(node)}
@@ -177,7 +182,7 @@ class _Exchange:
         return yes("some don't hear each other")
 
     def _read_report(self, guest: OwnGuest) -> int:
-        """Add what the guest has heard, and return for how many rounds it has had company."""
+        """Add what the guest has heard to ``received``, and return how many rounds it has sent since all began."""
         report = self._program(guest, "report", _REPORT)
         if (counted := _ROUNDS.match(report)) is None:
             raise ProtocolError(f"{guest.sid} reported {report[:80]!r}")

@@ -83,7 +83,10 @@ def passing(results: Mapping[TrialGuest, StepResult]) -> list[TrialGuest]:
 
 
 def boot(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
-    """Start each guest anew on its target, and see that it writes to its disk."""
+    """Stop each guest, move it to its target, add its drives, start it, and check that it writes to its disk.
+
+    A failure before the start, or of a disk that has never booted on this site, only gives "unknown".
+    """
     results = _check_room(trial_run, targets)
     preparing = {tested: _stopped_on(trial_run, tested, targets[tested]) for tested in passing(results)}
     results |= attempt(trial_run, "the test guests are stopped on their next nodes", preparing)
@@ -110,23 +113,24 @@ def migrate(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[Tria
     """Migrate each VM live, and see that it writes afterwards without having booted again."""
     results = _check_room(trial_run, targets)
     results |= {tested: _replicate(trial_run, tested) for tested in passing(results)}
-    boots = {tested: _boot_id(trial_run, tested) for tested in passing(results)}
-    if not boots:
+    boot_ids = {tested: _boot_id(trial_run, tested) for tested in passing(results)}
+    if not boot_ids:
         return results
     work = {
-        tested: [tested.command("migrate", targets[tested], "--online=1", "--with-local-disks=1")] for tested in boots
+        tested: [tested.command("migrate", targets[tested], "--online=1", "--with-local-disks=1")]
+        for tested in boot_ids
     }
     results |= attempt(trial_run, "the test guests have migrated", work)
     trial_run.site.clock.sleep(SETTLES)
     for tested in passing(results):
         results[tested] = writes(trial_run, tested)
-        if tested.works and _boot_id(trial_run, tested) != boots[tested]:
+        if tested.works and _boot_id(trial_run, tested) != boot_ids[tested]:
             results[tested] = StepResult(Trial.FAILED, f"{tested.guest.sid} has booted again")
     return results
 
 
 def writes(trial_run: TrialRun, tested: TrialGuest) -> StepResult:
-    """Wait until the guest has written to its disk."""
+    """Wait until the guest has written to its disk. Set ``tested.works``, and return the result."""
     sid = tested.guest.sid
 
     def ask(observer: Observer) -> Answer:
@@ -154,6 +158,7 @@ def writes(trial_run: TrialRun, tested: TrialGuest) -> StepResult:
 
 
 def _check_room(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
+    """Return "unknown" for each guest whose new node lacks the room for it, and "passed" for the others."""
     arriving = {tested: replace(tested.guest, node=node) for tested, node in targets.items() if node != tested.node}
     full = trial_run.without_room(list(arriving.values()))
     results = dict.fromkeys(targets, PASSED)
@@ -164,7 +169,7 @@ def _check_room(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[
 
 
 def _replicate(trial_run: TrialRun, tested: TrialGuest) -> StepResult:
-    """Give the guest its planned replicas, once. Whether the site's replication works, the readiness checks judge."""
+    """Create the guest's planned replicas, once. A failure is "unknown": the readiness checks judge replication."""
     guest = tested.guest
     if guest.replicas and tested.replication is None:
         others = tuple(node for node in (guest.node, *guest.replicas) if node != tested.node)

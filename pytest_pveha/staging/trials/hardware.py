@@ -102,7 +102,10 @@ class HardwareTrial(PlannedTrial):
 
     @classmethod
     def plan(cls, survey: TrialSurvey) -> Self | None:
-        """Guests without HA count too, because we move or restart them, and they boot on new software one day."""
+        """Plan the fewest test guests that cover production's hardware, and list what none of them covers.
+
+        Guests without HA count too, because we move or restart them, and they boot on new software one day.
+        """
         if not survey.production:
             return None
         found, unlike = originals(survey, survey.production)
@@ -137,6 +140,7 @@ class HardwareTrial(PlannedTrial):
         return sum(AROUND + PER_NODE * max(turn) for turn in turns) or AROUND
 
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
+        """Take the test guests along their nodes, in groups that fit, and yield each boot's and migration's result."""
         if node is None:
             yield from self.remains
         models = [model for model in self.models if node in (None, *model.guests)]
@@ -159,6 +163,7 @@ def _choose(found: Sequence[ProductionGuest]) -> dict[Kind, set[Hashable]]:
 
 
 def _models(survey: TrialSurvey, found: Sequence[ProductionGuest]) -> tuple[Model, ...]:
+    """Return the test guests to make, each with the production guests that it stands for on each node."""
     offers = _choose(found)
     guests: dict[Kind, dict[str, list[str]]] = {kind: {} for kind in offers}
     for original in found:
@@ -186,7 +191,7 @@ def _early_models(survey: TrialSurvey, found: Sequence[ProductionGuest], planned
 
 
 def _passed_before(trial_run: TrialRun, node: str, planned: Sequence[Model]) -> list[Model]:
-    """Return the further test guests that have passed on the node, in an earlier run with another choice of kinds."""
+    """Return test guests for the kinds that have passed on the node earlier, and that the plan doesn't repeat."""
     survey, models = trial_run.survey, []
     migrated = {result.subject for result in trial_run.earlier if result.what == "migration"}
     repeated = set()
@@ -213,6 +218,7 @@ def _visited(results: Iterable[Trial], subject: str) -> dict[str, Sequence[str]]
 
 
 def _gaps(survey: TrialSurvey, found: Sequence[ProductionGuest], models: Sequence[Model]) -> Iterator[_Gap]:
+    """Yield each part of a production guest that none of the test guests has, with the reason."""
     tried_storages: set[str] = set()
     unbridged: set[str] = set()
     for model in models:
@@ -283,7 +289,7 @@ def _migrates(survey: TrialSurvey, model: Model, source: str, target: str, *, an
     if source == target or not (isinstance(kind, VmKind) and model.migrates):
         return False
     pairs = zip(survey.versions[source], survey.versions[target], strict=True)
-    *older_packages, older_kernel = (there < here for here, there in pairs)
+    *older_packages, older_kernel = (on_target < on_source for on_source, on_target in pairs)
     if any(older_packages) or (older_kernel and not any_kernel):
         return False
     cpu = hardware({"cpu": kind.cpu})
@@ -307,7 +313,10 @@ def _next_group(trial_run: TrialRun, tours: Sequence[_Tour]) -> dict[TrialGuest,
 
 
 def _travel(trial_run: TrialRun, group: Mapping[TrialGuest, _Tour], *, ring: bool) -> Iterator[Trial]:
-    """Take the guests along their nodes. In a ring, they finally migrate to their first node."""
+    """Create the guests, then migrate each to its next node and boot it there, and yield all results.
+
+    With ``ring``, they finally migrate back to their first node.
+    """
     absent = trial_run.create([tested.guest for tested in group])
     for tested, tour in group.items():
         if why := absent.get(tested.guest.sid):

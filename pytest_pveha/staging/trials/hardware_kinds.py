@@ -220,7 +220,10 @@ class ContainerKind:
         return self.has_nic
 
     def applied_to(self, plain: OwnGuest, bridge: str = "") -> OwnGuest:
-        """Proxmox never plugs a disconnected NIC into its bridge (pve-container 6.1.10, LXC.pm, net_tap_plug)."""
+        """Return that test guest as a container of this kind. Its NIC is disconnected.
+
+        Proxmox never plugs a disconnected NIC into its bridge (pve-container 6.1.10, LXC.pm, net_tap_plug).
+        """
         settings = {"unprivileged": str(int(self.unprivileged))}
         if self.has_nic and bridge:
             settings["net0"] = f"name=eth0,bridge={bridge},link_down=1"
@@ -245,6 +248,7 @@ def kind_of(config: Mapping[str, str]) -> Kind | None:
 
 
 def _vm_kind(config: Mapping[str, str], disk: Drive) -> VmKind:
+    """Return the kind of a VM with this configuration and boot disk."""
     drives = {drive.key: drive for drive in hardware(config).drives}
     controller = controller_of(config, disk)
     if config.get("bios") == "ovmf" and controller in _NOT_IN_OVMF:
@@ -295,7 +299,7 @@ def other_storages(config: Mapping[str, str], kind: Kind) -> set[str]:
 
 
 def fewest(offers: Mapping[Choice, Set[Hashable]], wanted: Set[Hashable]) -> list[Choice]:
-    """Return few choices that together offer as much of what is wanted as all do, the most useful first."""
+    """Return few choices that together cover as much of ``wanted`` as possible: greedily, the most useful first."""
     chosen, left = [], set(wanted)
     while gains := {choice: len(left & offer) for choice, offer in offers.items() if left & offer}:
         chosen.append(max(gains, key=gains.__getitem__))

@@ -89,25 +89,26 @@ def untried(survey: TrialSurvey, networks: Collection[GuestNetwork]) -> Iterator
 
 
 def _remembered(survey: TrialSurvey) -> set[str]:
-    """Return the guests that count even if they are down, because a network of theirs has passed before.
+    """Return the guests that count even if they are down: a passed trial names them, or only they use its network.
 
     A guest that can't leave its node is shut down for that node's update, and will need its networks again.
     """
     passed = [result for result in survey.earlier if result.what == "network" and result.outcome == Trial.PASSED]
     if not passed:
         return set()
-    uses = {sid: {*map(str, hardware(config).links)} for sid, config in survey.configured.items()}
+    networks_by_guest = {sid: {*map(str, hardware(config).links)} for sid, config in survey.configured.items()}
     named: set[str] = set()
     for result in passed:
-        named |= uses.keys() & result.guests
-    without_guest = {result.subject for result in passed}
+        named |= networks_by_guest.keys() & result.guests
+    orphaned_networks = {result.subject for result in passed}
     for sid in (*named, *survey.production):
-        without_guest -= uses[sid]
-    return named | {sid for sid in uses if uses[sid] & without_guest}
+        orphaned_networks -= networks_by_guest[sid]
+    return named | {sid for sid in networks_by_guest if networks_by_guest[sid] & orphaned_networks}
 
 
 class _Reading:
     def __init__(self, survey: TrialSurvey) -> None:
+        """Read the guests' NICs and nodes, the nodes' bridges, and where HA may recover each guest."""
         site, state = survey.site, survey.facts.state
         self._survey = survey
         self.hardware = {sid: hardware(config) for sid, config in survey.production.items()}
@@ -124,22 +125,22 @@ class _Reading:
 
     def network(self, link: NicLink) -> GuestNetwork | None:
         """Return the network of that bridge and VLAN; None if it is local to its guests' nodes."""
-        bridged = self._bridged(link.bridge)
+        bridge_mtus = self._bridged(link.bridge)
         guests, mtu = {}, 0
         for sid, node in self._homes.items():
-            if link in self.hardware[sid].links and node in bridged:
+            if link in self.hardware[sid].links and node in bridge_mtus:
                 guests[sid] = node
-                mtu = max(mtu, min(self.hardware[sid].links[link] or bridged[node], bridged[node]))
+                mtu = max(mtu, min(self.hardware[sid].links[link] or bridge_mtus[node], bridge_mtus[node]))
         if not guests:
             return None
         ports, left_out, unplugged = {}, {}, []
         for node in self._allowed:
-            if node not in bridged:
+            if node not in bridge_mtus:
                 unplugged.append(node)
             elif why := self._against_joining(node, link):
                 left_out[node] = why
             else:
-                ports[node] = Port(self._mac(node, link), min(mtu, bridged[node]))
+                ports[node] = Port(self._mac(node, link), min(mtu, bridge_mtus[node]))
         meant_to_span = self._is_meant_to_span(link, guests)
         return GuestNetwork(
             link,
@@ -210,18 +211,20 @@ def _likely_gateways(survey: TrialSurvey, link: NicLink, guests: Mapping[str, st
 
     A wrong guess does no harm, because only an address that responds counts.
     """
-    named, own = list[str](), list[IPv4Interface]()
+    configured, guest_addresses = list[str](), list[IPv4Interface]()
     for sid, node in guests.items():
         config = survey.production.get(sid, {})  # a guest that is down has no address
         for key, nic in config.items():
             if link in hardware({key: nic}).links:
                 cloud_init = config.get(key.replace("net", "ipconfig"), "")
-                named += _CONFIGURED_GATEWAY.findall(f"{nic},{cloud_init}")
-                own += _addresses(survey, sid, node, nic)
-    subnets = sorted({address.network for address in own if not (address.is_loopback or address.is_link_local)})
-    usual = [str(subnet[place]) for subnet in subnets if subnet.num_addresses > 2 for place in (1, -2)]
-    of_guests = {str(address.ip) for address in own}
-    return [address for address in dict.fromkeys(named + usual) if address not in of_guests][:_MOST_GATEWAYS]
+                configured += _CONFIGURED_GATEWAY.findall(f"{nic},{cloud_init}")
+                guest_addresses += _addresses(survey, sid, node, nic)
+    subnets = sorted(
+        {address.network for address in guest_addresses if not (address.is_loopback or address.is_link_local)}
+    )
+    guessed = [str(subnet[place]) for subnet in subnets if subnet.num_addresses > 2 for place in (1, -2)]
+    of_guests = {str(address.ip) for address in guest_addresses}
+    return [address for address in dict.fromkeys(configured + guessed) if address not in of_guests][:_MOST_GATEWAYS]
 
 
 def _addresses(survey: TrialSurvey, sid: str, node: str, nic: str) -> Iterator[IPv4Interface]:

@@ -34,22 +34,22 @@ def originals(survey: TrialSurvey, sids: Iterable[str]) -> tuple[list[Production
     allowed = survey.facts.state.ha.rules.candidates()
     if foreign := {means.other_architecture for means in survey.means.values()} - {""}:
         return [], dict.fromkeys(sids, f"test guests need amd64, but the cluster has {min(foreign)} nodes")
-    found, others = [], {}
+    resembled, reasons = [], {}
     for sid in sids:
         kind = kind_of(survey.production[sid])
         emulated = survey.production[sid].get("kvm") == "0"
         without = survey.without - {"kvm"} if emulated else survey.without
         if kind is None:
-            others[sid] = "it has no disk, or another architecture"
+            reasons[sid] = "it has no disk, or another architecture"
         elif isinstance(kind, VmKind) and (why := kind.beyond_our_disk(without)):
-            others[sid] = why
+            reasons[sid] = why
         elif _lacks_cpu_features(survey, sid):
-            others[sid] = "its args name a CPU type that Proxmox VE wouldn't start on its node"
+            reasons[sid] = "its args name a CPU type that Proxmox VE wouldn't start on its node"
         elif nodes := _hosts(survey, sid, kind, allowed.get(sid, survey.nodes)):
-            found.append(ProductionGuest(sid, kind, frozenset(nodes)))
+            resembled.append(ProductionGuest(sid, kind, frozenset(nodes)))
         else:
-            others[sid] = "none of its nodes can have a test guest on its storage"
-    return found, others
+            reasons[sid] = "none of its nodes can have a test guest on its storage"
+    return resembled, reasons
 
 
 def with_replication(survey: TrialSurvey, original: ProductionGuest) -> ProductionGuest:

@@ -92,6 +92,7 @@ class _Case:
     passed_before: set[str]
 
     def result(self, node: str) -> _Result:
+        """Judge the network on that node: whether it took part, then small frames, then frames at the full MTU."""
         network = self.network
         if node in network.unplugged:
             why = f"{node} has no bridge {network.link.bridge} with a link to the outside"
@@ -108,6 +109,10 @@ class _Case:
         return self._at_full_size(node, [peer for peer in peers[node] if network.ports[peer].mtu == network.mtu])
 
     def _silent(self, node: str, missed: Sequence[str], *, anywhere: bool) -> _Result:
+        """Judge a node that exchanges no frames with ``missed``. It fails only on evidence that frames should pass.
+
+        That is so if they pass ``anywhere`` else, or if the VLAN's gateway responds only on the node of its guests.
+        """
         seen = f"frames don't pass between {node} and {', '.join(missed)}"
         excuse = "the network may be routed, or filter new MAC addresses"
         if anywhere:
@@ -115,12 +120,13 @@ class _Case:
         home = next((peer for peer in missed if self._lacks_only_this_vlan(node, peer)), None)
         if home is None or self.received.gateways(self.network, node):
             return self._blame(node, missed, [], seen, excuse)
-        if lost := self.received.gateways(self.network, home):
-            return self._blame(node, missed, [home], f"{seen}, and {lost[0]} responds only on {home}", excuse)
+        if home_gateways := self.received.gateways(self.network, home):
+            return self._blame(node, missed, [home], f"{seen}, and {home_gateways[0]} responds only on {home}", excuse)
         doubt = self._blame(node, missed, [], seen, "no gateway shows whether the VLAN is routed, local or missing")
         return doubt._replace(peer=home)
 
     def _at_full_size(self, node: str, others: Sequence[str]) -> _Result:
+        """Judge whether frames at the full MTU pass between the node and ``others``, with which small ones do."""
         mtu = self.network.mtu
         peers = self._peers([node, *others], mtu)
         if missed := self._missed(node, peers):
@@ -132,6 +138,10 @@ class _Case:
         return _Result(Trial.PASSED, f"frames pass between {node} and {', '.join(peers[node])} at the MTU of {mtu}")
 
     def _blame(self, node: str, missed: Sequence[str], expected: Sequence[str], seen: str, excuse: str) -> _Result:
+        """Judge frames that don't pass: that fails if they did earlier, or if HA needs an ``expected`` peer.
+
+        Otherwise it is unknown. ``excuse`` is the harmless explanation, for the case that no peer is expected.
+        """
         for peer in missed:
             if {node, peer} <= self.passed_before:
                 return _Result(Trial.FAILED, f"{seen}; earlier in this run they did", peer)
