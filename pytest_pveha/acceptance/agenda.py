@@ -27,6 +27,7 @@ def with_agenda(history: History, status: Status) -> History:
 
 
 def agenda(status: Status) -> Agenda:
+    """Return what a run's selection needs from the status: the order of the nodes, and what is due."""
     site = status.evidence
     tested = [run for run in site.runs if run.entry.targets and not run.watched]
     return Agenda(
@@ -42,7 +43,7 @@ def agenda(status: Status) -> Agenda:
     )
 
 
-def _ways(status: Status, kind: Kind) -> Iterator[ProvingRun]:
+def _proving_runs(status: Status, kind: Kind) -> Iterator[ProvingRun]:
     """Yield the runs that would prove or renew the requirements of that kind."""
     expiring = status.expiring
     for needed in status.of(kind):
@@ -52,7 +53,7 @@ def _ways(status: Status, kind: Kind) -> Iterator[ProvingRun]:
 
 
 class _Turn(NamedTuple):
-    """Why a node can wait, with the weightiest reason first."""
+    """A node's sort key for the next test. Each true field puts it further back; the first weighs most."""
 
     has_nothing_to_repeat: bool
     is_proven_or_given_up: bool
@@ -63,23 +64,23 @@ class _Turn(NamedTuple):
 
 
 def _node_turns(status: Status) -> dict[str, int]:
-    """Return for each node how many others come before it.
+    """Return each node's place in the queue for the next test. Nodes of equal rank share a place.
 
     A node whose test wasn't accepted keeps its turn. One that couldn't be emptied has had it.
     """
     site, turns = status.evidence, {}
-    needed = {way.node for way in (*_ways(status, Kind.TEST), *_ways(status, Kind.GUEST))}
+    needed_nodes = {way.node for way in (*_proving_runs(status, Kind.TEST), *_proving_runs(status, Kind.GUEST))}
     runs = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
     for node in status.of(Kind.NODE):
         name = node.id
-        own = [run for run in runs if name in run.tested_nodes or name in run.entry.not_emptied]
-        last = max(own, key=lambda run: run.folder, default=None)
+        its_runs = [run for run in runs if name in run.tested_nodes or name in run.entry.not_emptied]
+        last_run = max(its_runs, key=lambda run: run.folder, default=None)
         is_given_up = site.tries_in_vain(name) >= TRIES
         turns[name] = _Turn(
-            has_nothing_to_repeat=last is None or last.loss_of(name) in (Outcome.ACCEPTED, Outcome.NOT_PROVEN),
+            has_nothing_to_repeat=last_run is None or last_run.loss_of(name) in (Outcome.ACCEPTED, Outcome.NOT_PROVEN),
             is_proven_or_given_up=node.state is State.PROVEN or is_given_up,
-            nothing_else_needs_it=name not in needed or is_given_up,
-            last_turn=last.folder if last else "",
+            nothing_else_needs_it=name not in needed_nodes or is_given_up,
+            last_turn=last_run.folder if last_run else "",
             passes=sum(name in result.targets for result in site.passes),
         )
     queue = sorted(turns.values())
@@ -87,10 +88,12 @@ def _node_turns(status: Status) -> dict[str, int]:
 
 
 def due_tests(status: Status) -> frozenset[str]:
-    """Return the tests that didn't pass, and the restores that the record needs and that no job has given up."""
+    """Return the ids of the tests that didn't pass, and of the needed restores that haven't used up their tries."""
     site = status.evidence
-    sids = {way.restore for way in _ways(status, Kind.GUEST)} - {""}
-    sids = sids or {way.restore for way in _ways(status, Kind.TEST)} - {""}  # any restore proves the classic test
+    sids = {way.restore for way in _proving_runs(status, Kind.GUEST)} - {""}  # empty means that it is no restore
+    sids = sids or {way.restore for way in _proving_runs(status, Kind.TEST)} - {
+        ""
+    }  # any restore proves the classic test
     due = {restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
     for result in site.fresh:
         if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
@@ -99,30 +102,32 @@ def due_tests(status: Status) -> frozenset[str]:
 
 
 def _last_turns(site: Evidence) -> dict[str, str]:
-    """Return test → the folder of its last turn. A guest doesn't inherit the turn of an earlier one with its number."""
-    identities: dict[str, str] = {}
+    """Return test → the folder of the last run that tried it. A guest that reuses a VMID counts as never tried."""
+    newest_identities: dict[str, str] = {}
     for run in site.runs:
-        identities |= run.entry.identities
+        newest_identities |= run.entry.identities
     turns: dict[str, str] = {}
     for run in site.runs:
-        former = {sid for sid, identity in run.entry.identities.items() if is_replaced(identity, identities[sid])}
-        turns = {test: folder for test, folder in turns.items() if target_of(test) not in former}
+        replaced = {
+            sid for sid, identity in run.entry.identities.items() if is_replaced(identity, newest_identities[sid])
+        }
+        turns = {test: folder for test, folder in turns.items() if target_of(test) not in replaced}
         for result in run.results:
-            if result.had_its_turn and target_of(result.id) not in former:
+            if result.had_its_turn and target_of(result.id) not in replaced:
                 turns[result.id] = run.folder
     return turns
 
 
 def _tried_watchdogs(site: Evidence) -> frozenset[str]:
     """Return the nodes that their watchdog has reset in a passed test, unless a later such test wasn't accepted."""
-    resets = [result for result in site.passes if result.faults & _RESETS]
-    functions = {WATCHDOG, *(function_of(result.id) for result in resets)}
+    passed_resets = [result for result in site.passes if result.faults & _RESETS]
+    watchdog_tests = {WATCHDOG, *(function_of(result.id) for result in passed_resets)}
     tried: set[str] = set()
     for run in site.runs:
-        for result in resets:
+        for result in passed_resets:
             if result.run is run:
                 tried |= result.targets
         for result in run.results:
-            if not result.is_accepted and function_of(result.id) in functions:
+            if not result.is_accepted and function_of(result.id) in watchdog_tests:
                 tried -= result.targets
     return frozenset(tried)

@@ -19,8 +19,9 @@ def owners_answer(status: Status) -> Answer | None:
     if site.inventory.model.standby is not None or Outcome.of(status.verdict) is Outcome.DIRTY:
         return None
     under_ha = {guest.id for guest in status.of(Kind.GUEST)}
+    # a forecast no longer holds if its guest has joined or left HA since
     forecasts = [known.forecast for sid, known in site.answers.items() if known.forecast.ha == (sid in under_ha)]
-    newest: Json = next((run.verdict["come_back"] for run in reversed(site.runs) if run.forecasts), {})
+    newest_come_back: Json = next((run.verdict["come_back"] for run in reversed(site.runs) if run.forecasts), {})
     names = {**come_back.names(forecasts), **site.inventory.model.names}
     test_guests = set[str]().union(*(run.test_guests for run in site.runs))
     return answer(
@@ -28,7 +29,7 @@ def owners_answer(status: Status) -> Answer | None:
             needs=criteria(status),
             forecasts=forecasts,
             rtos=site.rtos,
-            failovers=ComeBack.from_json(newest).failovers,
+            failovers=ComeBack.from_json(newest_come_back).failovers,
             failed_tests=[JudgedTest.read(result.stored) for result in site.fresh if result.outcome.is_failure],
             names=GuestNames(names, test_guests),
             on_test_guests=any(result.on_test_guests for result in site.fresh),

@@ -17,8 +17,12 @@ def attestation(status: Status) -> str:
     if failed := [requirement.label for requirement in status.having(State.FAILED)]:
         return f"I attest that {cluster} is not accepted. {versions} What failed: {listed(failed, 8)}."
     if status.is_complete:
-        return words.joined(f"I attest that {cluster} is accepted.", versions, *_shown(status), *closing(status))
-    return words.joined(f"I attest that the acceptance of {cluster} is not complete.", versions, *_shown(status))
+        return words.joined(
+            f"I attest that {cluster} is accepted.", versions, *_what_is_proven(status), *closing(status)
+        )
+    return words.joined(
+        f"I attest that the acceptance of {cluster} is not complete.", versions, *_what_is_proven(status)
+    )
 
 
 def cluster_of(site: Evidence) -> str:
@@ -34,30 +38,33 @@ def closing(status: Status) -> Iterator[str]:
     yield "The acceptance ends earlier if a node is updated, added or removed, or if a tested setting changes."
 
 
-def _shown(status: Status) -> Iterator[str]:
+def _what_is_proven(status: Status) -> Iterator[str]:
+    """Yield the sentences about what is proven: classic tests, nodes, and then guests."""
     nodes, guests = status.of(Kind.NODE), status.of(Kind.GUEST)
     yield f"It has passed {_share(status.of(Kind.TEST), 'applicable classic test')}."
     yield from status.evidence.undescribed.values()
-    lost = sum(node.state is State.PROVEN for node in nodes)
-    if lost:
-        yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if lost > 1 else ''}."
+    proven_nodes = sum(node.state is State.PROVEN for node in nodes)
+    if proven_nodes:
+        yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if proven_nodes > 1 else ''}."
         yield "That includes the CRM master." if status.master_loss else "No node was lost as the CRM master."
     else:
         yield "It isn't proven to survive the loss of a node."
     if any(result.on_test_guests for result in status.evidence.fresh):
         yield "The tests measured test guests."
-    proven = [guest for guest in guests if guest.state is State.PROVEN]
-    if proven:
+    proven_guests = [guest for guest in guests if guest.state is State.PROVEN]
+    if proven_guests:
         yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
         yield "That is a forecast from each guest's measured boot."
         yield "An application may need longer than its system to start."
     elif guests:
         yield "No HA guest is proven to return within the RTO."
-    if limited := [guest.label for guest in proven if guest.why]:
+    # of a proven guest, ``why`` names the limits of its proof
+    if limited := [guest.label for guest in proven_guests if guest.why]:
         yield f"For {listed(limited, 8)}, the time counts only to the first ping or agent response."
 
 
 def _share(requirements: Sequence[Requirement], noun: str) -> str:
+    """Return how many of the requirements are proven, such as "2 of 3 nodes" or "both nodes"."""
     proven, total = sum(requirement.state is State.PROVEN for requirement in requirements), len(requirements)
     if not proven:
         return f"no {noun}"
@@ -67,6 +74,7 @@ def _share(requirements: Sequence[Requirement], noun: str) -> str:
 
 
 def _versions(status: Status) -> str:
+    """Return a sentence about the cluster's versions, after a caveat if not all was checked today."""
     site = status.evidence
     software = site.versions.by_part()
     named = [f"{part} {software[part]}" for part in (PROXMOX, "kernel") if part in software]

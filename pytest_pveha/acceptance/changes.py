@@ -28,23 +28,23 @@ class SiteState:
 
 def differences(then: SiteState, now: SiteState) -> list[str]:
     """Return the changes of the cluster's configuration, in words. What wasn't read both times isn't compared."""
-    found = []
+    descriptions = []
     for change in changes(then.configuration, now.configuration):
         if change.subject in _FILES or change.subject.startswith(POOL):
-            found.append(in_words(change))
+            descriptions.append(in_words(change))
     if not then.settings or not now.settings:
-        return found
+        return descriptions
     for name in sorted({*then.settings, *now.settings}):
         old, new = then.settings.get(name), now.settings.get(name)
         if not name.startswith((RESOURCE, RULE, GROUP)) or same_setting(name, old, new):
             continue
         if old is None:
-            found.append(f"{name} is new")
+            descriptions.append(f"{name} is new")
         elif new is None:
-            found.append(f"{name} is gone")
+            descriptions.append(f"{name} is gone")
         else:
-            found.append(f"{name} differs")
-    return found
+            descriptions.append(f"{name} differs")
+    return descriptions
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +72,10 @@ class Versions:
         then = earlier.by_part()
         now = Versions(_known(self.pve, earlier.pve), _known(self.software, earlier.software)).by_part()
         now = {part: version for part, version in now.items() if proofs & _reopened_by(part)}
-        read = [part for part in then if "unknown" not in then[part] + now.get(part, "")]
-        return updates({part: then[part] for part in read}, {part: now.get(part, then[part]) for part in read})
+        known_parts = [part for part in then if "unknown" not in then[part] + now.get(part, "")]
+        return updates(
+            {part: then[part] for part in known_parts}, {part: now.get(part, then[part]) for part in known_parts}
+        )
 
 
 def _reopened_by(part: str) -> Proofs:

@@ -46,13 +46,15 @@ class ObjectiveChange:
 def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed]:
     """Return each relaxation with the first run that had it, oldest first."""
     rows = []
-    states = [*map(_objectives, runs), as_json(inventory)]
-    for run, (before, after) in zip([*runs[1:], None], pairwise(states), strict=True):
+    # the present inventory's objectives come last, and have no run
+    objectives = [*map(_objectives, runs), as_json(inventory)]
+    for run, (before, after) in zip([*runs[1:], None], pairwise(objectives), strict=True):
         for change in _changes(before, after):
             if change.relaxes:
                 rows.append(Relaxed(change.name, change.old, change.new, _UNITS.get(change.key, "s"), **stamp(run)))
-    olds, news = {row.old for row in rows}, {row.new for row in rows}
-    return [*rows, *(row for row in _relaxed_claims(runs) if row.old not in olds or row.new not in news)]
+    # a claim with the same two limits would repeat one of these rows
+    old_values, new_values = {row.old for row in rows}, {row.new for row in rows}
+    return [*rows, *(row for row in _relaxed_claims(runs) if row.old not in old_values or row.new not in new_values)]
 
 
 def tightened(result: Result, objectives: Mapping[str, Any]) -> list[str]:
@@ -84,7 +86,7 @@ def other_drills(result: Result, objectives: Mapping[str, Any]) -> list[str]:
 
 
 def _of_test_guests(result: Result, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[ObjectiveChange]:
-    """Return how the objectives of test guests differ. They stand for the strictest tier, which may be another now."""
+    """Return how the test guests' limits differ. They take the strictest tier, which may be another one now."""
     guests, scenario = result.run.test_guests, without_target(result.id).rpartition("::test_")[2]
     if not guests:
         return []
@@ -102,22 +104,22 @@ def _limits(objectives: Mapping[str, Any], tier: str, scenario: str) -> dict[str
 
 
 def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Lowered]:
-    """Return the findings that were lowered to warnings, or are no longer raised, each with the first such run."""
+    """Return the findings that were lowered to warnings, or no longer raised to failures, each with its first run."""
     rows: dict[str, Lowered] = {}
-    raised: set[str] = set()
-    low: dict[str, str] = {}
-    for run in (*runs, None):
+    ever_raised: set[str] = set()
+    lowered_now: dict[str, str] = {}
+    for run in (*runs, None):  # None stands for the present inventory
         levels = ChangedLevel.each(inventory.levels.to_json())
         if run:
             levels = StoredVerdict.from_json(run.verdict).levels_of_site
         failing = {row.code for row in levels if row.level == "fail"}
-        low = dict.fromkeys(raised - failing, "An earlier inventory had raised it to a failure.")
-        low |= {row.code: row.reason for row in levels if row.level == "warning"}
-        raised |= failing
-        for code, reason in low.items():
+        lowered_now = dict.fromkeys(ever_raised - failing, "An earlier inventory had raised it to a failure.")
+        lowered_now |= {row.code: row.reason for row in levels if row.level == "warning"}
+        ever_raised |= failing
+        for code, reason in lowered_now.items():
             first = rows.get(code, Lowered(code, reason, in_force=True, **stamp(run)))
             rows[code] = replace(first, reason=reason)
-    return [replace(rows[code], in_force=code in low) for code in sorted(rows)]
+    return [replace(rows[code], in_force=code in lowered_now) for code in sorted(rows)]
 
 
 def _objectives(run: SourceRun) -> Mapping[str, Any]:
@@ -127,7 +129,7 @@ def _objectives(run: SourceRun) -> Mapping[str, Any]:
 
 
 def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
-    """Yield what differs. Version 0.1.0 recorded only the tiers and ``settle``, and the rest isn't compared then."""
+    """Yield the objectives that differ. Version 0.1.0 recorded only the tiers and ``settle``."""
     if before == after:
         return
     for tier in sorted(mapping(before.get("tiers")).keys() & mapping(after.get("tiers")).keys()):
@@ -138,7 +140,7 @@ def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[Ob
         if not isinstance(was, Mapping):
             yield ObjectiveChange(f"objectives.{key}", key, was, now)
     if "others" in before and "others" in after:
-        without_limits = dict.fromkeys(before["others"])
+        without_limits = dict.fromkeys(before["others"])  # an objective that was removed changes to None
         for key, was, now in _differing(before["others"], without_limits | after["others"]):
             yield ObjectiveChange(key, key, was, now)
 
@@ -151,24 +153,24 @@ def _changes_of_tier(tier: str, before: Mapping[str, Any], after: Mapping[str, A
         yield ObjectiveChange(f"objectives.tiers.{tier}.{key}", key, was, now, members)
     if "scenarios" not in before or "scenarios" not in after:
         return
-    for name in sorted({*before["scenarios"], *after["scenarios"]}):
-        old_own = before["scenarios"].get(name, {}).get(tier, {})
-        new_own = after["scenarios"].get(name, {}).get(tier, {})
-        for key, was, now in _differing(old | old_own, new | new_own):
-            if key in old_own or key in new_own:
-                yield ObjectiveChange(f"objectives.scenarios.{name}.{tier}.{key}", key, was, now, members, name)
+    for scenario in sorted({*before["scenarios"], *after["scenarios"]}):
+        old_overrides = before["scenarios"].get(scenario, {}).get(tier, {})
+        new_overrides = after["scenarios"].get(scenario, {}).get(tier, {})
+        for key, was, now in _differing(old | old_overrides, new | new_overrides):
+            if key in old_overrides or key in new_overrides:
+                yield ObjectiveChange(f"objectives.scenarios.{scenario}.{tier}.{key}", key, was, now, members, scenario)
 
 
 def _changes_of_guests(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
     """Yield the limits that differ because a guest is in another tier, or in none."""
-    old, new, tier_of = mapping(before.get("tiers")), mapping(after.get("tiers")), mapping(after["guests"])
+    old_tiers, new_tiers, tier_of = mapping(before.get("tiers")), mapping(after.get("tiers")), mapping(after["guests"])
     for guest, old_tier in before["guests"].items():
         if "in_use" in after and guest not in after["in_use"]:  # it was retired or switched off
             continue
         if guest not in tier_of:
-            yield ObjectiveChange(f"rto of {guest}, which is no longer tested", "rto", old[old_tier]["rto"], None)
+            yield ObjectiveChange(f"rto of {guest}, which is no longer tested", "rto", old_tiers[old_tier]["rto"], None)
         elif tier_of[guest] != old_tier:
-            for key, was, now in _differing(old[old_tier], new[tier_of[guest]]):
+            for key, was, now in _differing(old_tiers[old_tier], new_tiers[tier_of[guest]]):
                 name = f"{key} of {guest}, moved from tier {old_tier} to {tier_of[guest]}"
                 yield ObjectiveChange(name, key, was, now, frozenset({guest}))
 
@@ -188,15 +190,18 @@ class _ClaimKey(NamedTuple):
 
 
 def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[Relaxed]:
-    """Yield the limits that grew where the old one was missed: also those in a test's code, or in released runs."""
-    last: dict[_ClaimKey, Claim] = {}
+    """Yield each claim whose limit was eased between runs, if one of its figures may miss the old limit.
+
+    This also finds the limits in a test's code, and those that released versions didn't record as objectives.
+    """
+    previous: dict[_ClaimKey, Claim] = {}
     for run in runs:
         claims = _claims_with_limits(run)
         for key, claim in claims.items():
-            if key in last and _is_relaxed(last[key], claim):
+            if key in previous and _is_relaxed(previous[key], claim):
                 name = f"{words.measure(claim.measure)} of {claim.subject} in the test “{words.scenario(key.test)}”"
-                yield Relaxed(name, last[key].objective, claim.objective, claim.unit, **stamp(run))
-        last |= claims
+                yield Relaxed(name, previous[key].objective, claim.objective, claim.unit, **stamp(run))
+        previous |= claims
 
 
 def _claims_with_limits(run: SourceRun) -> dict[_ClaimKey, Claim]:

@@ -51,7 +51,7 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
     late = [forecast for forecast in run.forecasts.values() if forecast.in_time in (InTime.NO, InTime.MAYBE)]
     if not limits and not any((forecast.latest or inf) <= rtos.get(forecast.sid, 0) for forecast in late):
         return run
-    extended = extended_by_heal(run.path)
+    extended = extended_by_heal(run.path)  # lines that a heal appended after the seal don't count
     sealed = extended.sealed if extended else read(run.path / "journal.jsonl")
     lines = [_corrected(line, limits, rtos) for line in sealed]
     verdict = json.loads(dump(judge(lines)))
@@ -76,7 +76,7 @@ def _met_limits(run: SourceRun, objectives: Json) -> _Limits:
 
 
 def _present_limit(run: SourceRun, objectives: Json, claim: Claim, scenario: str) -> float | None:
-    """Return today's value of the objective that gave the claim its limit; None if none is known to have."""
+    """Return today's value of the objective that limited the claim: infinite if removed, None if unknown."""
     if claim.objective is None:
         return None
     if key := _OF_THE_SITE.get(claim.measure):
@@ -87,10 +87,10 @@ def _present_limit(run: SourceRun, objectives: Json, claim: Claim, scenario: str
         return None
     key = _OF_A_TIER[claim.measure]
     limits = []
-    for then, now in zip(_tiers(run, run.objectives, claim), _tiers(run, objectives, claim), strict=False):
-        if _of_tier(run.objectives, then, scenario, key) == claim.objective:
-            limits.append(_of_tier(objectives, now, scenario, key) or 0.0)
-    return min(limits, default=None)
+    for old_tier, new_tier in zip(_tiers(run, run.objectives, claim), _tiers(run, objectives, claim), strict=False):
+        if _of_tier(run.objectives, old_tier, scenario, key) == claim.objective:
+            limits.append(_of_tier(objectives, new_tier, scenario, key) or 0.0)
+    return min(limits, default=None)  # a test guest has two possible tiers, so take the stricter
 
 
 def _tiers(run: SourceRun, objectives: Json, claim: Claim) -> list[str]:
@@ -108,6 +108,7 @@ def _of_tier(objectives: Json, tier: str, scenario: str, key: str) -> float | No
 
 
 def _raised_rtos(run: SourceRun, objectives: Json) -> dict[str, float]:
+    """Return guest → its present RTO, if that is longer than the one in the run's forecast."""
     rtos = {}
     for sid, forecast in run.forecasts.items():
         if sid in objectives["guests"] and forecast.rto is not None:
@@ -132,5 +133,5 @@ def _corrected(line: Line, limits: _Limits, rtos: Mapping[str, float]) -> Line:
     if limit is None or claim.limit_in_test:
         return line
     if limit == inf:
-        return replace(line, data=data | {"objective": None, "reported": True})
+        return replace(line, data=data | {"objective": None, "reported": True})  # only reported, not judged
     return replace(line, data=data | {"objective": limit})

@@ -68,7 +68,7 @@ class AcceptanceDocument:
 def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = _printable(record)
-    every = (
+    first_tables = (
         *_guests(record),
         *_exceptions(record, grouped),
         _without_proof(record.completeness),
@@ -77,10 +77,10 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     names = {guest.id: guest.name for guest in record.completeness.of(Kind.GUEST) if guest.name != guest.id}
     names |= {**come_back.names(record.forecasts), **record.guests}
     tables = []
-    for table in (*every, *_untested(record, grouped), _about(record)):
-        named = [[words.named(cell, names) for cell in row] for row in table.rows]
-        if named:
-            tables.append(replace(table, rows=named))
+    for table in (*first_tables, *_untested(record, grouped), _about(record)):
+        rows = [[words.named(cell, names) for cell in row] for row in table.rows]
+        if rows:
+            tables.append(replace(table, rows=rows))
     return AcceptanceDocument(
         summary=page_one(record),
         attestation=record.completeness.attestation,
@@ -104,19 +104,23 @@ def _printable(value: Any) -> Any:
 
 def _without_proof(progress: Completeness) -> RecordTable:
     """Return what a complete acceptance needs and lacks. Those with the same reason share a row."""
-    alike: dict[str, list[str]] = {}
+    names_by_reason: dict[str, list[str]] = {}
     for requirement in progress.open:
         if requirement.kind is not Kind.OTHER:
             state = "" if requirement.state is State.MISSING else f"{requirement.state.capitalize()}."
             why = words.joined(state, requirement.why) or "No run has proven it yet."
-            alike.setdefault(why, []).append(requirement.name)
-    return RecordTable(STILL_NEEDED, {"What": 27, "Why": 73}, [[_some(names, 12), why] for why, names in alike.items()])
+            names_by_reason.setdefault(why, []).append(requirement.name)
+    return RecordTable(
+        STILL_NEEDED, {"What": 27, "Why": 73}, [[_some(names, 12), why] for why, names in names_by_reason.items()]
+    )
 
 
 def _about(record: Record) -> RecordTable:
+    """Return the table of the record's own facts: nodes, versions, time of writing and key."""
     software = record.software
     versions = ", ".join(f"{part.removeprefix(PACKAGE)} {software[part]}" for part in _SOFTWARE if part in software)
     unselected = {without_target(test.id) for test in record.never_tested}
+    # a test was selected if any of its targets was
     unselected -= set(map(without_target, [*record.unfinished_tests, *(row.id for row in record.results)]))
     facts = {
         "Nodes": _some([node for node in record.nodes if node not in record.unseen_nodes], 32),
@@ -136,13 +140,13 @@ def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
         {"Finding": 55, "Remedy": 45},
         [[_lines(words.capital(found.headline), found.details), found.remedy] for found in record.objections],
     )
-    open_ = [row for row in record.results if row.verdict is not Outcome.ACCEPTED]
+    not_accepted = [row for row in record.results if row.verdict is not Outcome.ACCEPTED]
     yield RecordTable(
         "What went wrong",
         {"Test": 27, RESULT: 12, "Why": 42, "Date and run": 19},
         [
             [_tests(record, rows), word(rows[0]), _lines(rows[0].reason, rows[0].remark), _when(*rows)]
-            for rows in _groups(open_, grouped, lambda row: (row.verdict, row.code, row.remark))
+            for rows in _groups(not_accepted, grouped, lambda row: (row.verdict, row.code, row.remark))
         ],
     )
     yield RecordTable(
@@ -212,7 +216,7 @@ def _passed(record: Record, title: str, heading: str, passed: list[ResultRow], *
 
 
 def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
-    """Yield the tests that a run selected in vain, and for the page also the gaps of the coverage map."""
+    """Yield a table of selected tests that didn't run. Unless ``grouped``, also one of faults never proven."""
     stopped = [test for test in record.never_tested if test.id in record.unfinished_tests]
     by_reason: dict[str, list[str]] = {}
     for test in stopped:
@@ -228,6 +232,7 @@ def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
 
 
 def _classic(record: Record, row: ClassicRow) -> list[str]:
+    """Return the cells of a classic test: name, result, objective, worst figure, and date."""
     claim, objective, measured = row.claim, "", ""
     if claim:
         objective = claim.objective_text
@@ -253,10 +258,11 @@ def _node_times(record: Record) -> RecordTable:
 
 
 def _worst_time(worst_first: Sequence[ProofRow]) -> str:
+    """Return the cell with the first proof's downtime, and remarks on how that was measured."""
     if not worst_first:
         return "not tested"
     proof = worst_first[0]
-    if proof.claim is None or proof.claim.measure == "both_quorate":
+    if proof.claim is None or proof.claim.measure == "both_quorate":  # that is no guest's downtime
         return "not timed"
     remarks = ["as CRM master" if proof.as_master else "", "only isolated" if "isolation" in proof.faults else ""]
     if proof.claim.of_test_guest:
@@ -298,7 +304,7 @@ def _stall(row: Stall) -> list[str]:
 
 
 def _groups(rows: Sequence[ResultRow], grouped: bool, alike: Callable[[ResultRow], object]) -> list[list[ResultRow]]:
-    """Return the rows in groups of one test, each with its newest row first."""
+    """Return the rows in groups, each newest first. If ``grouped``, a test's rows with equal ``alike`` share one."""
     groups: dict[object, list[ResultRow]] = {}
     for number, row in enumerate(rows):
         test = without_target(row.id) if "::" in row.id else results.name(row.id)

@@ -131,12 +131,13 @@ def _written(site: Path, record: Record, stamp: str) -> Iterator[Path]:
 
 
 def _files(site: Path, record: Record) -> dict[str, bytes]:
+    """Return file name → content for the record's folder: JSON, page, style, PDF, and the sources' checksums."""
     content = (json.dumps(record.to_json(), indent=2, ensure_ascii=False) + "\n").encode("utf-8", "replace")
     footer = f"SHA-256 of {RECORD}: {hashlib.sha256(content).hexdigest()}"  # ties the paper to the sealed folder
     template = templates().get_template("acceptance.html.j2")
-    whole = document(record, grouped=False)
+    ungrouped = document(record, grouped=False)
     page = template.render(
-        page=whole, first=whole.summary, notes_title=BEFORE_YOU_SIGN, footer=footer, simulated=SIMULATED
+        page=ungrouped, first=ungrouped.summary, notes_title=BEFORE_YOU_SIGN, footer=footer, simulated=SIMULATED
     )
     sources = sorted({run.folder for run in record.runs} | {outage.folder for outage in record.incidents})
     sums = "".join(f"{digest(site / name / MANIFEST)}  ../../{name}/{MANIFEST}\n" for name in sources)

@@ -36,6 +36,7 @@ def read_incidents(
 
 
 def _outages(folder: Path, site: DeclaredSite, runs: Sequence[SourceRun]) -> list[Incident]:
+    """Return the outages of one analysis. Raises EvidenceError if it was changed, or is about another site."""
     if findings := verify_run(folder, rejudge=None).findings:
         raise EvidenceError(f"changed since it was sealed: {findings[0]}")
     content = json.loads((folder / INCIDENT).read_bytes())

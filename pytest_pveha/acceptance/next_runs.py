@@ -111,7 +111,7 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     if status.unprovable and not due:
         yield _decision(status, commands)
     if all(needed.way is None for needed in due):
-        yield from _retries(status, commands)
+        yield from _retry_steps(status, commands)
 
 
 def _waiting_for_a_person(status: Status) -> list[Requirement]:
@@ -153,30 +153,31 @@ def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:
     return NextStep(f"{text} Then look at the cluster again:", (commands.acceptance(),))
 
 
-def _retries(status: Status, commands: NextCommands) -> Iterator[NextStep]:
-    """Yield the runs that would prove the unprovable after all, once its cause is gone."""
+def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
+    """Yield the steps that would prove the unprovable requirements, once their obstacles are removed."""
     by_way: dict[ProvingRun, list[Requirement]] = {}
-    together = []
+    after_evacuation = []
     for needed in status.unprovable:
         if needed.retry is None:
             continue
-        is_for_one_run = _wants_one_run(status.evidence) and _is_in_acceptance(status.evidence, needed.retry)
-        if needed.retry.awaits_evacuation and is_for_one_run:
-            together.append(needed)
+        fits_the_preset = _wants_one_run(status.evidence) and _is_in_acceptance(status.evidence, needed.retry)
+        if needed.retry.awaits_evacuation and fits_the_preset:
+            after_evacuation.append(needed)
         else:
             by_way.setdefault(needed.retry, []).append(needed)
-    if together:
-        yield _once_emptied(together, commands)
-    for way, alike in list(by_way.items())[:_MOST_NAMED]:
+    if after_evacuation:
+        yield _once_emptied(after_evacuation, commands)
+    for way, requirements in list(by_way.items())[:_MOST_NAMED]:
         if way.shutdowns:
-            yield _with_wider_consent(way.node, alike, commands)
+            yield _with_wider_consent(way.node, requirements, commands)
             continue
-        run = _restores({way.restore: alike}) if way.restore else _run(status.evidence, way, alike, 1)
-        text = f"Or remove what keeps {_names(alike)} from being proven, and run this"
+        run = _restores({way.restore: requirements}) if way.restore else _run(status.evidence, way, requirements, 1)
+        text = f"Or remove what keeps {_names(requirements)} from being proven, and run this"
         yield _with_consent(status.evidence, replace(run, text=text), commands)
 
 
 def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> NextStep:
+    """Return the step that proves these requirements with one acceptance run, once nodes can be emptied."""
     options = ("--preset", purposes.ACCEPTANCE)
     text = (
         f"Or prove {_names(unproven)}, once nodes can be emptied. The first command says what that takes, and "
@@ -186,20 +187,26 @@ def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> Ne
 
 
 def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_Run]:
-    """Yield the runs. One acceptance replaces several commands, even if it needs another consent than the site has."""
+    """Yield the runs that prove the due requirements.
+
+    One run of the preset ``acceptance`` replaces several commands, even if it needs another consent.
+    """
     site = status.evidence
-    together = [needed for needed in due if _is_in_acceptance(site, needed.way or QUICK)]
-    together = [needed for needed in together if not _is_given_up(site, needed.way or QUICK)]
-    is_better = _wants_one_run(site) or len(list(_separate_runs(site, together))) > 1
-    if together and is_better and _job_would_start(status):
-        run = _run(site, QUICK, together, 1)
+    in_preset = [needed for needed in due if _is_in_acceptance(site, needed.way or QUICK)]
+    in_preset = [needed for needed in in_preset if not _is_given_up(site, needed.way or QUICK)]
+    prefers_preset = _wants_one_run(site) or len(list(_separate_runs(site, in_preset))) > 1
+    if in_preset and prefers_preset and _job_would_start(status):
+        run = _run(site, QUICK, in_preset, 1)
         yield replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
-        due = [needed for needed in due if needed not in together]
+        due = [needed for needed in due if needed not in in_preset]
     yield from _separate_runs(site, due)
 
 
 def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]:
-    """Yield a command for each way, those for failures first. The quick preset is repeated once for each node."""
+    """Yield one command for each proving run, those for failures first, and one for all restores.
+
+    The quick preset tests one node at a time, so it must be run once for each due node.
+    """
     by_way = _by_way(due)
     preset_runs = 0
     if any(needed.way == QUICK for needed in due):
@@ -208,9 +215,9 @@ def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]
     for way in list(by_way):
         if way.restore:
             restores[way.restore] = by_way.pop(way)
-    restored = list(chain(*restores.values()))
-    if 0 < len(restores) <= preset_runs and all(map(_only_lacks_a_run, restored)):
-        by_way[QUICK] += restored  # each run of the preset restores one of them
+    need_a_restore = list(chain(*restores.values()))
+    if 0 < len(restores) <= preset_runs and all(map(_only_lacks_a_run, need_a_restore)):
+        by_way[QUICK] += need_a_restore  # each run of the preset restores one of them
         restores = {}
     for way, requirements in by_way.items():
         yield _run(site, way, requirements, preset_runs if way == QUICK else 1)
@@ -231,7 +238,7 @@ def _by_way(due: Sequence[Requirement]) -> dict[ProvingRun, list[Requirement]]:
 
 
 def _wants_one_run(site: Evidence) -> bool:
-    """Return whether the site has no consent for another way than the preset ``acceptance``."""
+    """Return whether to advise the preset ``acceptance``: the consent is for it, or a real site has none yet."""
     consent = site.inventory.model.consent
     return consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
 
@@ -249,16 +256,16 @@ def _is_given_up(site: Evidence, way: ProvingRun) -> bool:
 
 
 def _job_would_start(status: Status) -> bool:
-    """Ask the job about the preset's tests. Once it has given up, only a command without ``--if-due`` helps.
+    """Return whether ``--preset acceptance --if-due`` would start a run, and so can be advised.
 
-    A job that has given up a part of its work replaces other commands only for a site that has its consent.
+    If it has given up a part of its work, it is advised only to a site that wants that preset anyway.
     """
     site = status.evidence
-    presets = [run for run in site.runs if run.is_preset]
-    if not presets:
+    preset_runs = [run for run in site.runs if run.is_preset]
+    if not preset_runs:
         return True
     tests = set(due_tests(status))
-    for run in presets:
+    for run in preset_runs:
         tests.update(run.selected)
     nodes = [node.id for node in status.of(Kind.NODE) if node.is_due or node.state is State.PROVEN]
     due = due_steps(status, sorted(tests), (), nodes)
@@ -274,7 +281,7 @@ def _ids(requirements: Sequence[Requirement], kind: Kind) -> list[str]:
 
 
 def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], times: int) -> _Run:
-    """Return the command for that way, with what its consent must grant."""
+    """Return the command for that proving run, with the purpose, targets and faults that its consent must grant."""
     model = site.inventory.model
     text, options = _instruction(requirements, times), _options(way)
     if model.standby is not None:
@@ -325,28 +332,30 @@ def _families_of_preset(site: Evidence, way: ProvingRun) -> list[str]:
 
 
 def _restores(by_guest: Mapping[str, Sequence[Requirement]]) -> _Run:
+    """Return one command that restores these guests. For many, it selects every guest's restore."""
     selection, requirements = "test_restored_beside", list(chain(*by_guest.values()))
     if len(by_guest) <= _MOST_NAMED:
         selection += f" and ({' or '.join(f'[{sid}]' for sid in by_guest)})"
     text = f"Restore {words.count(len(by_guest), 'guest')} to prove {_names(requirements)}. No guest goes down"
-    if troubled := [needed for needed in requirements if not _only_lacks_a_run(needed)]:
-        text = f"{troubled[0].remedy or 'Correct the cause of the rejection.'} {text}"
+    if need_a_repair := [needed for needed in requirements if not _only_lacks_a_run(needed)]:
+        text = f"{need_a_repair[0].remedy or 'Correct the cause of the rejection.'} {text}"
     purpose = purposes.QUICK if len(by_guest) == 1 else purposes.NIGHT
     return _Run(text, ["-k", selection, RESTORE_ALL], purpose, list(by_guest), ["restore"])
 
 
 def _with_consent(site: Evidence, run: _Run, commands: NextCommands) -> NextStep:
+    """Return the run as a step, with what its consent needs first: a grant, a signed plan, or its window."""
     options = [*run.options, "--if-due"] if run.only_due else run.options
-    typed, consent = commands.run(*options), site.inventory.model.consent
+    command, consent = commands.run(*options), site.inventory.model.consent
     if lack := _lack_of_consent(site, run):
         text = f"{run.text}. {lack}, so first get the consent that the first command prints:"
-        return NextStep(text, (commands.plan(*run.options, "--consent"), typed))
+        return NextStep(text, (commands.plan(*run.options, "--consent"), command))
     if consent is not None and consent.approval is not None:
         text = f"{run.text}. Each run needs a signed plan, and the first command says how to get one:"
-        return NextStep(text, (commands.plan(*run.options), typed))
+        return NextStep(text, (commands.plan(*run.options), command))
     if consent is not None and not site.inventory.simulated and consent.opening(site.now)[0] > site.now:
-        return NextStep(f"{run.text}. Wait for the consent's window:", (typed,))
-    return NextStep(f"{run.text}:", (typed,))
+        return NextStep(f"{run.text}. Wait for the consent's window:", (command,))
+    return NextStep(f"{run.text}:", (command,))
 
 
 def _lack_of_consent(site: Evidence, run: _Run) -> str:
@@ -363,6 +372,7 @@ def _lack_of_consent(site: Evidence, run: _Run) -> str:
 
 
 def _is_granted(site: Evidence, consent: Consent, run: _Run, at: datetime) -> bool:
+    """Return whether the consent allows the run at that time: its purpose, production mode, targets and faults."""
     inventory, nodes = site.inventory, sorted(site.members)
     if consent_refusal(inventory, now=at, cluster_name=None, node_names=nodes, fault=None, target=None):
         return False
@@ -378,15 +388,18 @@ def _is_granted(site: Evidence, consent: Consent, run: _Run, at: datetime) -> bo
 
 
 def _decision(status: Status, commands: NextCommands) -> NextStep:
-    open_ = status.unprovable
-    named = [needed for needed in status.requirements if needed.state in (State.UNPROVABLE, State.EXCEPTED)]
-    names = ",".join(_name_to_accept(needed, status.requirements) for needed in named)
-    them = "it" if len(open_) == 1 else "them"
-    text = f"As things are, no run can prove {_names(open_)}. Whoever signs can accept {them} without proof:"
+    """Return the step in which the signer accepts without proof what no run can prove."""
+    unprovable = status.unprovable
+    # the command must repeat what is already accepted
+    to_accept = [needed for needed in status.requirements if needed.state in (State.UNPROVABLE, State.EXCEPTED)]
+    names = ",".join(_name_to_accept(needed, status.requirements) for needed in to_accept)
+    them = "it" if len(unprovable) == 1 else "them"
+    text = f"As things are, no run can prove {_names(unprovable)}. Whoever signs can accept {them} without proof:"
     return NextStep(text, (commands.acceptance(ACCEPT, names),))
 
 
 def _with_wider_consent(node: str, unproven: Sequence[Requirement], commands: NextCommands) -> NextStep:
+    """Return the step that proves these requirements with a consent that allows shutting guests down."""
     options = ["--preset", purposes.QUICK]
     if node:
         options += ["--node", node]

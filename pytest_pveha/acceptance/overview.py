@@ -64,6 +64,7 @@ def list_site(reports: Path, inventory: InventoryFile, status: Status | None = N
 
 
 def site_row(status: Status) -> SiteStatus:
+    """Return the site's row: its newest run, the last runs with faults, and what is proven and due."""
     site = status.evidence
     declared, runs = DeclaredSite.by(site.inventory), site.runs
     if not runs:
@@ -85,15 +86,18 @@ def site_row(status: Status) -> SiteStatus:
 
 
 def _acceptance(status: Status) -> AcceptanceState:
-    told = owners_answer(status)
-    left = still_open(Completeness(criteria(status), (), ""))
+    answer = owners_answer(status)
+    open_text = still_open(Completeness(criteria(status), (), ""))
     return AcceptanceState(
-        status.verdict, status.is_complete, words.clean(told.lead if told else ""), words.clean(left)
+        status.verdict, status.is_complete, words.clean(answer.lead if answer else ""), words.clean(open_text)
     )
 
 
 def _due(status: Status) -> tuple[DueFaults, ...]:
-    """Return the requirements by date and reason. An open one counts as due since the newest run."""
+    """Return what falls due, grouped by date and reason, earliest first: requirements and expiring waivers.
+
+    A requirement that is already open counts as due since the newest run.
+    """
     site = status.evidence
     names: dict[tuple[datetime, str], list[str]] = {}
     for requirement in status.requirements:
@@ -112,6 +116,7 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
 
 
 def _in_short(run: SourceRun, *, with_page_one: bool = False) -> RunSummary:
+    """Return a run's verdict and key figures. ``with_page_one`` adds its report's first sentence and scope."""
     stored, verdict = StoredRun.read(run.verdict, environment_of(run.path, ())), run.entry.past.verdict
     compared = since(stored.environment.comparison, verdict)
     worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""

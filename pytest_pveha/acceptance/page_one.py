@@ -25,17 +25,17 @@ def page_one(record: Record) -> summary.Summary:
     names = GuestNames({**come_back.names(record.forecasts), **record.guests}, record.test_guest_ids)
     progress, is_accepted = record.completeness, record.outcome is Outcome.ACCEPTED
     reasons = [] if is_accepted else causes(map(_as_test, record.results), names)
-    needed = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
-    absent = [row for row in record.classic if row not in needed and row.id not in record.undescribed]
+    applicable = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
+    left_out = [row for row in record.classic if row not in applicable and row.id not in record.undescribed]
     answers = [results.ResultRow(question.name, question.word, note=question.note) for question in record.questions]
     return summary.Summary(
         subject=f"Acceptance of {'a standby' if record.standby else 'high availability'}: {record.site}",
         simulated=record.simulated,
         verdict=_verdict(record),
         sentence=_sentence(record, reasons),
-        scope=tuple(_scope(record, len(needed), names)),
-        results=tuple(_classic(record, row) for row in needed),
-        left_out=words.joined(*record.undescribed.values(), summary.left_out(absent)),
+        scope=tuple(_scope(record, len(applicable), names)),
+        results=tuple(_classic(record, row) for row in applicable),
+        left_out=words.joined(*record.undescribed.values(), summary.left_out(left_out)),
         timeline=summary.timeline(record.classic, names, record.answer),
         causes=tuple(reasons),
         steps=(_sign(record),) if progress.is_complete else progress.steps,
@@ -78,6 +78,7 @@ def limit(value: float | None, unit: str) -> str:
 
 
 def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
+    """Return a classic test's row. If its figure is the worst of several, a note says so and names the target."""
     result = results.of_classic(row, record.completeness)
     proofs = [proof for proof in record.proofs if (proof.kind, proof.requirement) == (Kind.TEST, row.id)]
     if len(proofs) < 2 or proofs[0].claim != row.claim or not result.measured:
@@ -87,19 +88,23 @@ def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
 
 
 def _words_of_tests(record: Record) -> Iterator[str]:
-    """Yield each test's word. A part of a settled classic test is never open, because nobody has to repeat it."""
+    """Yield the word for each test's result, for the count on page one.
+
+    An open test follows its classic test: it is excepted with it, and left out once that is proven. An unfinished
+    test stays open until the acceptance is complete.
+    """
     progress = record.completeness
     tests = [(row.id, word(row)) for row in record.results]
     tests += [(test, results.OPEN) for test in record.unfinished_tests]
-    for test, said in tests:
+    for test, result_word in tests:
         if not is_test(test):
             continue
-        state = _state_of_its_classic(progress, test) if said == results.OPEN else None
+        state = _state_of_its_classic(progress, test) if result_word == results.OPEN else None
         is_postponed = test in record.unfinished_tests and not progress.is_complete
         if state is State.EXCEPTED:
             yield results.EXCEPTED
         elif state is not State.PROVEN or is_postponed:
-            yield said
+            yield result_word
 
 
 def _state_of_its_classic(progress: Completeness, test: str) -> State | None:
@@ -108,6 +113,7 @@ def _state_of_its_classic(progress: Completeness, test: str) -> State | None:
 
 
 def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.Fact]:
+    """Yield the facts about what the record covers. ``classics`` is the number of applicable classic tests."""
     # beside several classic tests, a count of their parts would match nothing on the page
     tests = [] if classics > 1 else list(_words_of_tests(record))
     for fact in scope.facts(tests, classics, record.completeness.requirements, record.forecasts):
@@ -120,6 +126,7 @@ def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.F
 
 
 def _harm(record: Record) -> scope.Harm:
+    """Return what the runs did to production, and how many hit it without recording which guests they stopped."""
     stops, hit_production = GuestStops.each(record.stops), set()
     for row in record.results:
         if not row.test_guests and any(target in record.nodes for target in row.targets):
@@ -171,11 +178,11 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     yield from record.unchecked
     if record.standby:
         yield record.standby.unproven
-    unprovable: dict[str, list[str]] = {}
+    names_by_reason: dict[str, list[str]] = {}
     for requirement in record.completeness.requirements:
         if requirement.state in (State.UNPROVABLE, State.EXCEPTED):
-            unprovable.setdefault(requirement.why, []).append(requirement.name)
-    yield from [f"{listed(which)}: {why}" for why, which in unprovable.items()][: summary.MOST_CAUSES]
+            names_by_reason.setdefault(requirement.why, []).append(requirement.name)
+    yield from [f"{listed(unproven)}: {why}" for why, unproven in names_by_reason.items()][: summary.MOST_CAUSES]
     if stale := [row.node for row in record.tested_nodes if row.stale]:
         yield f"The last test of {listed(stale)} no longer counts."
     if record.unseen_nodes:

@@ -43,9 +43,9 @@ _AROUND: Final = 53
 def pdf(document: AcceptanceDocument, footer: str) -> bytes:
     """Return page one, the tables of guests, and as many rows of each other table as fit on three more pages."""
     _register_fonts()
-    guests = sum(_height(table, table.rows) for table in document.tables if table.whole)
-    most_pages = MOST_PAGES + round(guests / _HEIGHT)
-    room = (most_pages - 1) * _HEIGHT - guests - _AROUND * len(document.tables)
+    guests_height = sum(_height(table, table.rows) for table in document.tables if table.whole)
+    most_pages = MOST_PAGES + round(guests_height / _HEIGHT)
+    room = (most_pages - 1) * _HEIGHT - guests_height - _AROUND * len(document.tables)
     while True:
         content, pages = _laid_out(document, footer, _fitting(document.tables, room))
         if pages <= most_pages or room < 0:
@@ -59,22 +59,28 @@ def _height(table: RecordTable, rows: Sequence[Sequence[str]]) -> float:
 
 
 def _fitting(tables: Sequence[RecordTable], room: float) -> list[int]:
-    """Return how many rows of each table fit into that height. Tables take turns, and background gets every fourth."""
+    """Return how many rows of each table fit into the height ``room``.
+
+    The tables add one row each in turn, and a long background table only every fourth turn. A ``whole`` table
+    keeps all its rows, and takes no room here.
+    """
     counts = [len(table.rows) if table.whole else 0 for table in tables]
     turns = []
-    for number, table in enumerate(tables):
-        wait = 4 if table.background and len(table.rows) > _SHORT else 1
-        turns += [(place * wait, number) for place in range(counts[number], len(table.rows))]
-    for _, number in sorted(turns):
-        table = tables[number]
-        room -= _height(table, [table.rows[counts[number]]])
+    for index, table in enumerate(tables):
+        stride = 4 if table.background and len(table.rows) > _SHORT else 1
+        turns += [(place * stride, index) for place in range(counts[index], len(table.rows))]
+    for _, index in sorted(turns):
+        table = tables[index]
+        room -= _height(table, [table.rows[counts[index]]])
         if room < 0:
             break
-        counts[number] += 1
+        counts[index] += 1
     return counts
 
 
 def _laid_out(document: AcceptanceDocument, footer: str, counts: Sequence[int]) -> tuple[bytes, int]:
+    """Return the PDF and its number of pages. ``counts`` says how many rows of each table it has."""
+
     def foot(canvas: Any, layout: Any) -> None:
         simulated = "SIMULATED · " if document.summary.simulated else ""
         line = _text(f"{simulated}Page {layout.page} · {footer}", 6.5, _SOFT)
@@ -99,6 +105,7 @@ def _laid_out(document: AcceptanceDocument, footer: str, counts: Sequence[int]) 
 
 
 def _first_page(document: AcceptanceDocument) -> list[Any]:
+    """Return the flowables of page one, down to a line for each signature."""
     summary = document.summary
     facts = " · ".join(f"{name}: {text}" for name, text in summary.facts.items())
     page = []
@@ -183,6 +190,7 @@ class _Failover(platypus.Flowable):  # type: ignore[misc]
         self.width, self.height = _WIDTH, shapes.height * self._SCALE
 
     def draw(self) -> None:
+        """Draw the picture's shapes. Its y runs downwards, and that of the canvas upwards."""
         canvas, top = self.canv, self._shapes.height
         canvas.scale(self._SCALE, self._SCALE)
         for rule in self._shapes.rules:
@@ -227,11 +235,11 @@ def _table(table: RecordTable, rows: Sequence[Sequence[str]], size: float, paddi
 
 
 def _cells(table: RecordTable, row: Sequence[str], size: float) -> list[Any]:
-    """Return a row's cells. Each is cut to a few lines, except for the lists that take most of the width."""
+    """Return a row's cells: the first line of each in full size, and the rest small. Long lines are cut."""
     cells = []
     for text, (column, percent) in zip(row, table.columns.items(), strict=True):
         first, *rest = text.split("\n", 2)
-        if not table.whole:
+        if not table.whole:  # the limit in characters grows with the width; a column above 80 % holds a list
             first, *rest = (words.short(line, percent * (30 if percent > 80 else 6)) for line in (first, *rest))
         head = _text(first, size, _colour(first), bold=True) if column == RESULT else _text(first, size)
         cells.append([head, *(_text(line, size - 1, _SOFT) for line in rest)])

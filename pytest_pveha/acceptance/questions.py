@@ -24,6 +24,7 @@ _QUESTIONS: Final = (
 
 
 def questions(site: Evidence) -> list[Question]:
+    """Return the answered questions. Those about fencing need a BMC, and don't apply to a standby."""
     model, answers = site.inventory.model, []
     has_bmcs = any(node.bmc for node in controls(model).values())
     for key, name, test in _QUESTIONS:
@@ -46,6 +47,7 @@ def _answer(site: Evidence, question: Question, test: str) -> Question:
 
 
 def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
+    """Return the question with that test's result, the unaccepted one if there are several; unchanged if none."""
     for name, excused in site.tests.left_out.items():
         if is_named(test, name):
             return replace(question, word=results.word(excused.outcome), note=as_sentence(excused.explanation))

@@ -145,9 +145,9 @@ def _proofs(status: Status) -> Iterator[rows.ProofRow]:
 
 
 def _titles(site: Evidence) -> dict[str, str]:
-    """Return what each test promises. A step such as ``return[pve1]`` names its node, so it keeps its whole id.
+    """Return test id → what it promises. Ids lack their target, unless the title depends on it.
 
-    So does a test whose title says what was measured instead of an application's recovery.
+    It does for a step such as ``return[pve1]``, and for a test that measured a stand-in for an application.
     """
     titles: dict[str, str] = {}
     for run in site.runs:
@@ -168,16 +168,18 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
     taken, note = result.taken, result.note
     source = result.sources[0] if result.sources else None
     shown = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(taken.shown)
-    test = next((test for test in status.of(Kind.TEST) if test.id == taken.classic.id), None)
-    if test is not None and result.outcome is Outcome.ACCEPTED and shown is not Outcome.WARNING:
-        worst = test.proofs[0] if test.proofs else None
+    requirement = next(
+        (requirement for requirement in status.of(Kind.TEST) if requirement.id == taken.classic.id), None
+    )
+    if requirement is not None and result.outcome is Outcome.ACCEPTED and shown is not Outcome.WARNING:
+        worst = requirement.proofs[0] if requirement.proofs else None
         if worst and worst.result and worst.figure:
             source = worst.result
             taken = replace(taken, tests=(source.stored, *taken.tests), claim=worst.figure.stored)
-            if taken.worst is not taken.claim:  # a related test took longer
+            if taken.worst is not taken.claim:  # a related test took longer, so the row names that one's run
                 source = next((other for other in result.sources if taken.worst in other.stored["claims"]), source)
-        if shown is Outcome.ACCEPTED and test.state is not State.PROVEN:
-            shown, note = Outcome.IN_PART, test.why
+        if shown is Outcome.ACCEPTED and requirement.state is not State.PROVEN:  # a pass alone may not prove it
+            shown, note = Outcome.IN_PART, requirement.why
     row = vars(replace(ClassicTest.of(taken), verdict=result.outcome, shown=shown, note=note))
     if source is None:
         return rows.ClassicRow(**row, test_guests=False, checked="")
@@ -186,7 +188,7 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
 
 
 def _come_back(status: Status) -> rows.Forecasts | None:
-    """Return the newest forecasts. One that no longer holds has the reason instead of its result."""
+    """Return the newest forecasts. A good one whose guest isn't proven is withdrawn, with the reason."""
     site = status.evidence
     run = next((run for run in reversed(site.runs) if run.forecasts), None)
     if run is None:
@@ -252,7 +254,7 @@ def _warnings(site: Evidence) -> list[rows.WarningRow]:
             if not finding.counts:
                 warnings = of_checks if result.id == GATE else of_tests
                 warnings[finding.code] = rows.WarningRow(finding.code, finding.headline, **stamp(result.run))
-    if site.present.is_live and site.present.checks:
+    if site.present.is_live and site.present.checks:  # today's checks replace the runs', but keep a known one's date
         known = {warning.headline: warning for warning in of_checks.values()}
         of_checks = {warning.code: known.get(warning.headline, warning) for warning in _todays_warnings(site)}
     observed = [of_tests[code] for code in sorted(of_tests.keys() - of_checks.keys())]
@@ -262,10 +264,13 @@ def _warnings(site: Evidence) -> list[rows.WarningRow]:
 
 def _todays_warnings(site: Evidence) -> Iterator[rows.WarningRow]:
     """Yield what the checks found or couldn't tell, unless the record has it elsewhere."""
-    asked, held = {question.id for question in questions(site)}, {objection.finding for objection in site.objections}
+    questioned, objections = (
+        {question.id for question in questions(site)},
+        {objection.finding for objection in site.objections},
+    )
     for check in site.checks:
         for finding in site.inventory.levels.of(check.findings):
-            if check.id not in asked and finding not in held:
+            if check.id not in questioned and finding not in objections:
                 yield rows.WarningRow(finding.code, finding.headline)
 
 

@@ -65,7 +65,7 @@ def due_run(status: Status, tests: Collection[str], nodes: Collection[str], refu
 def due_steps(
     status: Status, tests: Sequence[str], losses: Sequence[str], nodes: Collection[str], refused: Collection[str] = ()
 ) -> DueRun:
-    """Return the reasons to run a whole acceptance, with only those of its tests and nodes that are due.
+    """Return the reasons to run the preset ``acceptance``, with only those of its tests and nodes that are due.
 
     Args:
         losses: those of the tests that judge a power loss. Each has its roles in the order of the run.
@@ -79,30 +79,34 @@ def due_steps(
         # the failed test won't run, so it couldn't cancel the riskier ones
         reasons = [reason for reason in reasons if reason.is_given_up or reason.restore]
     due = _due_run(job, reasons)
-    if not reasons and losses and (unknown := _out_of_reach(status, nodes)):
-        # the run refuses their tests, and so tells the record why
-        texts = [f"The record needs a test of {node}, and doesn't know yet what prevents that." for node in unknown]
-        return replace(due, reasons=texts, nodes=unknown)
+    if not reasons and losses and (unexplained := _out_of_reach(status, nodes)):
+        # start a run anyway: it will refuse to test these nodes, and record why
+        texts = [f"The record needs a test of {node}, and doesn't know yet what prevents that." for node in unexplained]
+        return replace(due, reasons=texts, nodes=unexplained)
     pursued = [reason for reason in reasons if not reason.is_given_up]
     due_tests, due_nodes = _due_tests_and_nodes(job, pursued, losses)
     return replace(due, only=sorted(job.selected[name] for name in due_tests), nodes=sorted(due_nodes))
 
 
 def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence[str]) -> tuple[set[str], set[str]]:
-    """Return the ids of the tests that answer these reasons, and the nodes that the run must lose."""
-    without_targets = {reason.test for reason in reasons}
+    """Return the ids of the tests that answer these reasons, and the nodes that the run must take down.
+
+    ``losses`` are the tests that judge a power loss.
+    """
+    due_functions = {reason.test for reason in reasons}
     tests = {reason.restore for reason in reasons if reason.restore}
     nodes = {reason.node for reason in reasons}.intersection(job.reached)
     # what didn't pass is repeated with the same target, and a power loss on the same node
     for result in job.record.evidence.fresh:
-        if not result.is_accepted and result.id in job.selected and without_target(result.id) in without_targets:
+        if not result.is_accepted and result.id in job.selected and without_target(result.id) in due_functions:
             tests.add(result.id)
             if job.selected[result.id] in losses:
                 nodes |= result.targets.intersection(job.reached)
+    # a due test runs for all its targets, except that one power loss or one restore is enough
     for name, test in job.selected.items():
         one_target_suffices = test in losses or without_target(name) == _ANY_RESTORE
         is_covered = one_target_suffices and without_target(name) in map(without_target, tests)
-        if without_target(name) in without_targets and not is_covered:
+        if without_target(name) in due_functions and not is_covered:
             tests.add(name)
     needs_a_loss = any(not reason.test and not reason.restore for reason in reasons)
     if needs_a_loss and losses and not nodes:  # any node's turn will do
@@ -111,15 +115,15 @@ def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence
 
 
 def _out_of_reach(status: Status, nodes: Collection[str]) -> list[str]:
-    """Return the granted nodes that the record waits for, although they aren't among these and no run has said why."""
+    """Return the nodes that need a test and have consent, but aren't in ``nodes`` for a reason no run has recorded."""
     site = status.evidence
     needed = set()
     for due in status.due:
         if due.way is not None:
             needed.add(due.id if due.kind is Kind.NODE else due.way.node)
     unreached = needed.intersection(site.inventory.model.nodes).difference(nodes)
-    unknown = [node for node in unreached if not site.why_untestable(node) and site.tries_in_vain(node) < TRIES]
-    return sorted(node for node in unknown if grants(site.inventory, target=node))
+    unexplained = [node for node in unreached if not site.why_untestable(node) and site.tries_in_vain(node) < TRIES]
+    return sorted(node for node in unexplained if grants(site.inventory, target=node))
 
 
 def _reasons(job: _Job) -> list[_Reason]:
@@ -139,6 +143,7 @@ def _is_stuck(reasons: Sequence[_Reason]) -> bool:
 
 
 def _due_run(job: _Job, reasons: Sequence[_Reason]) -> DueRun:
+    """Return the reasons as a ``DueRun``. If each needs only a restore, it selects just those restores."""
     status = job.record
     pursued = [reason for reason in reasons if not reason.is_given_up]
     restores = {reason.restore for reason in pursued}
@@ -154,6 +159,8 @@ def _due_run(job: _Job, reasons: Sequence[_Reason]) -> DueRun:
 
 
 class _Reason(NamedTuple):
+    """A reason to run. If it is given up, ``text`` says what was tried in vain."""
+
     text: str
     is_given_up: bool = False
     restore: str = ""
@@ -166,6 +173,8 @@ class _Reason(NamedTuple):
 
 @dataclass(frozen=True)
 class _Job:
+    """A scheduled selection of tests, and the site's status that decides whether it must run."""
+
     record: Status
     status: Status
     """The record's status, except that the nodes that this run can empty count as testable."""
@@ -186,7 +195,7 @@ class _Job:
         testable = []
         for node in nodes:
             why = site.why_untestable(node)
-            if why is None or why.code in CANNOT_BE_EMPTIED:
+            if why is None or why.code in CANNOT_BE_EMPTIED:  # an earlier run couldn't empty it, but this one can
                 testable.append(node)
         return cls(status, evaluate(site, testable=testable), site, selected, nodes)
 
@@ -210,7 +219,7 @@ class _Job:
     # --- the selected tests
 
     def tests(self) -> Iterator[_Reason]:
-        """Yield a reason for each selected test that must run."""
+        """Yield a reason for each selected test that must run. It is given up after ``TRIES`` runs in vain."""
         for name, attempts in self._attempts.items():
             why = self._why_repeat(name)
             if not why:
@@ -224,7 +233,7 @@ class _Job:
                 yield _Reason(why, restore=restore, test=name)
 
     def _only_restore(self, name: str) -> str:
-        """Return the id of the one restore that is due for that test; empty if it is another test, or any will do."""
+        """Return the id of the one restore that would suffice; empty if the test is no restore, or any will do."""
         if name != _ANY_RESTORE:
             return ""
         classic = _classic_of(self.status, name)
@@ -242,7 +251,7 @@ class _Job:
         return all(result.is_pass and not self.site.why_stale(result) for result in results)
 
     def _why_repeat(self, name: str) -> str:
-        """Return why a test must run; empty if it needn't. Its targets take turns, so the newest one counts."""
+        """Return why that test must run; empty if it needn't. Its newest run decides, whichever target that had."""
         counted = [result for result in self.site.tests.counted if without_target(result.id) == name]
         if not counted:
             return "" if self._is_ruled_out(name) else "Some of the selected tests have no result yet."
@@ -277,6 +286,7 @@ class _Job:
         return not self.site.would_repeat(passed_in)
 
     def _why_renew(self, results: Sequence[Result]) -> str:
+        """Return why these results of one run need renewing: they are stale, or expire soon. Empty otherwise."""
         run = results[0].run
         for result in results:
             if result in self.site.stale:
@@ -291,7 +301,7 @@ class _Job:
         return all(test in self.site.tests.left_out or self.site.obstacle(test.__eq__) for test in selected)
 
     def steps(self) -> Iterator[_Reason]:
-        """Yield what failed on one node, and waits for its next turn. It is given up after one turn of each node."""
+        """Yield a reason for each step, such as ``return[pve1]``, that didn't pass in the last round of the nodes."""
         with_faults = [run for run in self.site.runs if run.entry.targets]
         last_round = with_faults[-len(self.site.inventory.model.nodes) :]
         for step in self.site.fresh:
@@ -303,6 +313,7 @@ class _Job:
     # --- nodes and guests
 
     def nodes(self) -> Iterator[_Reason]:
+        """Yield a reason for each node that this run can take down, and whose proof is due or expires soon."""
         expiring = self.status.expiring
         for node in self.status.of(Kind.NODE):
             if node.id in self.reached and (node.is_due or node in expiring):
@@ -313,6 +324,7 @@ class _Job:
                     yield _Reason(_text(node), node=node.id)
 
     def guests(self) -> Iterator[_Reason]:
+        """Yield a reason for each due or expiring guest that this run could prove by a drill, restore or failover."""
         expiring = self.status.expiring
         for guest in self.status.of(Kind.GUEST):
             way = guest.retry if guest in expiring else guest.way
@@ -324,7 +336,7 @@ class _Job:
                     yield _Reason(_text(guest))
             elif way.restore:
                 yield from self._restore(guest)
-            elif self.reached and way.node in ("", *self.reached) and not _was_asked(self.site, guest.id, way.node):
+            elif self.reached and way.node in ("", *self.reached) and not _was_tried(self.site, guest.id, way.node):
                 yield _Reason(_text(guest), node=way.node)
 
     def _restore(self, guest: Requirement) -> Iterator[_Reason]:
@@ -347,23 +359,23 @@ def _classic_of(status: Status, test: str) -> Requirement | None:
 
 
 def restores_in_vain(site: Evidence, sid: str) -> int:
-    """Return how many runs were to restore the guest as it is now, and another would only repeat."""
+    """Return how many runs have tried to restore the guest since it, the cluster or the inventory last changed."""
     return sum(restore_test(sid) in _attempted(run) and _has_seen(site, run, sid) for run in site.tries)
 
 
-def _was_asked(site: Evidence, sid: str, node: str) -> bool:
-    """Return whether a test of that node, or of any without one, has already seen the guest as it is now."""
-    alike = [run for run in site.tries if (run.has_tried(node) if node else run.tested_nodes)]
+def _was_tried(site: Evidence, sid: str, node: str) -> bool:
+    """Return whether a test of ``node`` has already seen the guest as it is now. If that is empty, any node counts."""
+    node_tests = [run for run in site.tries if (run.has_tried(node) if node else run.tested_nodes)]
     answer = site.answers.get(sid)
     if answer is not None and site.is_repaired_since(sid, answer.run):
-        # earlier answers are void; but if runs go on finding what a look doesn't, stop trying
-        in_vain = [run for run in alike[-TRIES:] if site.is_repaired_since(sid, run) and run.forecasts[sid].ha]
+        # the repair is worth a new try, unless the last runs kept finding a defect that today's checks don't see
+        in_vain = [run for run in node_tests[-TRIES:] if site.is_repaired_since(sid, run) and run.forecasts[sid].ha]
         return len(in_vain) >= TRIES
-    return any(_has_seen(site, run, sid) for run in alike)
+    return any(_has_seen(site, run, sid) for run in node_tests)
 
 
 def _has_seen(site: Evidence, run: SourceRun, sid: str) -> bool:
-    """Return whether the run found that guest as it is now. A tag can change its RTO without an edit."""
+    """Return whether the run found that guest with its present needs, hardware, place in the start order and RTO."""
     if sid not in run.production or site.was_different(sid, run):
         return False
     forecast = run.forecasts.get(sid)
@@ -371,6 +383,7 @@ def _has_seen(site: Evidence, run: SourceRun, sid: str) -> bool:
         return True
     if site.untried(forecast) or site.changed_hardware(sid, forecast.settings):
         return False
+    # a tag can change the RTO without an edit of the inventory
     return not site.waits_too_long(forecast) and site.rtos.get(sid) in (None, forecast.rto)
 
 

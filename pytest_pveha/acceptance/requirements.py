@@ -130,6 +130,7 @@ _MEASURE_GUESTS: Final = "Add `test_guests` to the inventory, so that the test h
 
 
 def _classic_tests(site: Evidence, nodes: _Nodes, guests: Sequence[Requirement]) -> Iterator[Requirement]:
+    """Yield the requirement of each classic test that applies to the site."""
     for result in site.classics:
         if not _applies(site, result):
             continue
@@ -149,6 +150,7 @@ def _new_timing(result: ClassicResult, guests: Sequence[Requirement]) -> Proving
 
 
 def _applies(site: Evidence, result: ClassicResult) -> bool:
+    """Return whether the classic test applies. Before the first run, only the inventory can tell."""
     if site.runs:
         return result.outcome is not Outcome.NOT_APPLICABLE
     model = site.inventory.model
@@ -160,6 +162,7 @@ def _applies(site: Evidence, result: ClassicResult) -> bool:
 
 
 def _classic(site: Evidence, result: ClassicResult, nodes: _Nodes) -> Requirement:
+    """Return a classic test's requirement, in the state that follows from its result over all runs."""
     classic, note = result.taken.classic, as_sentence(result.note)
     passes = [passed for passed in site.passes if classic.is_shown_by(passed.id)]
     test = Requirement(Kind.TEST, classic.id, classic.name, proofs=_worst_first(site, passes, classic.measures))
@@ -183,12 +186,13 @@ def _untested_classic(site: Evidence, test: Requirement, result: ClassicResult, 
         return limited
     if obstacle := _obstacle_of_classic(site, classic):
         return test.ruled_out(obstacle, retry=QUICK)
+    # a plan that can test a node overrules earlier runs
     if not nodes.testable and (obstacle := site.why_not_emptied(classic.is_shown_by)):
         return test.ruled_out(obstacle, retry=_retry_after(obstacle))
     if classic.id == "restore" and site.inventory.model.ha_guests and not _restorable(site):
         return test.unprovable("No HA guest can be restored.", "Back up a container, or a VM with a guest agent.")
-    was_asked = any(map(classic.is_shown_by, site.tests.selected))
-    why = as_sentence(result.note) if was_asked else ""
+    was_selected = any(map(classic.is_shown_by, site.tests.selected))
+    why = as_sentence(result.note) if was_selected else ""
     return test.missing(why, _run_of_classic(site, classic))
 
 
@@ -235,6 +239,7 @@ def _passed_in_part(site: Evidence, test: Requirement, result: ClassicResult, no
     if caveats.NO_CONTENT in caveat and (forbidden := _forbidden_programs(result)):
         return test.ruled_out(forbidden, retry=ProvingRun(restore=forbidden.subject))
     since, again = _oldest_needed_run(result), _run_of_classic(site, classic)
+    # another inventory or version may check the restored copy's content
     may_differ = since.entry.inventory != site.inventory.sha256 or since.version != __version__
     if _lacks_a_test(site, classic) or (caveats.NO_CONTENT in caveat and may_differ):
         return test.missing(caveat, again)
@@ -282,7 +287,7 @@ def _switched_nodes(site: Evidence) -> list[str]:
 
 
 def _restorable(site: Evidence) -> list[str]:
-    """Return the guests whose restore could prove the classic test."""
+    """Return the HA guests whose restore could prove the classic test: with backup, agent and permission."""
     unfit = {finding.subject for finding in site.findings(NO_BACKUP.name)} | site.inventory.never_touch
     unfit |= {sid for sid, guest in (site.present.guests or {}).items() if not guest.has_agent}
     backup = site.inventory.model.backup
@@ -309,7 +314,7 @@ def _run_of_classic(site: Evidence, classic: Classic) -> ProvingRun:
 
 
 def _lacks_a_test(site: Evidence, classic: Classic) -> bool:
-    """Return whether the caveat may only be there because a related test hasn't run."""
+    """Return whether a related test of the classic one has no result yet, although nothing rules it out."""
     known = [*(result.id for result in site.fresh), *site.tests.left_out]
     for path in classic.companions:
         is_meant = partial(is_named, path)
@@ -357,6 +362,7 @@ class _Nodes:
         return None if name in self.testable else self.site.why_untestable(name)
 
     def _requirement(self, name: str) -> Requirement:
+        """Return the node's requirement, by the last run that took it down."""
         site, node = self.site, Requirement(Kind.NODE, name, name)
         if name not in site.inventory.model.nodes:
             return node.missing("The inventory doesn't list it.", remedy=_UPDATE_INVENTORY)
@@ -434,7 +440,7 @@ def _obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
     if obstacle is None:
         return None
     if obstacle.code == left_out.NOT_APPLICABLE.name and site.present.guests is not None:
-        return None  # it lacked an agent or a tier with backups, and we know both as they are now
+        return None  # it lacked an agent or a tier with backups, and the callers check both anew
     if obstacle.code == "needs-restore-objective":  # versions before 0.6 restored nothing without a limit
         return None
     if obstacle.code == refusals.NO_BACKUP.name and any(check.has_listed_backups for check in site.present.checks):
@@ -443,10 +449,12 @@ def _obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
 
 
 def _guests(site: Evidence, nodes: _Nodes) -> Iterator[Requirement]:
+    """Yield a requirement for each HA guest, and for each that was taken out of HA despite its RTO, by VMID."""
     if not site.inventory.model.cluster.proxmox:
         return
     guests, without_ha = _as_last_seen(site), _taken_out_of_ha(site)
-    if site.present.guests is not None:  # the readiness checks object to a promised guest that HA lacks
+    # Add today's HA guests, and keep a former one only if it has an RTO: the readiness checks then object to it.
+    if site.present.guests is not None:
         guests = {sid: guest for sid, guest in guests.items() if sid in site.rtos} | dict(site.present.guests)
     for sid in sorted({*guests, *without_ha}, key=lambda sid: GuestId.of(sid).vmid):
         if sid not in without_ha:
@@ -510,7 +518,7 @@ class _Guest:
         return guest
 
     def _by_present_state(self) -> Requirement:
-        """Apply the rules that need no forecast, and then go on to the forecast."""
+        """Judge the guest by its present configuration, its failed tests and its RTO, and then by its forecast."""
         guest, outlook, answer = self._guest, self.present.outlook, self._answer
         if outlook is not None and outlook.why:
             return self._stays_down(outlook.why, is_certain=not outlook.restarts)
@@ -523,7 +531,7 @@ class _Guest:
         return self._by_forecast(answer)
 
     def _by_forecast(self, answer: GuestAnswer) -> Requirement:
-        """Check that the forecast still counts and brings the guest back in time, and then go on to its basis."""
+        """Return the guest as unproven unless its forecast counts and is in time. Then check its measurements."""
         guest, forecast = self._guest, answer.forecast
         if forecast.in_time in (InTime.NO, InTime.MAYBE) and self._meets_present_rto(forecast):
             return self._needs_a_run("Its last answer was for a shorter RTO.")
@@ -533,6 +541,7 @@ class _Guest:
             return self._needs_a_run(f"Its last answer no longer counts. {stale}")
         if doubt := forecast.doubt or self._earlier_doubt():
             return guest.missing(f"A test failed: {words.sentence(doubt)}", self._repetition_of(doubt))
+        # ``why`` is what would keep it down; today's outlook had none
         if forecast.why and self.present.outlook is not None:
             return self._needs_a_run("What could have kept it down in the last run is gone.")
         if forecast.why or forecast.latest is None:
@@ -595,6 +604,7 @@ class _Guest:
         return self._proven(answer, failover)
 
     def _proven(self, answer: GuestAnswer, failover: SourceRun) -> Requirement:
+        """Return the guest as proven until the oldest of its runs expires: forecast, boot time or failover."""
         forecast = answer.forecast
         runs = dict.fromkeys([answer.run, answer.since, self._timed_in or answer.run, failover])
         proven = self._guest.proven(_oldest(runs), ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
@@ -603,6 +613,7 @@ class _Guest:
         return replace(proven, proofs=proofs, retry=self._timing if proven.since is self._timed_in else QUICK)
 
     def _why_untried(self, forecast: Forecast) -> str:
+        """Return what has changed for the guest since that forecast; empty if nothing has."""
         if untried := self.site.untried(forecast):
             return f"It didn't use {' and '.join(untried)} in the last run."
         if changed := self.site.changed_hardware(self.sid, forecast.settings):
@@ -660,6 +671,7 @@ class _Guest:
         return rto is not None and forecast.latest is not None and rto != forecast.rto and forecast.latest <= rto
 
     def _why_stale(self, answer: GuestAnswer) -> str:
+        """Return why the guest's forecast no longer counts; empty if it does."""
         site, forecast = self.site, answer.forecast
         if why := site.stale_runs[answer.run] or site.why_reconfigured(answer.run, map(Setting, OF_A_FORECAST)):
             return why
@@ -670,6 +682,7 @@ class _Guest:
         return ""
 
     def _stays_down(self, cause: str, *, is_certain: bool) -> Requirement:
+        """Return a guest that HA won't restart as failed, unless that is uncertain or the inventory expects it."""
         if not is_certain:
             return self._guest.unprovable(f"It may stay down: {words.sentence(cause)}", "Remove that cause.")
         why = f"It would stay down: {words.sentence(cause)}"
@@ -679,6 +692,7 @@ class _Guest:
         return self._guest.failed(why, remedy=f"Remove that cause. {_NO_PROMISE}")
 
     def _rejected(self, forecast: Forecast) -> Requirement:
+        """Return a guest with a rejected forecast as failed, or as unprovable if the inventory only warns of that."""
         if forecast.in_time is InTime.NO and forecast.rto is not None:
             why, remedy = f"It would miss its RTO of {limit(forecast.rto)}.", _SPEED_UP
             is_lowered = not self.site.inventory.levels.of([WOULD_MISS_RTO()])[0].counts
@@ -706,7 +720,7 @@ class _Guest:
         return self._guest.unprovable(why, remedy, retry=retry)
 
     def _untimed(self, why: str) -> Requirement:
-        """Return the guest with the run that would time its boot, or as unprovable if none can."""
+        """Return a guest whose boot must be timed: missing if a restore or restart can do that, else unprovable."""
         guest, home = self._guest, self.present.node or "its node"
         if self._can_be_restored and self._may_need_a_backup:
             return guest.missing(why, self._timing, _BACK_UP)
@@ -727,7 +741,7 @@ class _Guest:
 
     @cached_property
     def _timing(self) -> ProvingRun | None:
-        """The run that would time its boot; None if there is none."""
+        """The run that would time its boot: a restore, or else a test of its node that restarts it; None if neither."""
         if self._can_be_restored:
             return ProvingRun(restore=self.sid)
         migrates_live = GuestId.of(self.sid).is_vm and never_crashes(self.site.inventory.model.production)
@@ -767,17 +781,17 @@ class _Guest:
 
     @cached_property
     def _without_restore(self) -> Requirement | None:
-        """The VM as unprovable, if no restore can time it."""
+        """The guest as unprovable, with the reason why no restore can time its boot; None if one can."""
         inventory, unprovable = self.site.inventory, self._guest.unprovable
-        backup, listed = inventory.model.backup, inventory.model.guest(self.sid)
+        backup, entry = inventory.model.backup, inventory.model.guest(self.sid)
         if not self.present.has_agent:
             why = "It runs no QEMU guest agent, which would tell us when its copy has booted."
             command = f"qm set {GuestId.of(self.sid).number} --agent 1"
             return unprovable(why, f"Install the agent, run `{command}`, restart the VM, and back it up.")
         if backup is None or backup.restore is None:
             return unprovable("The inventory allows no restore.", "Add the block `backup.restore`.")
-        if listed is not None and backup.tiers and listed.tier not in backup.tiers:
-            return unprovable(f"Guests of tier {listed.tier} need no backup.", "Add that tier to `backup.tiers`.")
+        if entry is not None and backup.tiers and entry.tier not in backup.tiers:
+            return unprovable(f"Guests of tier {entry.tier} need no backup.", "Add that tier to `backup.tiers`.")
         if self.sid in inventory.never_touch:
             return unprovable("The consent protects it.", "Remove it from `consent.never_touch`.")
         excused = self.site.tests.left_out.get(restore_test(self.sid))
@@ -805,12 +819,13 @@ _RESTORE_TEST: Final = _Key(Kind.TEST, "restore")
 
 
 def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> list[Requirement]:
-    """Hold each objection against its guest, against the restore, or else against the whole site."""
+    """Return the requirements with each objection applied to its guest, to the restore, or to the whole site."""
     by_key = {_Key(requirement.kind, requirement.id): requirement for requirement in requirements}
     held: dict[_Key, list[Objection]] = {}
     for objection in site.objections:
         if key := _held_against(objection, by_key):
             held.setdefault(key, []).append(objection)
+    # while the cluster itself isn't ready for a failover, no guest is proven
     if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in held.get(_WHOLE_SITE, ())):
         for key, guest in by_key.items():
             if guest.kind is Kind.GUEST and guest.state is State.PROVEN:
@@ -822,6 +837,7 @@ def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> lis
 
 
 def _held_against(objection: Objection, requirements: Collection[_Key]) -> _Key | None:
+    """Return the requirement that the objection speaks against; None if it concerns none."""
     subject = objection.finding.subject
     if objection.restore and _RESTORE_TEST in requirements:
         return _RESTORE_TEST
@@ -863,7 +879,7 @@ def _other_tests(site: Evidence) -> Iterator[Requirement]:
             continue
         test = Requirement(Kind.OTHER, without_file(result.id), _name_of(result))
         why = words.joined(as_sentence(result.reason), site.tests.counted[result])
-        if result.outcome is Outcome.NOT_PROVEN:  # only a lack of redundancy makes that a result
+        if result.outcome is Outcome.NOT_PROVEN:  # such a result counts only if the site lacks the redundancy for it
             yield test.unprovable(why, as_sentence(left_out.UNPROVABLE.remedy))
         elif result.outcome.is_failure:
             yield test.failed(why, repetition(site, result))
@@ -880,20 +896,20 @@ def _name_of(result: Result) -> str:
 
 def repetition(site: Evidence, result: Result) -> ProvingRun:
     """Return the run whose result would replace this one. It must hit the same node, and measure the same guests."""
-    role, model, run = target_of(result.id), site.inventory.model, result.run
+    target, model, run = target_of(result.id), site.inventory.model, result.run
     if "::" not in result.id:  # a step or a check of the whole run, such as return[pve1]
-        return ProvingRun(node=role if role in model.nodes else "")
+        return ProvingRun(node=target if target in model.nodes else "")
     if not run.checks or words.is_readiness_check(result.id):
         return READINESS
     if model.standby is not None:  # the preset has all its drills
         return QUICK
-    if result.id == restore_test(role) and role in run.production:
-        return ProvingRun(restore=role)
+    if result.id == restore_test(target) and target in run.production:
+        return ProvingRun(restore=target)
     same_fault = ProvingRun(node=_node_to_repeat(site, result), production=_production_to_repeat(site, result))
     is_in_preset = run.is_preset or any(classic.is_in_preset(result.id) for classic in CLASSICS)
-    if is_in_preset and role in ("", "other-1"):
+    if is_in_preset and target in ("", "other-1"):  # the quick preset has only these targets
         return same_fault
-    needs_scope = run.scope in ("all", "one-per-room") and not same_fault.node and role not in run.production
+    needs_scope = run.scope in ("all", "one-per-room") and not same_fault.node and target not in run.production
     return replace(same_fault, test=without_file(result.id), scope=run.scope if needs_scope else "")
 
 
@@ -917,6 +933,7 @@ def _production_to_repeat(site: Evidence, result: Result) -> str:
 
 
 def _with_exceptions(requirements: Sequence[Requirement], accepted: Collection[str]) -> list[Requirement]:
+    """Return the requirements with the ``accepted`` unprovable ones as excepted. Add one if none can be proven."""
     chosen = [by_name(name, requirements) for name in accepted]
     decided = []
     for requirement in requirements:
@@ -937,12 +954,12 @@ def _at_least_one_proof(unprovable: Sequence[Requirement]) -> Requirement:
 
 def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
     """Return the requirement with that id, or else with that name. Raises UsageError unless there is exactly one."""
-    found = [requirement for requirement in requirements if requirement.id == name]
-    found = found or [requirement for requirement in requirements if requirement.name == name]
-    if len(found) == 1:
-        return found[0]
-    if found:
-        raise UsageError(f"{ACCEPT} {name}: that name is ambiguous; write {' or '.join(match.id for match in found)}")
+    matches = [requirement for requirement in requirements if requirement.id == name]
+    matches = matches or [requirement for requirement in requirements if requirement.name == name]
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
+        raise UsageError(f"{ACCEPT} {name}: that name is ambiguous; write {' or '.join(match.id for match in matches)}")
     possible = ", ".join(requirement.id for requirement in requirements if requirement.state is State.UNPROVABLE)
     advice = f"these can be accepted without proof: {possible}" if possible else f"leave {ACCEPT} out"
     raise UsageError(f"{ACCEPT} {name}: the cluster has no such classic test, node or HA guest; {advice}")

@@ -248,7 +248,7 @@ class SourceRun:
         return any(fault["verdict"] == "accepted" for fault in dicts(mapping(self.verdict.get("alerts")).get("faults")))
 
     def loss_of(self, node: str) -> Outcome:
-        """Return the verdict about the sudden loss of that node. A mistake in a test's code says nothing about it."""
+        """Return the verdict about that node's sudden loss, without tests that a bug in their own code left unclear."""
         outcome = Outcome.of(self.entry.nodes.get(node, Outcome.NOT_PROVEN))
         if outcome is not Outcome.INCONCLUSIVE:
             return outcome
@@ -410,10 +410,10 @@ class Result:
         return self.run.spared and bool(self.targets) and self.targets.isdisjoint(self.run.production)
 
     def once_healed(self) -> Result | None:
-        """Return what is left of a dirty result after the site's repair; None if nothing is.
+        """Return a dirty result as it counts after the site's repair; None if nothing of it counts.
 
-        A step keeps its other findings. A test has failed if it had injected its fault, and is unclear otherwise.
-        A built-in one changes nothing before its fault, so it then only hasn't run.
+        A step keeps its other findings. A test is rejected if it had injected its fault, and inconclusive otherwise.
+        A built-in test changes nothing before its fault, so without one it merely hasn't run.
         """
         if self.stored.get("without_fault") and not is_own(self.id):
             return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, "the site needed a repair before its fault")
@@ -427,8 +427,12 @@ class Result:
                 findings.append(replace(finding, level="unknown", verdict=Outcome.INCONCLUSIVE.value))
         if not any(finding.counts for finding in findings):
             return None
-        left = TestVerdict.of(self.id, self.title, findings)
-        restated = {"verdict": left.verdict, "reason": left.reason, "findings": list(map(Finding.to_json, findings))}
+        verdict = TestVerdict.of(self.id, self.title, findings)
+        restated = {
+            "verdict": verdict.verdict,
+            "reason": verdict.reason,
+            "findings": list(map(Finding.to_json, findings)),
+        }
         return Result.from_json(self.run, {**self.stored, **restated})
 
     def timed(self, *outcomes: Outcome) -> set[str]:
@@ -487,10 +491,10 @@ def read_sources(
         every: also return the readiness runs that a later one has repeated with the same results.
     """
     folder = reports / site.site
-    known = history(reports, site.site, site.cluster, simulated=site.simulated, tell=tell)
-    entries = known.entries if every else _without_repeated(known.entries)
+    site_history = history(reports, site.site, site.cluster, simulated=site.simulated, tell=tell)
+    entries = site_history.entries if every else _without_repeated(site_history.entries)
     digests = {line.run: line.journal_sha256 for line in listed if line.journal_sha256}
-    runs, uncounted = [], list(known.uncounted)
+    runs, uncounted = [], list(site_history.uncounted)
     for entry in entries:
         run = SourceRun.read(folder, entry)
         if run.id in digests and digests[run.id] != _sealed_digest(run):
@@ -499,15 +503,15 @@ def read_sources(
             runs.append(run)
 
     stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
-    own = {name: entry for name, entry in stored.items() if _is_of_site(entry, site)}
-    remembered = _remembered_runs(folder, known.entries, own, listed)
-    gaps = [_gap_of_killed(SourceRun.read(folder, entry)) for entry in known.killed]
+    stored_of_site = {name: entry for name, entry in stored.items() if _is_of_site(entry, site)}
+    remembered = _remembered_runs(folder, site_history.entries, stored_of_site, listed)
+    gaps = [_gap_of_killed(SourceRun.read(folder, entry)) for entry in site_history.killed]
     for name, why in uncounted:
-        if name in stored and name not in own:  # another site's run says nothing about this one
+        if name in stored and name not in stored_of_site:  # another site's run says nothing about this one
             gaps.append(MissingRun(name, why))
         else:
             gaps.append(_gap_of_unusable(folder, name, why, remembered))
-    with_folder = {entry.past.run for entry in known.entries} | {_run_id(gap.name) for gap in gaps}
+    with_folder = {entry.past.run for entry in site_history.entries} | {_run_id(gap.name) for gap in gaps}
     for run_id, (place, verdict) in remembered.items():
         if run_id not in with_folder:
             gaps.append(_gap(run_id, "its folder is missing", place, verdict))
@@ -529,7 +533,10 @@ class _Remembered(NamedTuple):
 def _remembered_runs(
     folder: Path, entries: Sequence[HistoryEntry], stored: Mapping[str, HistoryEntry], listed: Sequence[ListedRun]
 ) -> dict[str, _Remembered]:
-    """Return by id each run that a later journal, the stored history or the list of runs names. The last one wins."""
+    """Return by id each run that a later journal, the stored history or the list of runs names.
+
+    Of these three, a later source overrides an earlier one, except for a line of the list that has no verdict.
+    """
     remembered = {}
     for entry in reversed(entries):
         for run_id, verdict in _runs_before(folder / entry.folder):
@@ -544,14 +551,14 @@ def _remembered_runs(
 
 
 def _without_repeated(entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
-    """Leave out the readiness runs that change no state. A nightly job makes hundreds of them."""
-    kept, results = [], set()
+    """Return the entries without accepted read-only runs that a later run repeated. Nightly jobs make hundreds."""
+    kept, later_results = [], set()
     for entry in reversed(entries):
         result = entry.past.verdict, entry.tried, entry.accepted
         only_read = entry.is_accepted and GATE not in entry.accepted and not (entry.targets or entry.watched)
-        if not only_read or result not in results:
+        if not only_read or result not in later_results:
             kept.append(entry)
-        results.add(result)
+        later_results.add(result)
     return kept[::-1]
 
 
@@ -568,6 +575,7 @@ def _gap(name: str, why: str, place: str, verdict: str) -> MissingRun:
 
 
 def _gap_of_unusable(folder: Path, name: str, why: str, remembered: Mapping[str, _Remembered]) -> MissingRun:
+    """Return the gap for a folder that can't be used. A run that never got a result casts no doubt."""
     run = remembered.get(_run_id(name))
     verdict = run.verdict if run else ""
     if not verdict and _has_no_result(folder / name):
@@ -591,7 +599,7 @@ def _runs_before(folder: Path) -> Iterator[tuple[str, str]]:
             if row["kind"] == "history":
                 for run in dicts(mapping(row["data"].get("earlier")).get("runs")):
                     yield text(run.get("run")), text(run.get("verdict"))
-            if row["kind"] == "history" or row.get("test"):
+            if row["kind"] == "history" or row.get("test"):  # that line precedes the first test
                 return
 
 

@@ -40,39 +40,42 @@ def guests(site: Evidence) -> Iterator[Requirement]:
 
 def _newest(site: Evidence) -> Result | None:
     """Return the newest result of the drill that counts."""
-    own = [result for result in site.tests.counted if result.id == DRILL]
-    return max(own, key=lambda result: result.run.folder, default=None)
+    drills = [result for result in site.tests.counted if result.id == DRILL]
+    return max(drills, key=lambda result: result.run.folder, default=None)
 
 
 def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
+    """Return the guest's requirement, by the newest drill and by what the readiness checks say now."""
     guest, result = Requirement(Kind.GUEST, sid, name), _newest(site)
-    shown = guest_in_drill(result, sid, tier) if result else GuestInDrill()
-    if shown.failure:
-        return guest.failed(as_sentence(shown.failure.text), QUICK, as_sentence(shown.failure.remedy))
+    in_drill = guest_in_drill(result, sid, tier) if result else GuestInDrill()
+    if in_drill.failure:
+        return guest.failed(as_sentence(in_drill.failure.text), QUICK, as_sentence(in_drill.failure.remedy))
     if obstacle := site.obstacle(DRILL.__eq__):
         return guest.ruled_out(obstacle, retry=QUICK)
     for check in site.checks:
         if limit := present_limit(site.inventory.levels.of(check.findings), sid):
             return guest.ruled_out(limit, retry=QUICK)
-    if result is None or shown.turn is None:
+    if result is None or in_drill.turn is None:
         return guest.missing("No complete drill of all tiers has taken it over.", QUICK)
-    if stale := site.why_stale(result) or _why_steps_differ(site, result, shown, tier):
+    if stale := site.why_stale(result) or _why_steps_differ(site, result, in_drill, tier):
         return guest.missing(f"Its last drill no longer counts. {stale}", QUICK)
-    if shown.is_proven:
-        return replace(guest.proven(result.run), proofs=(Proof.of(site, result, shown.rto),), retry=QUICK)
-    if shown.limit and not shown.mishap:
-        return guest.ruled_out(shown.limit, retry=QUICK)
-    return guest.missing(as_sentence(shown.mishap.text) if shown.mishap else "The drill didn't measure it.", QUICK)
+    if in_drill.is_proven:
+        return replace(guest.proven(result.run), proofs=(Proof.of(site, result, in_drill.rto),), retry=QUICK)
+    if in_drill.limit and not in_drill.mishap:
+        return guest.ruled_out(in_drill.limit, retry=QUICK)
+    return guest.missing(
+        as_sentence(in_drill.mishap.text) if in_drill.mishap else "The drill didn't measure it.", QUICK
+    )
 
 
-def _why_steps_differ(site: Evidence, drill: Result, shown: GuestInDrill, tier: str) -> str:
-    """Return why a proven guest may be late by a runbook that is drafted now; empty if nothing says so."""
-    if not shown.is_proven or not site.present.is_newer_than(drill.run.folder):
+def _why_steps_differ(site: Evidence, drill: Result, in_drill: GuestInDrill, tier: str) -> str:
+    """Return why a proven guest's time may not hold for today's runbook; empty if nothing says so."""
+    if not in_drill.is_proven or not site.present.is_newer_than(drill.run.folder):
         return ""
-    assert shown.turn is not None
-    assert shown.rto is not None
-    margin = site.inventory.model.objectives.tier(tier, SCENARIO).rto - shown.rto.at_worst
-    return why_time_is_stale(shown.turn.guest, drill.takeovers, site.present.takeovers, margin)
+    assert in_drill.turn is not None
+    assert in_drill.rto is not None
+    margin = site.inventory.model.objectives.tier(tier, SCENARIO).rto - in_drill.rto.at_worst
+    return why_time_is_stale(in_drill.turn.guest, drill.takeovers, site.present.takeovers, margin)
 
 
 def attestation(status: Status) -> str:
@@ -95,27 +98,27 @@ def takeovers(site: Evidence) -> Takeovers:
     """Return the object ``standby`` of acceptance.json."""
     standby = site.inventory.model.standby
     assert standby is not None
-    result, listed = _newest(site), []
+    result, guest_rows = _newest(site), []
     for sid, guest in standby.guests.items():
-        shown = guest_in_drill(result, sid, guest.tier) if result else GuestInDrill()
-        turn = shown.turn or TakeoverTurn()
+        in_drill = guest_in_drill(result, sid, guest.tier) if result else GuestInDrill()
+        turn = in_drill.turn or TakeoverTurn()
         row = StandbyGuest(
             guest=sid,
             tier=guest.tier,
-            step=shown.place,
-            rpo=shown.rpo,
-            rto=shown.rto,
+            step=in_drill.place,
+            rpo=in_drill.rpo,
+            rto=in_drill.rto,
             checked=turn.checked,
             alone="" if turn.began is None else turn.alone,
-            remarks=[finding.headline for finding in shown.remarks],
+            remarks=[finding.headline for finding in in_drill.remarks],
             **stamp(result.run if result else None),
         )
-        listed.append(row)
-    listed.sort(key=lambda row: row.step or len(standby.guests) + 1)
+        guest_rows.append(row)
+    guest_rows.sort(key=lambda row: row.step or len(standby.guests) + 1)  # guests without a step come last
     unproven = UNPROVEN
-    if alone := sum(bool(row.alone) for row in listed):
+    if alone := sum(bool(row.alone) for row in guest_rows):
         unproven += f" The drill restored {words.count(alone, 'guest')} alone, so their room is only calculated."
-    return Takeovers(standby.first_site, listed, unproven)
+    return Takeovers(standby.first_site, guest_rows, unproven)
 
 
 def rows(record: Record) -> Iterator[list[str]]:

@@ -61,7 +61,7 @@ def read_status(
     """
     present = _or_last_look(reports, inventory, present)
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, tell, every=every_run)
-    if present.is_live and present.checks and runs:
+    if present.is_live and present.checks and runs:  # store this look for the commands that don't connect
         present = _with_open_failures(present, _last_look(reports, inventory), runs)
         _keep(reports, inventory, replace(present, after=runs[-1].folder))
     return evaluate(_evidence(inventory, runs, gaps, present, now), accepted)
@@ -70,11 +70,11 @@ def read_status(
 def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
     """Return what ``read_status`` will return once the run in that folder is sealed. That needs its verdict."""
     reports, verdict = folder.parents[1], json.loads((folder / "verdict.json").read_bytes())
-    own = SourceRun.read(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
+    this_run = SourceRun.read(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
     present = _or_last_look(reports, inventory, present)
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)
-    runs = [*(run for run in runs if run.folder != own.folder), own]
-    gaps = [gap for gap in gaps if gap.name not in (own.folder, own.id)]
+    runs = [*(run for run in runs if run.folder != this_run.folder), this_run]
+    gaps = [gap for gap in gaps if gap.name not in (this_run.folder, this_run.id)]
     present = _with_open_failures(present, _last_look(reports, inventory), runs)
     return evaluate(_evidence(inventory, runs, gaps, present, now))
 
@@ -83,9 +83,9 @@ def _evidence(
     inventory: InventoryFile, runs: Sequence[SourceRun], gaps: Sequence[MissingRun], present: PresentSite, now: datetime
 ) -> Evidence:
     """Return the evidence with the newest knowledge of the site, and with the runs judged by the present limits."""
-    if later := [run for run in runs if not present.is_newer_than(run.folder)]:
-        # those runs know the site better, but they may have asked no checks, and made no forecast
-        guests = None if any(run.forecasts for run in later) else present.guests
+    if newer_runs := [run for run in runs if not present.is_newer_than(run.folder)]:
+        # Runs are newer than the look, so keep only what they may lack: checks, and guests if none has forecasts.
+        guests = None if any(run.forecasts for run in newer_runs) else present.guests
         present = PresentSite(
             runs=present.runs,
             unchecked=present.unchecked,
@@ -94,10 +94,10 @@ def _evidence(
             after=present.after,
             takeovers=present.takeovers,
         )
-    if inventory.lacks_guests:
-        stored = [run.entry.guests for run in runs if run.entry.guests is not None]
-        if present.found is None and stored:
-            inventory = inventory.with_found(found_from_json(stored[-1]))
+    if inventory.lacks_guests:  # it selects guests by rules: take them from the look, or else from the last run
+        found_by_runs = [run.entry.guests for run in runs if run.entry.guests is not None]
+        if present.found is None and found_by_runs:
+            inventory = inventory.with_found(found_from_json(found_by_runs[-1]))
         else:
             inventory = inventory.with_found(present.found)
     objectives = as_json(inventory)
@@ -123,7 +123,10 @@ def _or_last_look(reports: Path, inventory: InventoryFile, present: PresentSite 
 
 
 def _with_open_failures(present: PresentSite, last: PresentSite | None, runs: Sequence[SourceRun]) -> PresentSite:
-    """Keep what the last look found in the checks that can't tell now, unless a run has asked them since."""
+    """Return ``present`` plus the last look's failures of the checks that can't tell now.
+
+    They are dropped once a later run has made its own checks.
+    """
     if last is None or not present.is_live:
         return present
     if any(run.checks for run in runs if not last.is_newer_than(run.folder)):

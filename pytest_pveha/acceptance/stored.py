@@ -90,7 +90,7 @@ def settings_of(settings: Mapping[str, str], configuration: Mapping[str, Mapping
             parts = [part for part in without_defaults(OPTION + option, value) if part.startswith(prefix)]
             values[Setting(topic)] = " ".join(sorted(parts)).removeprefix(prefix)
     for part, items in configuration.items():
-        if part in (Topic.COROSYNC, Topic.CEPH) and "" in items:
+        if part in (Topic.COROSYNC, Topic.CEPH) and "" in items:  # the empty key has the digest of the whole file
             values[Setting(Topic(part))] = str(items[""])
         elif part.startswith(NODE) and _WATCHDOG_FILE in items:
             values[Setting(Topic.WATCHDOG, part.removeprefix(NODE))] = str(items[_WATCHDOG_FILE])

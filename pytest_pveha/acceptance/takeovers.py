@@ -54,34 +54,35 @@ class GuestInDrill:
 def guest_in_drill(drill: Result, sid: str, tier: str) -> GuestInDrill:
     """Return the guest's part of the drill's result."""
     order = [turn.guest for turn in drill.takeovers]
-    own = [finding for finding in drill.findings if finding.subject == sid]
-    general = [finding for finding in drill.findings if finding.counts and finding.subject not in order]
-    mishap = next((finding for finding in general if finding.code not in _OF_SEVERAL), None)
+    its_findings = [finding for finding in drill.findings if finding.subject == sid]
+    of_no_guest = [finding for finding in drill.findings if finding.counts and finding.subject not in order]
+    mishap = next((finding for finding in of_no_guest if finding.code not in _OF_SEVERAL), None)
     if sid not in order:
-        return GuestInDrill(failure=_failure(own), mishap=mishap)
+        return GuestInDrill(failure=_failure(its_findings), mishap=mishap)
 
     place = order.index(sid) + 1
     turn = drill.takeovers[place - 1]
-    shortages = _shortages(own, drill.takeovers[:place])
-    own += [finding for finding in general if finding.subject in (tier, "") and finding.code in shortages]
-    doubts = _doubts(own, turn)
+    shortages = _shortages(its_findings, drill.takeovers[:place])
+    # a shortage of memory or space counts only for the guests that it affects
+    its_findings += [finding for finding in of_no_guest if finding.subject in (tier, "") and finding.code in shortages]
+    doubts = _doubts(its_findings, turn)
     claims = {claim.measure: claim for claim in drill.claims if claim.subject == sid}
     return GuestInDrill(
         turn=turn,
         place=place,
         rto=claims.get("takeover_time"),
         rpo=claims.get("worst_loss"),
-        failure=_failure(own),
+        failure=_failure(its_findings),
         limit=next(filter(_lasts, doubts), None),
         mishap=mishap or next(filterfalse(_lasts, doubts), None),
-        remarks=tuple(finding for finding in own if finding not in doubts),
+        remarks=tuple(finding for finding in its_findings if finding not in doubts),
     )
 
 
-def _shortages(own: Sequence[Finding], turns_so_far: Sequence[TakeoverTurn]) -> list[str]:
+def _shortages(its_findings: Sequence[Finding], turns_so_far: Sequence[TakeoverTurn]) -> list[str]:
     """Return the codes of the standby's shortages that would affect the guest whose turn is the last of these."""
     codes = []
-    if any(finding.code == "standby-guest-crowded" for finding in own):
+    if any(finding.code == "standby-guest-crowded" for finding in its_findings):
         codes.append(NO_MEMORY)
     # once a guest was restored alone, the space for it and for all later ones is only calculated
     if any(turn.alone and turn.began is not None for turn in turns_so_far):
@@ -89,11 +90,11 @@ def _shortages(own: Sequence[Finding], turns_so_far: Sequence[TakeoverTurn]) -> 
     return codes
 
 
-def _doubts(own: Sequence[Finding], turn: TakeoverTurn) -> list[Finding]:
+def _doubts(its_findings: Sequence[Finding], turn: TakeoverTurn) -> list[Finding]:
     """Return the findings that keep a guest from being proven. Those that count come first."""
     harmless = _HARMLESS.union(_SETTLED_BY_COMMAND) if turn.command_passed else _HARMLESS
-    doubts = [finding for finding in own if finding.counts]
-    return doubts + [finding for finding in own if finding.code not in harmless]
+    doubts = [finding for finding in its_findings if finding.counts]
+    return doubts + [finding for finding in its_findings if finding.code not in harmless]
 
 
 def present_limit(findings: Iterable[Finding], sid: str) -> Finding | None:
@@ -114,24 +115,24 @@ def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequen
     """
     if planned and all(turn.guest != sid for turn in planned):
         return "No drill could restore it now."
-    timed = _turns_until(drilled, sid)
+    drilled_turns = _turns_until(drilled, sid)
     tried_nodes = {turn.node for turn in drilled if turn.began is not None}
-    longer = 0.0
-    for now in _turns_until(planned, sid).values():
-        then = timed.get(now.guest)
+    extra_seconds = 0.0
+    for now in _turns_until(planned, sid).values():  # each planned turn up to the guest's, against the drill's
+        then = drilled_turns.get(now.guest)
         if then is None:
             return f"The runbook now restores {now.guest} before it."
         if now.node != then.node and now.node not in tried_nodes:
             return f"The runbook now restores {now.guest} on {now.node}, where the drill restored nothing."
         if now.guest == sid and now.crowded:
             return f"Node {now.node} now has too little memory for it beside the guests before it."
-        overtaken = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
-        if overtaken and then.command_passed:
-            return f"The runbook no longer restores {min(overtaken)} before {now.guest}, whose command may need it."
+        moved_back = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
+        if moved_back and then.command_passed:
+            return f"The runbook no longer restores {min(moved_back)} before {now.guest}, whose command may need it."
         if now.guest != sid:
-            longer += max(0.0, now.delay - then.delay)
-        longer += _longer_restore(then, now)
-    if longer > margin:
+            extra_seconds += max(0.0, now.delay - then.delay)
+        extra_seconds += _longer_restore(then, now)
+    if extra_seconds > margin:
         return "Backups or start delays have grown so much that it may miss its RTO."
     return ""
 

@@ -173,17 +173,17 @@ class GuestAnswer:
     """The oldest of those runs."""
 
     def completed_by(self, earlier: Forecast, run: SourceRun) -> GuestAnswer:
-        """Return the answer with what the forecast of an earlier run saw work."""
+        """Return the answer with the needs that an earlier run saw work on the same recovery nodes."""
         forecast, main_run, since = self.forecast, self.run, self.since
         if not self.run.entry.targets and earlier.ha and earlier.latest is not None:
-            # a run that injected nothing takes no proof away
+            # our run injected no fault, so the earlier run's recovery nodes still count
             main_run = run
             forecast = replace(forecast, nodes=earlier.nodes)
-        seen = [need for need in forecast.unseen if earlier.shown.get(need) == shown_on_nodes.PASSED]
-        if "hardware" in seen and changed_settings(earlier.settings, forecast.settings):
-            seen.remove("hardware")
-        if seen and set(forecast.nodes) <= set(earlier.nodes):
-            forecast = replace(forecast, shown={**forecast.shown, **dict.fromkeys(seen, shown_on_nodes.PASSED)})
+        passed_needs = [need for need in forecast.unseen if earlier.shown.get(need) == shown_on_nodes.PASSED]
+        if "hardware" in passed_needs and changed_settings(earlier.settings, forecast.settings):
+            passed_needs.remove("hardware")
+        if passed_needs and set(forecast.nodes) <= set(earlier.nodes):
+            forecast = replace(forecast, shown={**forecast.shown, **dict.fromkeys(passed_needs, shown_on_nodes.PASSED)})
             since = run
         if forecast.outcome is Outcome.IN_PART and forecast.in_time is InTime.YES and not forecast.unseen:
             forecast = replace(forecast, outcome=Outcome.ACCEPTED)
@@ -288,7 +288,7 @@ class Evidence:
         return self._why_not_repeated(failure, later)
 
     def _why_not_repeated(self, failure: Result, later: Sequence[Result]) -> str:
-        """Return which of the rejection's slow guests or targets the later results have missed; empty if none.
+        """Return which of the rejection's late guests or targets no later result covers; empty if none.
 
         An id such as ``[other-1]`` names a role, so a repetition may hit another node and other guests.
         """
@@ -319,7 +319,7 @@ class Evidence:
         """Return whether the test's target is no longer in the inventory."""
         standby = self.inventory.model.standby
         if standby is not None and "test_standby" in test:
-            # each tier once had a drill
+            # a drill of one tier is retired once the drill of all tiers has a result, or the tier is gone
             has_successor = f"{without_target(test)}[{ALL_TIERS}]" in self._history.results
             return target_of(test) != ALL_TIERS and (has_successor or target_of(test) not in standby.tiers)
         return target_of(test) in self._former_targets
@@ -328,7 +328,7 @@ class Evidence:
 
     def why_stale(self, result: Result) -> str:
         """Return why a passed test no longer counts; empty if it does."""
-        proofs = Proofs(0) if result.faults else Proofs.FAILOVER
+        proofs = Proofs(0) if result.faults else Proofs.FAILOVER  # the flags say which packages' updates reopen it
         for fault in result.faults:
             proofs |= _REOPENED_WITH.get(fault, Proofs.ALL)
         if why := self._why_outdated(result.run, proofs):
@@ -409,7 +409,7 @@ class Evidence:
     def _proven_versions(self, run: SourceRun) -> Versions:
         """Return the versions for which the run's proofs hold.
 
-        A stopped update and its continuations count as one, with each node as it was when its turn was done.
+        If it was an update that stopped early, a node that it left out has the versions of the run that finished it.
         """
         versions = Versions.of(run.opened)
         for node, is_done in run.updated_nodes.items():
@@ -480,21 +480,22 @@ class Evidence:
 
     @cached_property
     def objections(self) -> list[Objection]:
-        found = []
+        """What speaks against the site: failed checks, blocking checks that can't tell, and lasting refusals."""
+        objections = []
         for check in self.checks:
             for finding in self.inventory.levels.of(check.findings):
                 is_unclear = finding.level == "unknown" and check.blocks
                 if finding.level == "fail" or is_unclear:
-                    found.append(Objection(finding, check.blocks))
+                    objections.append(Objection(finding, check.blocks))
                 elif _is_caused_by_cluster(finding):
-                    found.append(Objection(finding, blocks=True))
+                    objections.append(Objection(finding, blocks=True))
         for refused in self._history.refused.values():
-            found += self._objections_of(refused)
-        return list(dict.fromkeys(found))
+            objections += self._objections_of(refused)
+        return list(dict.fromkeys(objections))
 
     @cached_property
     def checks(self) -> list[CheckAnswer]:
-        """The newest answer of each readiness check. One that can't tell keeps the findings that it had before."""
+        """The newest answer of each readiness check. If that is "can't tell", its last real answer is added."""
         rounds = self._rounds_of_checks()
         answers = list(next(rounds, ()))
         unanswered = {check.id for check in answers if not check.is_answered}
@@ -507,18 +508,18 @@ class Evidence:
         return answers
 
     def _rounds_of_checks(self, after: SourceRun | None = None) -> Iterator[Sequence[CheckAnswer]]:
-        """Yield the checks of the last look and of the runs' gates, the newest first."""
-        looked = list(map(lasting_answer, self.present.checks))
+        """Yield the checks of each run and of the last look at the site, newest first, back to just after ``after``."""
+        of_last_look = list(map(lasting_answer, self.present.checks))
         for run in reversed(self.runs):
-            if looked and self._was_looked_at_after(run):
-                yield looked
-                looked = []
+            if of_last_look and self._was_looked_at_after(run):
+                yield of_last_look
+                of_last_look = []
             if run is after:
                 return
             if run.checks:
                 yield list(map(lasting_answer, run.checks))
-        if looked:
-            yield looked
+        if of_last_look:
+            yield of_last_look
 
     def _was_looked_at_after(self, run: SourceRun) -> bool:
         return bool(self.present.checks) and self.present.is_newer_than(run.folder)
@@ -538,6 +539,7 @@ class Evidence:
         return [Objection(cause, blocks=True) for cause in causes]
 
     def _still_refuses(self, restore: Result, cause: Finding) -> bool:
+        """Return whether the cause for which that restore was refused still speaks against the site."""
         if cause.code == refusals.NO_BACKUP.name and restore.id not in self._history.results:
             return False  # nothing was lost: it was never restored
         if cause.code != refusals.SITE_UNREADABLE.name:
@@ -556,7 +558,10 @@ class Evidence:
         return ""
 
     def obstacle(self, is_meant: Callable[[str], bool]) -> Finding | None:
-        """Return why the site rules out a test, if the newest fresh run that got to it says so."""
+        """Return why the site rules out the tests whose ids ``is_meant`` matches; None if nothing does.
+
+        The newest fresh run decides that has either met an obstacle or made such a test.
+        """
         for run in reversed(self.fresh_runs):
             obstacle = None
             for result in run.results:
@@ -566,7 +571,7 @@ class Evidence:
                     continue
                 if result.cause is not None and _is_obstacle(result.cause):
                     obstacle = result.cause
-                elif result.outcome is not Outcome.NOT_PROVEN:
+                elif result.outcome is not Outcome.NOT_PROVEN:  # the test could run
                     return None
             if obstacle is not None:
                 return obstacle
@@ -576,17 +581,17 @@ class Evidence:
         return None
 
     def why_not_emptied(self, is_meant: Callable[[str], bool]) -> Finding | None:
-        """Return why no node could be emptied for a test, if the newest fresh run that had the choice says so."""
+        """Return why no node could be emptied for those tests, by the newest fresh run that could pick any node."""
         for run in reversed(self.fresh_runs):
-            asked = [result for result in run.results if result.id in run.selected and is_meant(result.id)]
-            causes = [result.cause for result in asked if not result.outcome.is_left_out]
+            selected = [result for result in run.results if result.id in run.selected and is_meant(result.id)]
+            causes = [result.cause for result in selected if not result.outcome.is_left_out]
             if causes and not run.is_for_one_node:
                 none_was_emptied = all(cause and cause.code in CANNOT_BE_EMPTIED for cause in causes)
                 return causes[0] if none_was_emptied else None
         return None
 
     def why_untestable(self, node: str) -> Finding | None:
-        """Return what the newest fresh run that considered the node found against testing its loss."""
+        """Return what the newest fresh run that considered the node found against testing its loss; None if nothing."""
         for run in reversed(self.fresh_runs):
             if node in run.tested_nodes:
                 break
@@ -615,7 +620,7 @@ class Evidence:
         return [run for run in self.runs if run.has_disturbed and self.would_repeat(run)]
 
     def tries_in_vain(self, node: str) -> int:
-        """Return how many of the ``tries`` were meant for that node since its last proof."""
+        """Return how many of the ``tries`` since the node's last proof tried it, found it unfit, or found no victim."""
         is_unfit = self.why_untestable(node) is not None
         tries = 0
         for run in self.tries:
@@ -755,25 +760,25 @@ class Evidence:
     def classics(self) -> list[ClassicResult]:
         """Each classic test, judged by its fresh results, or else by its stale ones."""
         fresh = list(dict.fromkeys(map(self._most_complete, self.fresh)))
-        # the judge takes and returns stored objects, and these lead back to their results
+        # the judge takes and returns the stored dicts, so find each one's result by its identity
         origin = {id(result.stored): result for result in (*fresh, *self.stale)}
         by_fresh = classic.results(result.stored for result in (*fresh, *self._excused(fresh)))
         by_stale = classic.results(result.stored for result in self.stale)
         classics = []
-        for new, old in zip(by_fresh, by_stale, strict=True):
-            sources = [origin[id(test)] for test in new.tests or old.tests]
-            if new.tests:
-                note = self.tests.counted.get(sources[0]) or sources[0].reason or new.note
-                classics.append(ClassicResult(new, sources, Outcome.of(new.verdict), note))
-            elif old.tests:
-                classics.append(ClassicResult(old, sources, Outcome.STALE, self.stale[sources[0]]))
+        for of_fresh, of_stale in zip(by_fresh, by_stale, strict=True):
+            sources = [origin[id(test)] for test in of_fresh.tests or of_stale.tests]
+            if of_fresh.tests:
+                note = self.tests.counted.get(sources[0]) or sources[0].reason or of_fresh.note
+                classics.append(ClassicResult(of_fresh, sources, Outcome.of(of_fresh.verdict), note))
+            elif of_stale.tests:
+                classics.append(ClassicResult(of_stale, sources, Outcome.STALE, self.stale[sources[0]]))
             else:
-                note = new.note or self.tests.why_never(new.classic.tests[0])
-                classics.append(ClassicResult(new, sources, Outcome.of(new.verdict), note))
+                note = of_fresh.note or self.tests.why_never(of_fresh.classic.tests[0])
+                classics.append(ClassicResult(of_fresh, sources, Outcome.of(of_fresh.verdict), note))
         return classics
 
     def _excused(self, fresh: Sequence[Result]) -> list[Result]:
-        """Return the tests that are waived or don't apply. Such a target is no excuse for the untested ones."""
+        """Return the waived and inapplicable tests, except those that never ran and still have an untested target."""
         untested = set(map(without_target, self.tests.never)) - {without_target(result.id) for result in fresh}
         return [result for name, result in self.tests.left_out.items() if without_target(name) not in untested]
 
@@ -792,7 +797,7 @@ class Evidence:
         return {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
 
     def _answer(self, sid: str, runs: Sequence[SourceRun]) -> GuestAnswer:
-        """Return the newest forecast, completed by earlier ones. The runs are given newest first."""
+        """Return the guest's newest forecast, with the needs that earlier runs saw work. ``runs`` are newest first."""
         newest, *earlier = runs
         is_outdated = not newest.entry.targets and self.is_repaired_since(sid, newest)
         if is_outdated and earlier and sid in earlier[0].forecasts:  # it only saw a defect, and tested nothing
@@ -800,11 +805,11 @@ class Evidence:
         answer = GuestAnswer(newest.forecasts[sid], run=newest, since=newest)
         for run in _of_the_same_guest(sid, runs)[1:]:
             now, then = answer.forecast, run.forecasts.get(sid)
-            if now.outcome is Outcome.REJECTED or now.why or not now.unseen:
+            if now.outcome is Outcome.REJECTED or now.why or not now.unseen:  # nothing to add
                 break
             if then is None or self.stale_runs[run]:
                 continue
-            if shown_on_nodes.FAILED in then.shown.values():
+            if shown_on_nodes.FAILED in then.shown.values():  # passes before a failure don't count
                 break
             if not _gained(then, now):
                 answer = answer.completed_by(then, run)
@@ -830,6 +835,7 @@ class _TestHistory:
         """Test → why the live site rules it out. Only a run that selects the test asks that."""
 
     def add(self, run: SourceRun, *, is_healed: bool) -> None:
+        """Add the run's selection and results. ``is_healed`` says that the site was repaired after it."""
         not_applicable = self._add_selection(run)
         results: Iterable[Result] = [*run.results, *self._implied(run)]
         if is_healed:
@@ -870,7 +876,7 @@ class _TestHistory:
                 self.healed.append(result)
 
     def finish(self, outdated: set[str]) -> None:
-        """Drop the reasons for leaving a test out that the present inventory has removed."""
+        """Settle which tests are excused. One whose reason is ``outdated`` by the present inventory becomes absent."""
         excused = self._ruled_out | self.excused
         self.excused = {}
         for name, why in excused.items():
@@ -880,7 +886,7 @@ class _TestHistory:
                 self.excused[name] = why
 
     def _add_selection(self, run: SourceRun) -> dict[str, str]:
-        """Note why the run left tests out, and return those that didn't apply."""
+        """Update ``absent`` and ``excused`` from the run's selection. Return test → why it didn't apply."""
         for test in run.applicable:
             keeps_earlier_reason = test.code in (left_out.NOT_CONTINUED.name, left_out.NOT_DUE.name)
             if test.id not in self.absent or not keeps_earlier_reason:
@@ -889,7 +895,7 @@ class _TestHistory:
         applying = {without_target(test.id) for test in run.applicable}
         self.excused = {name: why for name, why in self.excused.items() if without_target(name) not in applying}
         for name, why in not_applicable.items():
-            if not (run.spared and name in self.results):
+            if not (run.spared and name in self.results):  # a run with test guests excuses no earlier result
                 self.excused[name] = why
         return not_applicable
 
@@ -913,7 +919,7 @@ class _TestHistory:
         self.refused.pop(result.id, None)
 
     def _take_from_former_file(self, result: Result) -> list[Result]:
-        """Return the results that a test of the site had before it moved to another file."""
+        """Remove and return the results that a site's own test had before it moved to another file."""
         for name in self.results:
             if (
                 without_file(name) == without_file(result.id)
@@ -925,7 +931,7 @@ class _TestHistory:
         return []
 
     def _implied(self, run: SourceRun) -> Iterator[Result]:
-        """Yield the checks of the whole run, which verdict.json lists only if they found something."""
+        """Yield what verdict.json omits: a pass of a run-wide check that has earlier results, and a dirty end."""
         in_time = {forecast.in_time for forecast in run.forecasts.values()}
         passed = {
             COME_BACK: bool(in_time) and in_time.isdisjoint({InTime.NO, InTime.MAYBE}),
@@ -997,7 +1003,10 @@ def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:
 
 
 def lasting_answer(answer: CheckAnswer) -> CheckAnswer:
-    """Return a check's answer without what a passing condition explains. These are the exceptions of rule 5."""
+    """Return a check's answer without what a temporary condition explains. These are the exceptions of rule 5.
+
+    Rebalancing is no finding. During maintenance or a migration, a failed check that needs all nodes is unclear.
+    """
     if _is_only_rebalancing(answer.findings):
         return CheckAnswer(answer.id, saw=answer.saw)
     if not answer.during_work or not any(finding.counts for finding in answer.findings):
