@@ -32,18 +32,21 @@ REJECTS = "Until that is corrected, the record will reject the cluster."
 
 
 def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOutlook:
-    """Return what the record will still lack after the planned run, even if nothing changes or fails."""
+    """Return what the record will still lack after the planned run, even if nothing changes or fails.
+
+    ``foreseen`` maps a requirement's id to why the plan can't prove it.
+    """
     site, gaps = status.evidence, dict(foreseen)
     for guest in status.of(Kind.GUEST):
         answer = site.answers.get(guest.id)
-        needs_no_boot = guest.way == QUICK and answer is not None and answer.forecast.boot is not None
-        if needs_no_boot and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
-            del gaps[guest.id]  # all other gaps of a guest are about timing its boot
+        has_boot_time = guest.way == QUICK and answer is not None and answer.forecast.boot is not None
+        if has_boot_time and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
+            del gaps[guest.id]  # the plan can't time its boot, but an earlier run has
     return outlook_of(evaluate(site, foreseen=gaps, testable=site.nodes.difference(gaps)))
 
 
 def outlook_of(status: Status) -> RecordOutlook:
-    """Return the gaps that no further run can close, and whether another run would add to earlier ones."""
+    """Return the gaps that no run can close, whether the acceptance is under way, and whether it will reject."""
     lasting = [*status.unprovable, *(needed for needed in status.due if needed.way is None)]
     gaps = []
     for needed in lasting:
@@ -114,7 +117,7 @@ def _evidence(progress: Progress, run: Run, sealed: Sequence[str], record: Writt
     """Return the path of the run's report, and how the record was sealed. A missing seal or signature has priority."""
     folder = shell_word(progress.path(record.folder))
     lines = [line.replace(shell_word(record.folder), folder) for line in record.lines]
-    troubles = dict.fromkeys(line for line in (*sealed, *lines) if line.startswith("NOT "))
+    troubles = dict.fromkeys(line for line in (*sealed, *lines) if line.startswith("NOT "))  # such as NOT SIGNED
     return [
         *evidence(progress, run, (), Need.NOTES),
         *last_screen.each(Need.TO_ACT, troubles, "yellow"),

@@ -93,31 +93,31 @@ def activate(config: pytest.Config, path: Path | None) -> None:
     Raises:
         pytest.UsageError: the inventory cannot be used, or the command line would make the run unsafe.
     """
-    unfound = ""
-    inventory = staged = update = None
+    why_no_guests = ""
+    inventory = pinned = update = None
     if path is not None:
         inventory, update = _load(config, path)
         if only_plans(config):
-            reading = ExitStack()
+            reading = ExitStack()  # all steps of a plan share one connection, until pytest ends
             config.add_cleanup(reading.close)
             reading.enter_context(one_reading(inventory))
         try:
             with early_step("reading the cluster's guests"):
                 inventory = _with_guests(config, inventory)
         except SiteError as error:
-            unfound = f"the cluster's guests can't be read: {error}"
+            why_no_guests = f"the cluster's guests can't be read: {error}"
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
         if update is None and _takes_preset_of_consent(config, inventory):
             config.option.pveha_preset = ACCEPTANCE
         with early_step("planning the test guests and their trials"):
-            staged = PinnedTests(config, inventory, update)
-        inventory = config.stash[INVENTORY] = staged.inventory
+            pinned = PinnedTests(config, inventory, update)
+        inventory = config.stash[INVENTORY] = pinned.inventory
         config.pluginmanager.register(HtmlPage(config, inventory), "pveha-html-title")
         config.pluginmanager.register(Asserts(), "pveha-asserts")
         config.pluginmanager.register(FirstGuesses(), "pveha-first-guesses")
     progress = Progress(config)
-    selected = SelectedTests(config, staged, progress)
+    selected = SelectedTests(config, pinned, progress)
     interruptions = Interruptions(config)
     prompt = Prompt(lambda text: progress.prose(text, "yellow", "bold"), input_line=progress)
     outcomes = Outcomes(config, progress, selected, interruptions, prompt)
@@ -129,13 +129,15 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         "pveha-selection": selected,
         "pveha-last-failed": LastFailed(progress),
         "pveha-outcomes": outcomes,
-        "pveha-hooks": RunSession(config, inventory, progress, selected, interruptions, outcomes, prompt, unfound),
+        "pveha-hooks": RunSession(
+            config, inventory, progress, selected, interruptions, outcomes, prompt, why_no_guests
+        ),
         "pveha-interruptions": interruptions,
     }
-    if update is not None and staged is not None:
-        plugins["pveha-update"] = UpdateSession(config, progress, update, lambda: staged.turns)
+    if update is not None and pinned is not None:
+        plugins["pveha-update"] = UpdateSession(config, progress, update, lambda: pinned.turns)
     for name, plugin in plugins.items():
-        if config.pluginmanager.register(plugin, name) is None:
+        if config.pluginmanager.register(plugin, name) is None:  # the user has blocked it
             raise pytest.UsageError(
                 f"-p no:{name} takes away what keeps a cluster safe; leave it out, or use -p no:pveha"
             )

@@ -40,7 +40,7 @@ _NO_VALUE = re.compile(r"\? |Use -v to get|Full diff:")
 
 
 class Asserts:
-    """Records the source text of each one. Values may be secrets, so only a failed one shows them."""
+    """A plugin that turns a test's passed asserts into claims. Values may be secrets, so only failures show them."""
 
     def __init__(self) -> None:
         self._module: dict[str, Any] | None = None
@@ -61,7 +61,7 @@ class Asserts:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
-        """Claim the asserts of a test that ran to its end."""
+        """Count the test's passing asserts, and record them as claims if it runs to its end."""
         run, test = pyfuncitem.config.stash.get(OPEN_RUN, None), suite_test(pyfuncitem)
         if run is None or test is None:
             return (yield)
@@ -89,6 +89,7 @@ class Asserts:
         frame = inspect.currentframe()
         while frame is not None and frame.f_code is not rewrite._call_assertion_pass.__code__:
             frame = frame.f_back
+        # the caller of pytest's helper is the code with the assert
         is_own = frame is not None and frame.f_back is not None and frame.f_back.f_globals is self._module
         if is_own and self._counts_now():
             self._passed[orig] += 1
@@ -120,20 +121,23 @@ def reword(error: AssertionError, test: str) -> None:
         return
     source = "an assert" if where.frame.code.fullsource is None else f"`{str(where.statement).strip()}`"
     message = explanation[: explained.start()].strip() or f"{source} failed"
-    said = " ".join(without_secrets(message).split())
+    headline = " ".join(without_secrets(message).split())
     values = _in_one_line(without_secrets(explanation[explained.end() :]))
-    error.args = (f"{test}: {said} (found: {short(values, _LONGEST)})",)
+    error.args = (f"{test}: {headline} (found: {short(values, _LONGEST)})",)
 
 
 def _in_one_line(explanation: str) -> str:
-    """Join the lines that follow ``assert``. A method that pytest explains by itself goes back into its call."""
+    """Return pytest's explanation of a failed assert as one line, without addresses and diff hints.
+
+    pytest explains a bound method in a ``where`` line of its own. That is merged into the line with its call.
+    """
     first, *lines = _ADDRESS.sub("", _OBJECT.sub(r"<\1>", explanation)).split("\n")
     parts = [first]
     for line in lines:
         origin = _ORIGIN.match(line)
-        called = _CALLED.fullmatch(origin[1]) if origin else None
-        if called and f"= {called[1]}(" in parts[-1]:
-            parts[-1] = parts[-1].replace(f"= {called[1]}(", f"= {called[2]}(", 1)
+        method = _CALLED.fullmatch(origin[1]) if origin else None
+        if method and f"= {method[1]}(" in parts[-1]:
+            parts[-1] = parts[-1].replace(f"= {method[1]}(", f"= {method[2]}(", 1)
         elif origin:
             parts.append(f", {origin[1].replace('and   ', 'and ', 1)}")
         elif line.strip() and not _NO_VALUE.match(line.strip()):
@@ -142,7 +146,7 @@ def _in_one_line(explanation: str) -> str:
 
 
 def _claim(observer: Observer, source: str, times: int) -> None:
-    """Write the assert and its claim, unless it has only constants, like ``assert True``."""
+    """Journal a passed assert as an audit and as a claim, unless it has only constants, like ``assert True``."""
     name = " ".join(["assert", *source.split()])
     with suppress(SyntaxError):  # pytest garbles a string of several lines
         statement = ast.parse(f"assert {source}").body[0]  # without the comment that may follow

@@ -36,10 +36,10 @@ class Outlet:
         self._try(self._stream.flush)
 
     def check(self) -> None:
-        """Notice that a pipe has no reader any more, though there is nothing to print."""
+        """Call ``lost`` if the stream is a pipe whose reader has ended. This writes nothing."""
         with contextlib.suppress(OSError, ValueError):  # the stream is no file
             poll = select.poll()
-            poll.register(self._stream.fileno(), 0)  # errors are always told
+            poll.register(self._stream.fileno(), 0)  # poll reports errors even with an empty mask
             if not self.gone and any(event & select.POLLERR for _, event in poll.poll(0)):
                 self.gone = True
                 self._lost(BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE)))

@@ -99,8 +99,9 @@ def conclude(
     summary = summarise(stored)
     parts = [*_results(stored, summary), *evidence(progress, run, sealed, Need.ALWAYS)]
     parts.append(Part(Need.ALWAYS, list(_about_the_site(run, verdict))))
-    is_told = _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)
-    if not is_told:
+    # an unfinished update has its own advice above
+    omits_steps = _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)
+    if not omits_steps:
         parts += last_screen.steps(summary.steps)
     parts += [*last_screen.answer(summary), Part(Need.ALWAYS, [terminal.verdict_line(summary)])]
     screen = last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)
@@ -135,7 +136,7 @@ def evidence(progress: Progress, run: Run, sealed: Sequence[str], need: Need) ->
 
 
 def _about_the_site(run: Run, verdict: Verdict) -> Iterator[Styled]:
-    """Yield how the run left the site if that isn't plain, and how to finish an update."""
+    """Yield how a dirty or interrupted run left the site, and how to finish an update."""
     if verdict.verdict == "dirty":
         for line in by_hand(read(run.folder / "journal.jsonl"), str(run.declared.path)):
             yield Styled(line, "red", is_command=True)
@@ -151,7 +152,7 @@ def _exit_reason(run: Run) -> str:
 
 
 def site_afterwards(run: Run, verdict: Verdict) -> Styled:
-    """Say whether the site is healed. That takes a record of each undo, and a look at the site after the last one."""
+    """Return a line that says whether the site is healed. That needs every undo recorded, and a final comparison."""
     lines, inventory = run.journal.lines, shell_word(run.declared.path)
     remains = [f"the fault {fault.fault} isn't undone" for fault in open_faults(lines)]
     remains += [change.what for change in open_changes(lines)]
@@ -181,6 +182,8 @@ def _is_updating(run: Run, verdict: Verdict) -> bool:
 
 
 def _how_to_sign(run: Run, arguments: Sequence[str]) -> NextStep:
+    """Return the step with the command ``pveha acceptance``, for this run's inventory, reports and key."""
+
     def short(path: Path) -> str:
         return shell_word(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
 
@@ -195,17 +198,17 @@ def _how_to_sign(run: Run, arguments: Sequence[str]) -> NextStep:
 def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folder: Path) -> list[NextStep]:
     """Return the command for the selected tests that aren't accepted, if there are any."""
     selected = {row["id"] for row in run.asked.selected}
-    left = [word for test, word in rest.left(verdict.to_json()).items() if test in selected]
-    if run.declared.updating or run.asked.draw is not None or not left:
+    open_verdicts = [word for test, word in rest.left(verdict.to_json()).items() if test in selected]
+    if run.declared.updating or run.asked.draw is not None or not open_verdicts:  # ``draw`` is a random campaign
         return []
-    tests = f"the {len(left)} tests that" if len(left) > 1 else "the test that"
-    begin = "After the fix, continue" if "rejected" in left else "Continue"
-    text = f"{begin} with {tests} {'are' if len(left) > 1 else 'is'} left:"
+    tests = f"the {len(open_verdicts)} tests that" if len(open_verdicts) > 1 else "the test that"
+    begin = "After the fix, continue" if "rejected" in open_verdicts else "Continue"
+    text = f"{begin} with {tests} {'are' if len(open_verdicts) > 1 else 'is'} left:"
     return [NextStep(text, (rest.command(arguments, folder),))]
 
 
 def register_unsealed(progress: Progress, run: Run, files: ResultFiles, arguments: Sequence[str]) -> None:
-    """Let ``pveha heal`` seal a destructive run that crashes. ``pveha update`` continues from its own journal."""
+    """Register a destructive run, so that ``pveha heal`` can seal it after a crash. An update needs no entry."""
     if not run.asked.destructive or run.declared.updating or run.asked.scope == WATCH:
         return
     steps = []
@@ -230,9 +233,9 @@ def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
         lines.append(f"{rebalancing.STAYS_OFF}.")
     if _is_updating(run, verdict):
         typed = [word for word in shlex.split(os.environ.get(rest.TYPED, "")) if not word.startswith("--node=")]
-        again = shlex.join([*typed, "--continue", "--", *update_command.typed()])
+        command = shlex.join([*typed, "--continue", "--", *update_command.typed()])
         when = "with the other nodes" if verdict.exit_code == 0 else "after the repair"
-        lines += [f"to continue the update {when}:", f"  {printable(again)}"]
+        lines += [f"to continue the update {when}:", f"  {printable(command)}"]
     if run.stage.servicing.distrusted:
         lines += [
             "to bring production back without a proof:",
@@ -264,7 +267,7 @@ def how_to_boot_old_kernel(row: NodeUpdate, *, stayed_down: bool) -> list[str]:
 def conclude_incomplete(
     progress: Progress, run: Run, verdict: Verdict | None, why: str, *, heal_seals: bool = False
 ) -> int:
-    """Print what is missing in the record, how the site was left, and how to complete the record; return the exit code.
+    """Print why the record is incomplete, how the site was left, and what to type. Return the exit code.
 
     Args:
         verdict: None if the run could not be judged.

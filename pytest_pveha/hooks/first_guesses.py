@@ -78,6 +78,7 @@ class FirstGuesses:
 
 
 def _advised(item: pytest.Item) -> Generator[None, object, object]:
+    """Wrap a hook: replace a suite test's AttributeError by a UsageError with advice, if we have any."""
     try:
         return (yield)
     except AttributeError as error:
@@ -128,7 +129,7 @@ def _instead(handle: object, name: str) -> str | None:
 
 
 def _owner(handle: object, nodes: list[Node]) -> tuple[str, Guesses]:
-    """Return what the handle is, and the guesses for it. Each driver of a BMC or PDU has a class of its own."""
+    """Return a name for the handle in messages, and the guesses for it; an empty name if it is none of ours."""
     if isinstance(handle, Node):
         return "a node", OF_NODES
     if isinstance(handle, Cluster):
@@ -137,7 +138,7 @@ def _owner(handle: object, nodes: list[Node]) -> tuple[str, Guesses]:
         return "the fixture faults", OF_NODES
     if isinstance(handle, Guest):
         return "a guest", OF_GUESTS
-    if handle is not None and any(handle is node.bmc for node in nodes):
+    if handle is not None and any(handle is node.bmc for node in nodes):  # each driver has a class of its own
         return "a BMC", OF_NODES
     if handle is not None and any(handle is node.pdu for node in nodes):
         return "a PDU", OF_PDUS

@@ -237,14 +237,14 @@ def pair(nodes: SiteNodes, pytestconfig: pytest.Config) -> tuple[Node, Node]:
 
 
 def _cast(site: Site, config: pytest.Config, request: pytest.FixtureRequest) -> tuple[str, ...]:
-    """Return the nodes that play the test's role, and put them on record; skip the test if they don't suit it."""
+    """Return the nodes that play the test's role, and journal them. Skip the test if they don't suit it."""
     test = suite_test(request.node)
     assert test is not None
-    cast, unsuited = _as_before(request, "cast", lambda: _choose(site, test, request))
+    cast, skip_reasons = _as_before(request, "cast", lambda: _choose(site, test, request))
     run = open_run(config)
     run.cast.of_test[test.id] = cast
     run.begin(test.id, test.title, run.expected, {str(request.param): ", ".join(cast)})
-    if why := unsuited.get(test.id):
+    if why := skip_reasons.get(test.id):
         raise skip_for(why)
     return cast
 
@@ -252,55 +252,57 @@ def _cast(site: Site, config: pytest.Config, request: pytest.FixtureRequest) -> 
 def _choose(
     site: Site, test: SuiteTest, request: pytest.FixtureRequest
 ) -> tuple[tuple[str, ...], dict[str, Finding | None]]:
-    """Return the nodes that play the role now, and for each test that gets them why it is skipped there, if it is.
+    """Choose the nodes for the test's role. This may first hand the CRM master over to a better suited node.
 
-    Another node becomes CRM master first if that gives the role to a node that suits better.
+    Returns the nodes, and for each test that judges the same fault why it must be skipped on them, or None.
     """
     role: str = "other-1" if test.pin.node and place_of(request.param) else request.param
     run, manager = open_run(request.config), site.cluster.leading()
     known, tests = before_a_test(run), suite_tests(request.session.items)
     judging, turns = judging_with(test, tests), turns_for(tests, known)
     names, rooms, master, fit = site.nodes.names, site.layout.rooms, manager.master, known.fits(judging)
-    busy, needed = manager.having(site.guests.sids), None
+    busy, replicated = manager.having(site.guests.sids), None
     if "procedure" in request.fixturenames and (replication := run.declared.model.replication):
-        needed = manager.having(replication.guests)  # the runbook is about the loss of their room
+        replicated = manager.having(replication.guests)  # the runbook is about the loss of their room
     with run.deciding.open():
-        new_masters = leaders(role, names, master, needed or {}, rooms, fit, turns)
+        new_masters = leaders(role, names, master, replicated or {}, rooms, fit, turns)
     why_not_moved = None
     if new_masters:
         why_not_moved = _make_master(site.nodes.only(*(site.nodes[name] for name in new_masters)), request)
         master = site.cluster.leading().master
-    taken = test.footprint
-    hits = run.cast.hits(test.of_all_roles, taken.families, turns, waits_for_watchdog=taken.waits_for_watchdog)
+    footprint = test.footprint
+    hits = run.cast.hits(test.of_all_roles, footprint.families, turns, waits_for_watchdog=footprint.waits_for_watchdog)
     with run.deciding.open():
         cast = cast_side(role, names, master, busy, rooms, hits, fit)
-        exact = test.pin.node or role not in LED
-        if why_not_moved and (exact or (ha_guests in test.needs and cast and known.lacks(ha_guests, cast[0]))):
+        needs_exact_node = test.pin.node or role not in LED
+        if why_not_moved and (
+            needs_exact_node or (ha_guests in test.needs and cast and known.lacks(ha_guests, cast[0]))
+        ):
             raise skip_for(MASTER_NOT_MOVED(master, why_not_moved, role=role, why=why_not_moved))
         if cast is None:
             raise SiteError(f"no node of the inventory plays {role}; the CRM master is {master or '(none)'}")
-        run.cast.note(test.of_all_roles, taken.families, cast, tries_watchdog=taken.tries_watchdog)
+        run.cast.note(test.of_all_roles, footprint.families, cast, tries_watchdog=footprint.tries_watchdog)
         return cast, {judge.id: known.skips(judge, cast[0]) for judge in judging if is_single(role)}
 
 
 def _as_before(request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:
-    """Return the value, or what it was before the event that the test judges."""
+    """Return ``compute()``. The tests that judge one event share its first result, from before the fault."""
     event = happening(request)
     return compute() if event is None else event.once(name, compute)
 
 
 def _make_master(to: Nodes, request: pytest.FixtureRequest) -> str | None:
     """Make one of these nodes CRM master; return why that is impossible or not allowed, if it is."""
-    whole, in_event = open_run(request.config), happening(request) is not None
+    whole_run, in_event = open_run(request.config), happening(request) is not None
     # the fixture run of a test that judges an event can only claim, and the event needs its victim first
-    run: Scenario = whole.run(request.getfixturevalue("objectives")) if in_event else request.getfixturevalue("run")
+    run: Scenario = whole_run.run(request.getfixturevalue("objectives")) if in_event else request.getfixturevalue("run")
     refused = None
     try:
         run.hand_over(to)
     except (UnsafeTarget, PreflightRefused, SiteError) as error:
         refused = str(error)
     if in_event:
-        whole.finish()
+        whole_run.finish()
     return refused
 
 

@@ -86,7 +86,7 @@ def _set_duration(cells: list[str], seconds: int) -> None:
 
 def seconds_of(test: str, lines: Sequence[Line]) -> int:
     """Return how long the test's event took by the site's clock, or the test itself if it judges none."""
-    own = [line for line in lines if line.test == test]
-    events = {judges.event for _, judges in of_kind(own, EventLine)}
-    timed = [line for line in lines if line.test in events] or own
+    its_lines = [line for line in lines if line.test == test]
+    events = {judges.event for _, judges in of_kind(its_lines, EventLine)}
+    timed = [line for line in lines if line.test in events] or its_lines
     return round((timed[-1].mono - timed[0].mono) / SECOND) if timed else 0

@@ -65,6 +65,7 @@ class Interruptions:
         self._previous_handlers.clear()
 
     def _signalled(self, number: int, frame: FrameType | None) -> None:
+        """Handle a signal: during a test, end its wait; while sealing, only say so; else raise KeyboardInterrupt."""
         del frame
         name = signal.Signals(number).name
         if self.sealing:
@@ -78,6 +79,7 @@ class Interruptions:
         run.clock.interrupt()
 
     def _output_lost(self, error: OSError) -> None:
+        """End the run after healing, because its output is closed. After a full disk, only say so and go on."""
         if error.errno in NO_ROOM:
             self._say(f"standard output cannot be written: {error.strerror}. The run goes on, and its record.")
             return
@@ -133,7 +135,7 @@ class Interruptions:
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
-        """End the run before a test if something asked for it meanwhile; during a suite test its next wait ends."""
+        """Stop before the test if a stop was requested, and note for the signal handlers that a suite test runs."""
         run = self._run
         self._in_test = run is not None and suite_test(item) is not None
         self._timed_out_after = 0.0
@@ -144,7 +146,7 @@ class Interruptions:
         finally:
             self._in_test = False
             if run is not None and self._timed_out_after and not self.stop:
-                with contextlib.suppress(Interrupted):  # an alarm after the last wait must not end the next test's
+                with contextlib.suppress(Interrupted):  # use up a late alarm, or it would end the next test's wait
                     run.clock.sleep(0)
 
     @pytest.hookimpl(tryfirst=True)

@@ -51,35 +51,37 @@ class Outages:
         self._lines: list[Line] = []
         """What the present test has written about its probes."""
         self._last_good: dict[str, int] = {}
-        self._looked = 0
+        self._updated_at = 0
         self._read = 0
 
     def now(self, run: Run) -> list[LiveOutage]:
-        """Return the outages of the test or event that is under way."""
+        """Update the outages from the new journal lines and the guests' responses. Return those of the present test."""
         now, answers = run.clock.now().mono, run.observer.guest_answers
         if run.journal.test != self._test:
-            self._test, self._outages, self._looked = run.journal.test, {}, now
+            self._test, self._outages, self._updated_at = run.journal.test, {}, now
             self._lines, self._last_good = [], {}
-        new = run.journal.lines[self._read :]
-        probed = [line for line in new if line.test == self._test and line.kind in (Samples.KIND, WatchLine.KIND)]
-        self._lines += probed
-        self._last_good |= {row.subject: row.last for _, row in of_kind(probed, Samples) if row.answer == "good"}
+        new_lines = run.journal.lines[self._read :]
+        probe_lines = [
+            line for line in new_lines if line.test == self._test and line.kind in (Samples.KIND, WatchLine.KIND)
+        ]
+        self._lines += probe_lines
+        self._last_good |= {row.subject: row.last for _, row in of_kind(probe_lines, Samples) if row.answer == "good"}
         for guest in (*run.site.guests, *run.site.without_ha):
             outage, silent = self._outages.get(guest.sid), answers.silent(guest)
             if outage is None or outage.is_over:
                 if silent:
                     rto = self._objectives(run).rto.of(guest) if guest.sid in run.site.guests.sids else None
-                    since = self._last_good.get(guest.sid, self._looked)
+                    since = self._last_good.get(guest.sid, self._updated_at)
                     self._outages[guest.sid] = LiveOutage(_label(run, guest.sid), rto, since, now)
             elif silent:
                 outage.until, outage.state = now, "down for"
             elif (back := answers.good_since(guest)) is not None:
                 outage.until, outage.state = back, "back after"
                 if (measured := longest_outage(self._lines, guest.sid)) is not None:
-                    outage.since = back - measured
+                    outage.since = back - measured  # show the same length as the report will
             else:
                 outage.state = "unknown after"
-        self._looked, self._read = now, self._read + len(new)
+        self._updated_at, self._read = now, self._read + len(new_lines)
         return list(self._outages.values())
 
     def _objectives(self, run: Run) -> Objectives:
@@ -89,12 +91,13 @@ class Outages:
 
 def longest_outage(lines: Sequence[Line], sid: str) -> int | None:
     """Return the judge's figure (ns) for the longest outage of a guest that responds again; None if it has none."""
-    own = [line for line in lines if line.data.get("subject") == sid]
-    streaks = list(of_kind(own, Samples))
+    its_lines = [line for line in lines if line.data.get("subject") == sid]
+    streaks = list(of_kind(its_lines, Samples))
     test = TestFacts(
-        "", runs=[row for _, row in streaks], watched={row.probe: row for _, row in of_kind(own, WatchLine)}
+        "", runs=[row for _, row in streaks], watched={row.probe: row for _, row in of_kind(its_lines, WatchLine)}
     )
-    # the present streak isn't written yet, but its first answer caused the line of the streak before it
+    # The good streak that ends the outage isn't in the journal yet. Add it for each probe: it began when the line
+    # of that probe's last streak was written.
     for line, last in {row.probe: (line, row) for line, row in streaks}.values():
         moment = line.mono
         test.runs.append(replace(last, answer="good", first=moment, first_end=moment, last=moment, last_end=moment))

@@ -97,7 +97,7 @@ class Outcomes:
         return result
 
     def _ask_after_first_loss(self, run: Run, item: pytest.Item, nextitem: pytest.Item) -> None:
-        """Before the next event, ask whether to go on if the site has just lost a node for the first time."""
+        """After the site's first loss of a node, ask the operator whether to go on, and stop the session if not."""
         this, following = suite_test(item), suite_test(nextitem)
         if self._asked or this is None or following is None or following.declared is None:
             return
@@ -106,13 +106,13 @@ class Outcomes:
             return
         self._asked = True
         rest = item.session.items[item.session.items.index(nextitem) :]
-        left = sum(test is not None and test.declared is not None for test in map(suite_test, rest))
+        destructive_left = sum(test is not None and test.declared is not None for test in map(suite_test, rest))
         verdicts = [
             f"{_word(run, result)}: {result.test.title}"
             for result in self._judged
             if result.test is this or (result.test.event is not None and result.test.event == this.event)
         ]
-        if (why := refused(run, self._prompt, verdicts, left)) is not None:
+        if (why := refused(run, self._prompt, verdicts, destructive_left)) is not None:
             item.session.shouldfail = why
 
     @pytest.hookimpl(wrapper=True, trylast=True)  # inside pytest's own wrappers, which must see every setup begin
@@ -125,19 +125,19 @@ class Outcomes:
             return (yield)
         declared = test.declared
         self.begun.add(test.id)
-        part = target(test.id)
-        happened = test.event in run.events and run.events[test.event].begun
-        takes = 0.0 if happened else seconds_of(test, run.asked.history.seconds, self.pace)
+        target_name = target(test.id)
+        event_has_begun = test.event in run.events and run.events[test.event].begun
+        expected_seconds = 0.0 if event_has_begun else seconds_of(test, run.asked.history.seconds, self.pace)
         self._progress.begin(
             run.clock.now().mono / 1e9,
-            0.0 if happened else self._planned(test),
-            f"{test.title}{f' [{part}]' if part else ''}",
+            0.0 if event_has_begun else self._planned(test),
+            f"{test.title}{f' [{target_name}]' if target_name else ''}",
             only_looks=test.only_looks,
             test=test.id,
             event=test.event,
         )
         try:
-            run.begin(test.id, test.title, takes)
+            run.begin(test.id, test.title, expected_seconds)
             run.declare(declared)
             run.guard.begin_test(
                 test.footprint,
@@ -145,10 +145,11 @@ class Outcomes:
             )
             if test.typo:
                 raise UsageError(f"{test.typo}. Nothing was broken for this test")
-            if declared is not None and not happened:
-                self._prepare(run, test, takes)
+            if declared is not None and not event_has_begun:
+                self._prepare_on_any_node(run, test, expected_seconds)
             return (yield)
         except BaseException as caught:
+            # ``finish`` heals the site, which may fail with a worse error
             error = finish(run, self._interruptions.or_timeout(caught)) or caught
             if isinstance(error, KeyboardInterrupt):  # pytest makes no report of it
                 self._close(run, test, error)
@@ -169,7 +170,7 @@ class Outcomes:
         return run.declared.simulated and bool(self._config.getoption("--pveha-keep-going"))
 
     def _foresee(self, run: Run, first: SuiteTest) -> None:
-        """Once a run, record what a plan says now, and take the tests that won't run out of the estimate."""
+        """Plan the remaining tests on the live site, once a run. Journal the decisions, and correct the estimate."""
         if self._decisions is not None:
             return
         self._decisions, items = {}, first.item.session.items
@@ -188,9 +189,9 @@ class Outcomes:
         for name in destructive:
             if name not in self._decisions or self._decisions[name].verdict == "not applicable":
                 self._progress.leave_out(name)
-        if left := len(destructive) - estimate.tests:
+        if not_running := len(destructive) - estimate.tests:
             rest = f"; new estimate: {estimate}" if estimate.tests else ""
-            self._progress.prose(f"{left} test{'s' if left > 1 else ''} will be refused or skipped{rest}")
+            self._progress.prose(f"{not_running} test{'s' if not_running > 1 else ''} will be refused or skipped{rest}")
 
     def _unfit_nodes(self, run: Run, tests: Sequence[SuiteTest]) -> list[Finding]:
         """Return what the record must know about the nodes whose loss can't be tested. A shut gate hides that."""
@@ -199,38 +200,44 @@ class Outcomes:
         with run.deciding.open():
             return list(unfit_nodes(replace(self._decision_facts(run), running=False), tests))
 
-    def _prepare(self, run: Run, test: SuiteTest, takes: float) -> None:
-        """Get the site ready for a destructive test. Raises as ``_refuse`` does, unless another node can take it."""
+    def _prepare_on_any_node(self, run: Run, test: SuiteTest, takes: float) -> None:
+        """Get the site ready for a destructive test. If it is refused, try again on the next node, or else raise."""
         try:
-            self._refuse(run, test, takes)
+            self._permit_and_stage(run, test, takes)
         except PreflightRefused:
             if not self._take_next_node(run, test):
                 raise
-            self._prepare(run, test, seconds_of(test, run.asked.history.seconds, self.pace))
+            self._prepare_on_any_node(run, test, seconds_of(test, run.asked.history.seconds, self.pace))
 
     def _take_next_node(self, run: Run, test: SuiteTest) -> bool:
-        """Give a classic test whose node couldn't be emptied to the next node. Return whether that was possible."""
-        later, old = _tests_after(test), test.pin
-        step = judging_with(test, later)
-        pin = next_emptied(step, later, run.stage.not_emptied)
+        """Pin a test whose node couldn't be emptied to the next node, if that suits it. Return whether it did.
+
+        The tests that judge the same fault move with it.
+        """
+        later, old_pin = _tests_after(test), test.pin
+        same_fault = judging_with(test, later)
+        pin = next_emptied(same_fault, later, run.stage.not_emptied)
         if pin is None or run.over:
             return False
         for evacuation in run.asked.staging.emptied:
             if evacuation.node == pin.node and evacuation.shutdowns:
                 return False  # those guests would be down for longer than the plan has said
-        for judging in step:
+        for judging in same_fault:
             judging.pin = pin
         with run.deciding.open():
-            suits = self._decision_facts(run).fits(step)(pin.node) <= Fit.PARTLY
+            suits = self._decision_facts(run).fits(same_fault)(pin.node) <= Fit.PARTLY
         if suits:
-            self._progress.prose(f"  {old.node} couldn't be emptied, so this test takes {pin.node}")
+            self._progress.prose(f"  {old_pin.node} couldn't be emptied, so this test takes {pin.node}")
             return True
-        for judging in step:
-            judging.pin = old
+        for judging in same_fault:
+            judging.pin = old_pin
         return False
 
-    def _refuse(self, run: Run, test: SuiteTest, takes: float) -> None:
-        """Raise as ``Run.refuse_destructive`` does, or if the test is skipped or refused on all of its targets."""
+    def _permit_and_stage(self, run: Run, test: SuiteTest, takes: float) -> None:
+        """Check that the test may run, tell the guard what it may harm, and move production off its node.
+
+        Raises PreflightRefused or skips the test if it may not. ``takes`` is its expected length in seconds.
+        """
         run.guard.endangered = ()
         if test.pin.all_at_home and not run.over:
             run.stage.empty(None)
@@ -255,7 +262,7 @@ class Outcomes:
         run.guard.emptied = test.pin.node if test.pin.emptied else ""
         if test.pin.node:
             run.stage.empty(run.guard.emptied or None, partial(self._approve_moves, run, test))
-        if run.site.guests != self._guests and run.declared.own:
+        if run.site.guests != self._guests and run.declared.own:  # test guests have come or gone, so renew the fixture
             self._guests = run.site.guests
             _forget("guests", test.item)
 
@@ -272,7 +279,7 @@ class Outcomes:
         with one_pass(run.clock):
             decision = known.decide(test, targets, self._judged)
         _obey(decision)
-        if decision.doubts:  # the interlock waits for work that passes
+        if decision.doubts:  # temporary work is in the way: the interlock waits for it, or raises
             first_way, *_ = ways(test, targets, known.scene, known.osds_on)
             run.guard.interlock(first_way[0], ())
 
@@ -292,20 +299,20 @@ class Outcomes:
         self._cancel(stopped)
 
     def _cancel(self, stopped: Mapping[str, list[Finding]]) -> None:
-        """Print why these tests are stopped. A reason without a subject cancels the whole test, the others a guest."""
-        whole: dict[str, Finding] = {}
-        guests: dict[str, str] = {}
+        """Note and print which later tests are cancelled. A reason with a subject affects only that guest."""
+        cancelled_tests: dict[str, Finding] = {}
+        why_by_guest: dict[str, str] = {}
         for name, reasons in stopped.items():
             if general := [why for why in reasons if not why.subject]:
-                whole[name] = general[-1]
+                cancelled_tests[name] = general[-1]
             else:
-                guests |= {why.subject: why.text for why in reasons}
-        self._cancelled.update(whole)
-        if whole:
-            count, why = len(whole), next(iter(whole.values()))
+                why_by_guest |= {why.subject: why.text for why in reasons}
+        self._cancelled.update(cancelled_tests)
+        if cancelled_tests:
+            count, why = len(cancelled_tests), next(iter(cancelled_tests.values()))
             self._progress.prose(f"  {count} later test{'s are' if count > 1 else ' is'} cancelled: {why.text}", "red")
-        for text in dict.fromkeys(guests.values()):
-            names = some([guest for guest in guests if guests[guest] == text]).replace(";", ",")
+        for text in dict.fromkeys(why_by_guest.values()):
+            names = some([guest for guest in why_by_guest if why_by_guest[guest] == text]).replace(";", ",")
             self._progress.prose(f"  later tests that take down {names} are cancelled: {text}", "red")
 
     @pytest.hookimpl(tryfirst=True)
@@ -366,7 +373,7 @@ class Outcomes:
     def pytest_runtest_makereport(
         self, item: pytest.Item, call: pytest.CallInfo[None]
     ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-        """Judge a test whose setup failed as well, and report one line instead of a traceback."""
+        """Close and judge a test whose setup failed, in one line without a traceback. Journal a failed teardown."""
         run, test, excinfo = self._run, suite_test(item), call.excinfo
         if run is None or test is None or excinfo is None:
             return (yield)
@@ -381,6 +388,7 @@ class Outcomes:
             verdict = _verdict_of(run, test.id)
             if verdict is not None:
                 did_harm = verdict.verdict in ("rejected", "invalid", "dirty")  # a fixture may inject faults too
+                # only such results decide whether later tests may run
                 if did_harm or test.footprint.tries_watchdog or test.id in run.asked.history.failed:
                     self._judged.append(_result(run, test, verdict))
                 self._progress.result(verdict)
@@ -400,7 +408,7 @@ class Outcomes:
         run = self._run
         if report.nodeid not in self.begun or report.when == "teardown":
             self.others_failed = True
-        elif report.when == "call" and run is not None and _judged_better(run, report.nodeid):
+        elif report.when == "call" and run is not None and _is_unknown_to_judge(run, report.nodeid):
             crash = getattr(report.longrepr, "reprcrash", None)
             why = crash.message if crash is not None else report.longreprtext
             run.record_late_failure(report.nodeid, "", f"pytest calls it failed: {why}")
@@ -439,7 +447,7 @@ def _forget(fixture: str, item: pytest.Item) -> None:
         definition.finish(item._request)  # type: ignore[attr-defined]
 
 
-def _judged_better(run: Run, test: str) -> bool:
+def _is_unknown_to_judge(run: Run, test: str) -> bool:
     """Return whether the judge does not know of this failure: a subtest, soft assertion or other hook reported it."""
     verdict = _verdict_of(run, test)
     return run.in_test or (verdict is not None and verdict.verdict == "accepted")

@@ -42,7 +42,7 @@ def only_restores(tests: Sequence[SuiteTest], test_guests: Set[str]) -> bool:
 
 
 class PinnedTests:
-    """Reads the site for that, if the inventory has test guests and the session may break something."""
+    """Plans the test guests, and pins each test to a node that production leaves. It may read the site for that."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile, update: UpdateRequest | None = None) -> None:
         """Raises pytest.UsageError if the option asks for what the inventory or its consent doesn't allow."""
@@ -95,37 +95,40 @@ class PinnedTests:
     ) -> tuple[list[SuiteTest], dict[SuiteTest, Finding]]:
         """Pin the tests to their nodes. Return those that stay, in their new order, and why the others don't.
 
+        This updates ``staging``. An error in reading the site isn't raised, but kept for ``trouble``.
+
         Args:
             one_run: False if they are still to be distributed over several runs, so that they have no price yet.
         """
-        inventory, own = self.inventory, self.staging.guests
+        inventory, test_guests = self.inventory, self.staging.guests
         if self._update is not None:
             return self._arrange_update(tests, history, self._update), {}
         if only_restores(tests, inventory.own_ids) and not self._completes_record:
             self.staging = Staging()
             return list(tests), {}
-        gone = {test: why for test in tests if (why := without_network(test, own))}
-        if empties_nodes(inventory.production) and own and any(test.declared for test in tests):
+        left_out = {test: why for test in tests if (why := without_network(test, test_guests))}
+        if empties_nodes(inventory.production) and test_guests and any(test.declared for test in tests):
             try:
-                with studied(inventory, history, own) as (site, known):
+                with studied(inventory, history, test_guests) as (site, known):
+                    # without production, no node needs emptying
                     if any(guest.id not in inventory.own_ids for guest in known.scene.guests):
                         hitting = (test for test in tests if hits_production(test, inventory))
-                        gone |= {test: why_spared(test, inventory) for test in hitting}
+                        left_out |= {test: why_spared(test, inventory) for test in hitting}
                         tests = by_node(tests, inventory.production) if reorder else tests
-                        staying = [test for test in tests if test not in gone]
+                        staying = [test for test in tests if test not in left_out]
                         pins = self._pins(site, known)
                         pins.give(staying)
                         if one_run:
                             pins = self._affordable(pins, staying, site)
-                        gone |= pins.left_out
+                        left_out |= pins.left_out
                         self._stage(pins)
             except PvehaError as error:
                 self._trouble = error
-        tests = [test for test in tests if test not in gone]
+        tests = [test for test in tests if test not in left_out]
         restored = {test.footprint.guest for test in tests if "restore" in test.footprint.families}
         moved = {test.footprint.guest for test in tests if GuestMoved.kind in test.footprint.kinds}
         self.staging = replace(self.staging, to_back_up=inventory.own_ids & restored, to_move=inventory.own_ids & moved)
-        return tests, gone
+        return tests, left_out
 
     def _stage(self, pins: Pins) -> None:
         """Note in ``staging`` which nodes this run empties, and which must wait."""
@@ -143,7 +146,7 @@ class PinnedTests:
         return tuple({why.subject: why for why in (*earlier, *pins.without_turn)}.values())
 
     def _affordable(self, pins: Pins, tests: Sequence[SuiteTest], site: Site) -> Pins:
-        """Pass over the nodes whose price is above the consent's ``max_downtime``. A new consent asks for more."""
+        """Return the pins without the nodes whose downtime exceeds the consent's ``max_downtime``, if that applies."""
         consent = self.inventory.model.consent
         if self._new_consent or consent is None or consent.max_downtime is None:
             return pins
@@ -158,7 +161,7 @@ class PinnedTests:
         return pins.within(consent.max_downtime, tests, downtimes)
 
     def _arrange_update(self, tests: Sequence[SuiteTest], history: History, update: UpdateRequest) -> list[SuiteTest]:
-        """Decide which nodes the update takes, pin its tests to them, and return the tests that stay."""
+        """Choose the update's nodes, set ``turns`` and ``staging``, and return the tests that stay, pinned."""
         if self._trouble is not None:
             return list(tests)
         try:
@@ -192,16 +195,19 @@ class PinnedTests:
         return any(why.code in NOT_GRANTED for why in test.pin.refused) or not granted(test, self.inventory)
 
     def _pins(self, site: Site, known: DecisionFacts) -> Pins:
-        own = self.staging.guests
-        shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
-        evacuations = Evacuations(self.inventory, site, own, assume_shutdowns=shutdowns or not self._new_consent)
+        """Return the ``Pins`` that will give the tests their nodes, set up by the options and the consent."""
+        test_guests = self.staging.guests
+        asks_for_shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
+        evacuations = Evacuations(
+            self.inventory, site, test_guests, assume_shutdowns=asks_for_shutdowns or not self._new_consent
+        )
         asking = self._new_consent or self.inventory.model.consent is None
         return Pins(
             known,
             evacuations,
-            partial(homes_on, site, own),
+            partial(homes_on, site, test_guests),
             asking,
-            asks_for_shutdowns=shutdowns,
+            asks_for_shutdowns=asks_for_shutdowns,
             master_last=acceptance.is_chosen(self._config),
         )
 

@@ -138,7 +138,7 @@ class Progress:
         test: str = "",
         event: str | None = None,
     ) -> None:
-        """Show the title of a test that is expected to take so many seconds; 0: not known.
+        """Start a test: count it, and show its title. ``now`` and ``expected`` are site seconds; 0 means unknown.
 
         Args:
             test: its id.
@@ -168,7 +168,7 @@ class Progress:
             self.line(heading)
 
     def result(self, test: JudgedTest) -> None:
-        """Print the line of a test that was judged."""
+        """Print a judged test's result. Passed readiness tests are only counted, to share one line later."""
         if test.verdict == "not applicable":
             self.leave_out(self._present)
         else:
@@ -186,14 +186,14 @@ class Progress:
             self._held_title = ""
             return
         self._print_held_title()
-        said = ", ".join(filter(None, [result.figure, "with a warning" if warned else ""]))
-        said = ". ".join(filter(None, [said, result.note]))
+        details = ", ".join(filter(None, [result.figure, "with a warning" if warned else ""]))
+        details = ". ".join(filter(None, [details, result.note]))
         if self._can_change:
-            text = f"{result.word:<{_WORD}}{result.name}{f': {said}' if said else ''}"
+            text = f"{result.word:<{_WORD}}{result.name}{f': {details}' if details else ''}"
             self.prose(text, colour(result.word), indent=_WORD)
             self._shown_verdict = verdict
-        elif verdict == "accepted":
-            self.line(f"  {result.word}: {said}" if said else f"  {result.word}")
+        elif verdict == "accepted":  # in a log, ``_print_reason`` prints the other verdicts
+            self.line(f"  {result.word}: {details}" if details else f"  {result.word}")
 
     @property
     def _present_is_update(self) -> bool:
@@ -285,7 +285,7 @@ class Progress:
         self.line(f"  [{elapsed / 60:4.1f} min{of}] {waiting_for}{f': {saw}' if saw else ''}")
 
     def _log(self, now: float, waiting_for: str, saw: str, broken: str) -> None:
-        """Print what is newly broken, and every five minutes what a wait is for; if that was said, the time left."""
+        """Log a new fault at once. Otherwise log the wait every five minutes, or the time left if it is unchanged."""
         self._past_capture(_check_output)
         if broken and broken != self._broken:
             self.line(f"  broken: {broken}")
@@ -299,17 +299,18 @@ class Progress:
         self._broken, self._printed_at = broken, self._real()
 
     def _place(self, now: float) -> str:
-        """Return ``test 12 of 46, 31 min left``."""
+        """Return the run's position, such as ``test 12 of 46, 31 min left``."""
         if self._ended:
             return "after the last test"
         if self._present in self._uncounted:
             return "checking whether this test applies"
         place = f"test {self._number} of {max(self._number, len(self._tests - self._uncounted))}"
-        site, real = self._opened or (now, 0.0)
-        if now - site < _PACED:
+        site_start, real_start = self._opened or (now, 0.0)
+        if now - site_start < _PACED:
             return place
-        left = self._ahead + max(0.0, self._expected - (now - self._start))
-        minutes = left * (self._real() - real) / (now - site) / 60
+        site_seconds_left = self._ahead + max(0.0, self._expected - (now - self._start))
+        # in real time, at the pace so far
+        minutes = site_seconds_left * (self._real() - real_start) / (now - site_start) / 60
         return f"{place}, {length(round(minutes) * 60) if minutes >= 1 else 'less than 1 min'} left"
 
     def _real(self) -> float:
@@ -415,6 +416,7 @@ class Progress:
             self._live = False
 
     def _write(self, act: Callable[[Any], None]) -> None:
+        """Call ``act`` with pytest's reporter to print lasting lines, and repeat an open question below them."""
         question = self._prompt
         self.close_prompt(entered=False)
         self._print_held_title()
@@ -494,7 +496,7 @@ class Progress:
             self._print_reason(report.longrepr[2].removeprefix("Skipped: "))
 
     def _print_reason(self, text: str, *styles: str) -> None:
-        """Print ``verdict: reason`` with our word for it, and without what the lines above have just said."""
+        """Print why a test didn't pass. ``text`` is ``verdict: reason``; what was just printed isn't repeated."""
         verdict, _, reason = text.partition(": ")
         if reason and verdict in (*WORST_FIRST, *UNCOUNTED):
             text = "for the same reason" if reason == self._last_reason else reason

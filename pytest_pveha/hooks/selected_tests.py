@@ -99,12 +99,12 @@ def suite_tests(items: list[pytest.Item]) -> list[SuiteTest]:
 def _take_places(items: list[pytest.Item], old: list[SuiteTest], new: list[SuiteTest]) -> None:
     """Put the new tests, which may be fewer, into the places of the old ones. Other items stay where they are."""
     places = {test.item for test in old}
-    waiting = iter(new)
+    new_tests = iter(new)
     arranged = []
     for item in items:
         if item not in places:
             arranged.append(item)
-        elif (test := next(waiting, None)) is not None:
+        elif (test := next(new_tests, None)) is not None:
             arranged.append(test.item)
     items[:] = arranged
 
@@ -177,7 +177,7 @@ class SelectedTests:
         function = metafunc.definition
         marker = function.get_closest_marker("roles")
         unlimited = self._every_target or only_reads(function)
-        every = unlimited or self._takes_every_node(metafunc)  # the surplus of the scope covering goes later
+        every = unlimited or self._takes_every_node(metafunc)  # ``_leave_out_surplus`` thins them out later
         scope = "all" if every else self.scope
         names = targets(inventory, scope, marker.args if marker else ROLES)
         if uses_our(metafunc, "guest"):
@@ -196,52 +196,60 @@ class SelectedTests:
         return self.scope == "covering" and covering.EVENT in metafunc.fixturenames
 
     def _guests(self, function: pytest.Function, suits: Suits) -> list[str]:
-        """Return the guests whose turn it is, of those that the consent grants and that suit."""
+        """Return the ids of the guests whose turn it is in that test, of those that are granted and that suit."""
         inventory, test = self._inventory, without_target(function.nodeid)
         assert inventory is not None
         typed = self._typed(function)
         history = History() if self._only_lists else self._history
 
-        def may(sid: str) -> bool:
+        def is_allowed(sid: str) -> bool:
             return grants(inventory, target=sid) and suits(sid)
 
         guests = inventory.model.ha_guests
         if backup not in needs_of(function):
-            return with_typed(guests, of_each_tier(in_turn(guests, test, history.agenda), may), typed)
+            return with_typed(guests, of_each_tier(in_turn(guests, test, history.agenda), is_allowed), typed)
         if self._config.getoption(preset.RESTORE_ALL):
             return [guest.id for guest in guests]
         systems = self._systems.get(test, {})
-        return self._to_restore(riskiest_first(guests, systems), test, history.about(identities(systems)), typed, may)
+        return self._to_restore(
+            riskiest_first(guests, systems), test, history.about(identities(systems)), typed, is_allowed
+        )
 
-    def _to_restore(self, guests: Sequence[Guest], test: str, history: History, typed: str, may: Suits) -> list[str]:
-        """Return the guests of a restore test. Waived ones stay where several are taken, so that runs list them."""
+    def _to_restore(
+        self, guests: Sequence[Guest], test: str, history: History, typed: str, is_allowed: Suits
+    ) -> list[str]:
+        """Return the ids of the guests that a restore test gets.
+
+        The quick preset takes one. Otherwise the restore budget decides; without one, an acceptance takes every guest,
+        and another run one of each tier. ``typed`` is the command line's words, which may name further guests.
+        """
         inventory = self._inventory
         assert inventory is not None
         restarting = inventory.may_restart if acceptance.is_chosen(self._config) and not typed.strip() else frozenset()
-        if restarting and any(guest.id not in restarting and may(guest.id) for guest in guests):
+        if restarting and any(guest.id not in restarting and is_allowed(guest.id) for guest in guests):
             guests = [guest for guest in guests if guest.id not in restarting]  # their restarts time their boots
         queue = in_turn(guests, test, history.agenda)
         waived = {guest.id for guest in guests if waiver_of(inventory, f"{test}[{guest.id}]")}
         if self._config.getoption("--pveha-preset") == QUICK and not typed.strip():
             for guest in queue:
-                if guest.id not in waived and may(guest.id):
+                if guest.id not in waived and is_allowed(guest.id):
                     return [guest.id]
 
         # if none suits, the tests of one guest for each tier say why
-        if in_budget := self._in_restore_budget(queue, waived, test, history, may):
+        if in_budget := self._in_restore_budget(queue, waived, test, history, is_allowed):
             return with_typed(guests, in_budget, typed)
 
-        usual = with_typed(guests, of_each_tier(queue, may), typed)
+        one_per_tier = with_typed(guests, of_each_tier(queue, is_allowed), typed)
         if not acceptance.is_chosen(self._config):
-            return usual
+            return one_per_tier
         needed = []
         for guest in guests:  # each copy times its guest's boot
-            if guest.id not in restarting or guest.id in usual:
+            if guest.id not in restarting or guest.id in one_per_tier:
                 needed.append(guest.id)
-        return list(filter(may, needed)) or usual
+        return list(filter(is_allowed, needed)) or one_per_tier
 
     def _in_restore_budget(
-        self, queue: Sequence[Guest], waived: set[str], test: str, history: History, may: Suits
+        self, queue: Sequence[Guest], waived: set[str], test: str, history: History, is_allowed: Suits
     ) -> set[str]:
         """Return the guests that fit into ``backup.restore.budget``, and the waived ones; none without a budget."""
         assert self._inventory is not None
@@ -249,24 +257,24 @@ class SelectedTests:
         if block is None or block.restore is None or block.restore.budget is None:
             return set()
         sids = [guest.id for guest in queue if not block.tiers or guest.tier in block.tiers]
-        timed = {sid: seconds for sid in sids if (seconds := history.seconds.get(f"{test}[{sid}]"))}
-        counting = [sid for sid in sids if sid not in waived]
+        earlier_seconds = {sid: seconds for sid in sids if (seconds := history.seconds.get(f"{test}[{sid}]"))}
+        unwaived = [sid for sid in sids if sid not in waived]
         chosen = within_budget(
-            counting, block.restore.budget, timed, lambda sid: self._pace.restores.get(sid, 0.0), may
+            unwaived, block.restore.budget, earlier_seconds, lambda sid: self._pace.restores.get(sid, 0.0), is_allowed
         )
-        if counting and not chosen:
+        if unwaived and not chosen:
             return set()
         return chosen | waived.intersection(sids)
 
     def _own_guests(self, function: pytest.Function, inventory: InventoryFile, *, every: bool) -> list[str]:
-        """Return the test guests of a destructive test. A restore harms no guest, so it takes the site's own if any."""
+        """Return the test guests that a destructive test gets. A restore gets none if the site has HA guests."""
         if only_reads(function) or (backup in needs_of(function) and inventory.model.ha_guests):
             return []
-        own = [guest for guest in inventory.own if guest.id not in inventory.only_write]
-        if every or self.scope == "all" or not own:
-            return [guest.id for guest in own]
-        queue = in_turn(own, without_target(function.nodeid), self._history.agenda)
-        return with_typed(own, of_each_tier(queue, lambda sid: True), self._typed(function))
+        test_guests = [guest for guest in inventory.own if guest.id not in inventory.only_write]
+        if every or self.scope == "all" or not test_guests:
+            return [guest.id for guest in test_guests]
+        queue = in_turn(test_guests, without_target(function.nodeid), self._history.agenda)
+        return with_typed(test_guests, of_each_tier(queue, lambda sid: True), self._typed(function))
 
     def _typed(self, function: pytest.Function) -> str:
         """Return the words of the command line, or of a continued run, that may name guests for that test."""
@@ -276,7 +284,7 @@ class SelectedTests:
         return " ".join([self._config.option.keyword, *(str(word).partition("::")[2] for word in named)])
 
     def _nodes(self, function: pytest.Function, inventory: InventoryFile) -> list[str]:
-        """Return the nodes of a destructive test, if they aren't those of the scope.
+        """Return the nodes for a destructive test's fixture ``node``; none if the scope's usual nodes apply.
 
         Only the site tells which nodes have what a test needs, so such a test gets all that the consent grants.
         """
@@ -305,11 +313,11 @@ class SelectedTests:
     def pytest_collection_modifyitems(
         self, config: pytest.Config, items: list[pytest.Item]
     ) -> Generator[None, object, object]:
-        """Interpret the suite tests before ``-m`` selects among them; afterwards draw the campaign from the rest."""
+        """Mark the suite tests before ``-m`` and ``-k`` select. Then narrow, order and pin those that are left."""
         _ = self._rest  # a wrong folder is an error of the command line
         self._interpret(config, items)
         with pytest.MonkeyPatch.context() as patch:
-            if acceptance.is_chosen(config) and config.option.markexpr == "destructive":
+            if acceptance.is_chosen(config) and config.option.markexpr == "destructive":  # it needs readiness tests too
                 patch.setattr(config.option, "markexpr", "destructive or readiness")
                 unneeded = {test.item for test in acceptance.asked_elsewhere(suite_tests(items))}
                 items[:] = [item for item in items if item not in unneeded]
@@ -364,16 +372,16 @@ class SelectedTests:
             self._leave_out(items, "not selected", dict.fromkeys(tests, why.OTHER_NODE(node=name)))
 
     def _take_suitable_guests(self, items: list[pytest.Item]) -> None:
-        """Choose the guests again with what the site tells: whether they suit their tests, and their systems."""
-        functions: dict[str, list[SuiteTest]] = {}
+        """Ask the site whether the chosen guests suit their tests, and replace the tests of those that don't."""
+        by_function: dict[str, list[SuiteTest]] = {}
         for test in suite_tests(items):
             if not test.only_looks and "guest" in test.params and any(need.of == "guest" for need in test.needs):
-                functions.setdefault(without_target(test.id), []).append(test)
+                by_function.setdefault(without_target(test.id), []).append(test)
         inventory = self._inventory
         if inventory is None or self.scope == "all" or not self._may_ask:
             return
         with suppress(PvehaError), targets_asked(inventory, "guest") as site:  # the plan or the run says what is wrong
-            for name, tests in functions.items():
+            for name, tests in by_function.items():
                 self._replace_guests(items, name, tests, site)
 
     def _replace_guests(self, items: list[pytest.Item], name: str, tests: list[SuiteTest], site: Targets) -> None:
@@ -387,13 +395,14 @@ class SelectedTests:
                 unsuited.add(sid)
             return sid not in unsuited
 
-        before = self._guests(function, lambda sid: True)
-        if len(before) == len(self._inventory.model.ha_guests) and not acceptance.is_chosen(self._config):
+        chosen_before = self._guests(function, lambda sid: True)
+        # if all guests are taken, none could replace another
+        if len(chosen_before) == len(self._inventory.model.ha_guests) and not acceptance.is_chosen(self._config):
             return
         if backup in needs_of(function):
             self._systems[name] = site.systems()
-        now = self._guests(function, suits)
-        dropped, added = set(before) - set(now), set(now) - set(before)
+        chosen_now = self._guests(function, suits)
+        dropped, added = set(chosen_before) - set(chosen_now), set(chosen_now) - set(chosen_before)
         old_items = [test.item for test in tests if test.params["guest"] in dropped]
         if not old_items:
             return
@@ -466,6 +475,7 @@ class SelectedTests:
 
     def _leave_out_surplus(self, items: list[pytest.Item]) -> None:
         """Remove the tests that a small scope doesn't need, because others inject their faults."""
+        # only the two smallest scopes leave tests out
         if self.scope not in SCOPES[:2] or self._inventory is None or self.campaign is not None:
             return
         tests = covering.repeated(suite_tests(items))
@@ -500,22 +510,22 @@ class SelectedTests:
         return set(nodes)
 
     def _tries_watchdogs(self) -> bool:
-        """Return whether production depends on an untried watchdog, and the consent grants further tests to try it."""
+        """Return whether to add watchdog tests: production relies on an untried one, and the consent allows it."""
         inventory, option = self._inventory, self._config.getoption
         if inventory is None or empties_nodes(inventory.production) or self._only_lists:
             return False
         if self.campaign is not None or option("--pveha-preset"):
             return False
-        is_new = self._asks_for_consent
-        if is_new and not proposal_grants_more_tests(inventory, standing=bool(option("--pveha-plan-standing"))):
+        is_new_consent = self._asks_for_consent
+        if is_new_consent and not proposal_grants_more_tests(inventory, standing=bool(option("--pveha-plan-standing"))):
             return False
-        if not is_new and not grants_more_tests(inventory, DaemonKilled.family):
+        if not is_new_consent and not grants_more_tests(inventory, DaemonKilled.family):
             return False
         tried = self._history.agenda.tried_watchdogs
-        return not tried or any(is_new or grants(inventory, target=node) for node in self._busy_nodes - tried)
+        return not tried or any(is_new_consent or grants(inventory, target=node) for node in self._busy_nodes - tried)
 
     def _add_watchdog_tests(self, items: list[pytest.Item]) -> None:
-        """Select the harmless tests of the watchdog again, unless the command line may have excluded them by name."""
+        """Add the deselected watchdog tests that others rely on, unless the command line may exclude them by name."""
         excludes = self._config.option.deselect or re.search(r"\bnot\b", self._config.option.keyword)
         possible = [test for test in self._deselected if test.unprovable is None]
         added = watchdogs.to_come_first(suite_tests(items), possible)
@@ -538,7 +548,7 @@ class SelectedTests:
             items[:] = [item for item in items if item.nodeid in self._rest]
 
     def nodes_to_lose(self, tests: list[SuiteTest]) -> set[str]:
-        """Return the nodes that these tests can take down without warning; of an acceptance, by their power."""
+        """Return the nodes that these tests can take down without warning. In an acceptance, only power cuts count."""
         inventory = self._inventory
         assert inventory is not None
         losses = [test for test in tests if test.footprint.crashes_a_node and not test.pin.refused]
@@ -548,13 +558,14 @@ class SelectedTests:
         roles = {test.role for test in losses if test.role and not test.pin.node}
         if not roles:
             return nodes
+        # a role gets its node only later; count all granted nodes with HA guests if the roles can reach each
         busy = {node for node in self._busy_nodes if grants(inventory, target=node)}
         if acceptance.is_whole(self._config) or _take_turns(tests) or len(roles) >= len(busy):
             return nodes | busy
         return nodes
 
     def keep_due(self, items: list[pytest.Item], ids: Collection[str], nodes: Collection[str]) -> None:
-        """Narrow the run to the tests and nodes that are due; see ``DueRun``."""
+        """Remove the tests that aren't due, or steer their roles to the due nodes."""
         tests = suite_tests(items)
         if acceptance.is_whole(self._config):
             self._keep_only(items, [test.id for test in acceptance.only_due(tests, ids, nodes)])
@@ -574,19 +585,21 @@ class SelectedTests:
         self._stage(items)
 
     def _put_in_order(self, items: list[pytest.Item]) -> None:
-        """Let the suite tests take each other's places, so that what risks the least comes first."""
+        """Sort the suite tests, the least risky first. With ``--pveha-within``, keep only those of the first night."""
         tests = suite_tests(items)
         if within := self._config.getoption("--pveha-within"):
             fitting = self._fitting(self._able_to_run(tests), within)
             requires_restore = self._inventory is not None and restore_required(self._inventory)
             if repeated := to_repeat(fitting, self._history, requires_restore=requires_restore):
                 self._progress.line(f"other tests rely on what {repeated[0].id} disproved, so this run repeats it")
-            first, *later = nights(fitting, self._history.tried, self._longest, _time(within), repeated) or [[]]
-            for number, night in enumerate(later, start=2):
+            this_run, *later_nights = nights(fitting, self._history.tried, self._longest, _time(within), repeated) or [
+                []
+            ]
+            for number, night in enumerate(later_nights, start=2):
                 self._left_out["not selected"] += [test.row(why.LATER(within=within, number=number)) for test in night]
         else:
-            first = in_order(tests, {} if self._only_lists else self._history.accepted)
-        _take_places(items, tests, first)
+            this_run = in_order(tests, {} if self._only_lists else self._history.accepted)
+        _take_places(items, tests, this_run)
 
     def _able_to_run(self, tests: list[SuiteTest]) -> list[SuiteTest]:
         """Return the tests without those that no night can take, so that these use up none of its time.
@@ -604,6 +617,7 @@ class SelectedTests:
         return [test for test in kept if test not in refused]
 
     def _stage(self, items: list[pytest.Item]) -> None:
+        """Pin the tests to their nodes, and reorder ``items`` accordingly. An acceptance has its restores last."""
         tests = suite_tests(items)
         arranged = self._arranged(tests)
         if acceptance.is_chosen(self._config) and self._inventory is not None and self.campaign is None:
@@ -614,10 +628,12 @@ class SelectedTests:
         """Group the tests by the node that is emptied for them, and leave out those that can't spare production."""
         if self._staged is None or not self._staged.staging.guests:
             return tests
-        earlier = self._history
+        earlier_runs = self._history
         with self._progress.busy("choosing the nodes, and planning the moves of production"):
-            kept, gone = self._staged.arrange(tests, earlier, reorder=self.campaign is None, one_run=one_run)
-        for test, reason in gone.items():
+            kept, left_out_tests = self._staged.arrange(
+                tests, earlier_runs, reorder=self.campaign is None, one_run=one_run
+            )
+        for test, reason in left_out_tests.items():
             applies = reason.verdict != why.NOT_APPLICABLE.verdict
             self._left_out["not granted" if applies else "not applicable"].append(test.row(reason))
         return kept
@@ -628,7 +644,7 @@ class SelectedTests:
         return self._staged.trouble if self._staged else ""
 
     def _fitting(self, tests: list[SuiteTest], within: str) -> list[SuiteTest]:
-        """Return the tests that fit into a run of that length, and tell of the others."""
+        """Return the tests that fit into a run of that length. Record and announce the others as left out."""
         limit = _time(within)
         too_long = {test: seconds for test in tests if (seconds := self._longest(test)) > limit}
         for test, seconds in too_long.items():
@@ -665,7 +681,7 @@ class SelectedTests:
 
     @property
     def _needs_a_look(self) -> bool:
-        """Whether the session says what the record lacks today. The last look suffices to choose whose turn it is."""
+        """Whether the status needs the cluster's present state. The stored one suffices to choose whose turn it is."""
         assert self._inventory is not None
         option = self._config.option
         if not self._may_ask:
@@ -781,10 +797,10 @@ class SelectedTests:
         rows = self._left_out
         selected_ids = {plain(test.id) for test in selected}
         listed = selected_ids | {row["id"] for row in chain(*rows.values())}
-        every = suite_tests(list(every_test(session)))
-        others = {test.id: test for test in [*self._deselected, *every]}
-        self._refuse_waivers(session, self._inventory, selected_ids | others.keys())
-        omitted = [test for test in others.values() if test.id not in listed and test.not_applicable is None]
+        all_tests = suite_tests(list(every_test(session)))
+        tests_by_id = {test.id: test for test in [*self._deselected, *all_tests]}
+        self._refuse_waivers(session, self._inventory, selected_ids | tests_by_id.keys())
+        omitted = [test for test in tests_by_id.values() if test.id not in listed and test.not_applicable is None]
         # the gate asks what the readiness tests ask, so a destructive run may do without them
         missed = [test for test in omitted if not test.only_looks or test.is_unmarked or not destructive]
         not_selected = [test.row(self._why_omitted(test)) for test in missed]
@@ -792,7 +808,7 @@ class SelectedTests:
         not_selected += self._targets_left_out(selected, self._inventory)
         listed |= {row["id"] for row in not_selected}
         left_to_the_gate = [test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in listed]
-        known = others | {test.id: test for test in selected}
+        known = tests_by_id | {test.id: test for test in selected}
         steps = [(step, name) for name, step in self.steps.items()]
         staging = self._staged.staging if self._staged and destructive else Staging()
         return Plan(
@@ -809,7 +825,7 @@ class SelectedTests:
             destructive=destructive,
             draw=None if self.campaign is None else self.campaign.to_json(steps),
             staging=staging,
-            purpose=self._purpose(every, self._inventory),
+            purpose=self._purpose(all_tests, self._inventory),
         )
 
     def _targets_left_out(self, selected: list[SuiteTest], inventory: InventoryFile) -> Iterator[dict[str, Any]]:
@@ -827,13 +843,13 @@ class SelectedTests:
         not_granted = {row["id"] for row in self._left_out["not granted"]}
         return [test for test in tests if test.id not in not_granted and test.not_applicable is None]
 
-    def _purpose(self, every: list[SuiteTest], inventory: InventoryFile) -> Purpose:
-        """Return what the run is for. Its tests decide that, whichever options have selected them."""
+    def _purpose(self, all_tests: list[SuiteTest], inventory: InventoryFile) -> Purpose:
+        """Return what the run is for: an update, a preset that covers its tests, or else a night."""
         if inventory.updating:
             return UPDATE
         if self.campaign is not None:  # it may draw a test again and again
             return NIGHT
-        tests = {test.id: test for test in [*every, *self._deselected, *self._asked]}.values()
+        tests = {test.id: test for test in [*all_tests, *self._deselected, *self._asked]}.values()
         applying = [test for test in tests if test.not_applicable is None and test.waived is None]
         if node := self._config.getoption(NODE_OPTION):
             elsewhere = set(one_node.outside(applying, node, list(inventory.model.nodes)))
@@ -859,16 +875,16 @@ class SelectedTests:
         if not without_test(inventory, known):
             return
         files = [file_of(waiver.test) for waiver in inventory.model.waivers]
-        self._every_target = True
+        self._every_target = True  # before refusing, collect the waivers' files too, and with every target
         try:
             more = every_test(session, [session.config.rootpath / file for file in files])
             known = known | {test.id for test in suite_tests(list(more))}
         finally:
             self._every_target = False
         unreadable = {row["id"] for row in self._left_out["not collected"]}
-        for place in without_test(inventory, known | deleted_tests(self._history, known)):
-            if files[place] not in unreadable:
-                raise pytest.UsageError(str(refusal(inventory, place, known)))
+        for index in without_test(inventory, known | deleted_tests(self._history, known)):
+            if files[index] not in unreadable:
+                raise pytest.UsageError(str(refusal(inventory, index, known)))
 
     def _why_omitted(self, test: SuiteTest) -> Finding:
         if self.campaign is not None:

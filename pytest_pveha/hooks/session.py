@@ -130,9 +130,9 @@ class RunSession:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
-        """Plan the run, or open it on the site, if any suite test is selected."""
+        """Before pytest's loop, refuse the session, print the plan, or open the run on the site."""
         option, tests = session.config.option, suite_tests(session.items)
-        not_collected = session.testsfailed and not option.continue_on_collection_errors
+        collection_failed = session.testsfailed and not option.continue_on_collection_errors
         if self._inventory and not option.collectonly and (tests or self._unfound):
             self._refuse_after_crash(self._inventory)
         if self._inventory and (why := self._hindrance(session, tests)):
@@ -144,15 +144,15 @@ class RunSession:
             for line in self._selected.own_tests_left_out(tests):
                 self._progress.prose(f"warning: {line}", "yellow")
         nothing_is_due = not tests and self._inventory is not None and self._inventory.updating
-        if only_plans(session.config) and not not_collected and self._inventory is not None and not nothing_is_due:
+        if only_plans(session.config) and not collection_failed and self._inventory is not None and not nothing_is_due:
             self._tell_expired(self._inventory)
             self._tell_plan(session, tests, self._inventory)
             session.items.clear()  # another plugin may have a test loop of its own
             return (yield)
         to_judge = bool(tests) or self._selected.lacks_redundancy
-        if not to_judge and not not_collected and (nothing_is_due or not option.collectonly):
+        if not to_judge and not collection_failed and (nothing_is_due or not option.collectonly):
             self._selected.explain_empty(self._progress)
-        if to_judge and not not_collected and self._inventory is not None and self._run_folder is not None:
+        if to_judge and not collection_failed and self._inventory is not None and self._run_folder is not None:
             self._selected.refuse_unasked(tests)
             self._refuse_unsigned(self._inventory)
             self._open_if_due(session, tests, self._inventory, self._run_folder)
@@ -192,6 +192,7 @@ class RunSession:
         return self._selected.unstaged if any(test.declared for test in tests) else ""
 
     def _refuse_unsigned(self, inventory: InventoryFile) -> None:
+        """Raise pytest.UsageError, and notify, if the evidence must be signed and the key can't do that."""
         if not must_sign(inventory):
             return
         signs = ask_signature(inventory, partial(signing_key, self._config, inventory))
@@ -201,7 +202,7 @@ class RunSession:
             raise pytest.UsageError(why)
 
     def _refuse_without_consent(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile) -> None:
-        """Say once that no consent is in force, instead of opening a run that refuses each test."""
+        """End the session if no consent is in force, instead of opening a run that would refuse each test."""
         if inventory.simulated or not asked.destructive:
             return
         is_acceptance, consent = acceptance.is_chosen(self._config), inventory.model.consent
@@ -237,7 +238,7 @@ class RunSession:
             self._progress.prose(notice, "yellow")
 
     def _due(self, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
-        """Print why the selected tests are due, or that they aren't. End the session if that can't be told."""
+        """Return what is due, and print why. If nothing is, exit as not proven unless the site is known to be fine."""
         status, nodes = self._selected.status, self._selected.nodes_to_lose(tests)
         present = status.evidence.present
         ids, refused = [test.id for test in tests], [test.id for test in tests if test.pin.refused]
@@ -260,12 +261,12 @@ class RunSession:
             self._not_proven(inventory, f"nothing was touched, because this run can't help. {due.waiting[0]}")
         if present.unchecked:
             self._not_proven(inventory, f"can't tell whether a run is due. {' '.join(present.unchecked)}")
-        lack = "This job can't add what the acceptance still lacks; `pveha acceptance` says what does."
+        incomplete_note = "This job can't add what the acceptance still lacks; `pveha acceptance` says what does."
         if not due.is_finished and acceptance.is_whole(self._config):  # a smaller job answers only for its own tests
-            self._not_proven(inventory, f"nothing was touched. {lack}")
+            self._not_proven(inventory, f"nothing was touched. {incomplete_note}")
         self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")
         if not due.is_finished:
-            self._progress.prose(lack)
+            self._progress.prose(incomplete_note)
         self._renewals = list(present.renewals)
         if warnings := self._tell_renewals():
             self._notify(inventory, "renewal", self._exit_code_with_renewals(0), warnings)
@@ -297,7 +298,7 @@ class RunSession:
         self._plan_refused = not granted
 
     def _open(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile, run_folder: RunFolder) -> None:
-        """Take the lease of the site, and begin the journal with the state of the site."""
+        """Open the run: take the site's lock, begin the journal, store plan and approval, and print the estimate."""
         planner = Planner(self._config, inventory)
         run = Run(inventory, run_folder.root, self._tell, self._prompt)
         self._interruptions.catch()
@@ -338,8 +339,8 @@ class RunSession:
                 pytest.exit(
                     f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED
                 )
-        typed = [str(word) for word in self._config.invocation_params.args]
-        conclusion.register_unsealed(self._progress, run, run_folder, typed)
+        arguments = [str(word) for word in self._config.invocation_params.args]
+        conclusion.register_unsealed(self._progress, run, run_folder, arguments)
         if missing := planner.missing_papers(tests, run.clock):
             self._progress.prose("The sealed report will lack the following:", "yellow")
             for answer in missing:
@@ -431,10 +432,11 @@ class RunSession:
         return None
 
     def _conclude(self, session: pytest.Session, run: Run, verdict: Verdict, sealed: list[str]) -> None:
-        """Write the record if one follows, pass the verdict on, and print the summary."""
+        """Write the acceptance record if one follows, send the notification, and print the summary."""
         progress, estimate, record = self._progress, self._outcomes.estimate, None
         if self._coming_record is not None:
             record = FinalRecord.write(self._config, self._coming_record, progress)
+            # the run was accepted, so the record decides
             if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
                 session.exitstatus = record.exit_code or session.exitstatus
         stored = StoredRun.read(verdict.to_json(), self._environment)
@@ -487,10 +489,10 @@ class RunSession:
         verdict = self._verdict = run.close(reason, not_run, why)
         self._renewals += unknown_certificates(run.site)
         self._progress.clear()
-        typed = [str(word) for word in self._config.invocation_params.args]
+        arguments = [str(word) for word in self._config.invocation_params.args]
         if self._ends_with_record(verdict):
             self._coming_record = ComingRecord(run.declared.path, given_key(self._config))
-        outlook = partial(conclusion.outlook, self._progress, run, verdict, typed, self._coming_record)
+        outlook = partial(conclusion.outlook, self._progress, run, verdict, arguments, self._coming_record)
         add_entries(self._config, verdict)
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
         summary = self._config.stash[conclusion.SUMMARY] = summarise(

@@ -59,7 +59,7 @@ class Prompt:
         self._input_line.close_prompt(entered=False)
 
     def typed(self) -> str | None:
-        """Return the line that was typed since, or None. An empty one counts only behind a question."""
+        """Return the typed line, or None without blocking. An empty one answers only ``ask``."""
         terminal = self._readable()
         if terminal is None or not select.select([terminal], [], [], 0)[0]:
             return None

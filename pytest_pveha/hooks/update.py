@@ -64,11 +64,14 @@ class UpdateSession(Steering):
     # --- called by the run ---------------------------------------------------------------------------------------
 
     def before_test(self, takes: float) -> None:
-        """End between two nodes if the window has no time for the next one."""
+        """Skip the rest of the update if the window has no time for the next node. ``takes`` is the test's seconds."""
         test = self._present
         if test is not None and is_update(test) and not self._window_is_over:
-            command = max([USUAL_COMMAND, *(steps.command_seconds for steps in self._steps)])
-            self._turn_takes = longest(takes + self._rollout.run.asked.staging.proof_seconds(test.pin.node)) + command
+            command_seconds = max([USUAL_COMMAND, *(steps.command_seconds for steps in self._steps)])
+            self._turn_takes = (
+                longest(takes + self._rollout.run.asked.staging.proof_seconds(test.pin.node)) + command_seconds
+            )
+            # ``when_staged`` checks the first node
             self._window_is_over = bool(self._steps) and not self._fits(self._turn_takes)
         if self._window_is_over:
             pytest.skip("not applicable: the window has no time for another node, so it is left for --continue")
@@ -144,14 +147,14 @@ class UpdateSession(Steering):
     # --- after a test --------------------------------------------------------------------------------------------
 
     def _failure(self, test: SuiteTest) -> str:
-        """Say why that test ends the update. A power loss that was refused or skipped says nothing about the node."""
+        """Return why that test ends the update; empty if it doesn't. A refused or skipped power loss is harmless."""
         run = self._rollout.run
         verdict = run.verdict_of(test.id) or {"verdict": "inconclusive", "reason": "its test has no result"}
         harmless = ("accepted",) if is_update(test) else ("accepted", "not proven", "not applicable")
         return "" if verdict["verdict"] in harmless and not run.dirty else str(verdict["reason"])
 
     def _go_on(self, test: SuiteTest) -> str:
-        """Do what follows the test, and say why the update can't go on after that."""
+        """Record the test's proof, and after a node's last test bring production back. Return why to stop, or empty."""
         rollout, node = self._rollout, test.pin.node
         if is_update(test):
             rollout.prove(node)
@@ -167,7 +170,7 @@ class UpdateSession(Steering):
         return rollout.run.over
 
     def _watch_first(self, node: str) -> None:
-        """Give the new software time to harm production on one node, before it comes to the others."""
+        """Watch production on the first updated node before the others follow, as far as the window allows."""
         run, self._has_watched = self._rollout.run, True
         seconds, left = run.asked.staging.wait, run.time_left
         if seconds and left is not None and left - _LAST_LOOK < seconds:
