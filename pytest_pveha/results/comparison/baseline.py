@@ -36,13 +36,13 @@ def choose(
     """
     if wanted == NONE:
         return None
-    alike = [entry for entry in entries if entry.samples and entry.watched == watched]
+    comparable = [entry for entry in entries if entry.samples and entry.watched == watched]
     if wanted is None and watched:
-        return alike[-1] if alike else None
+        return comparable[-1] if comparable else None
     if wanted is None:
         wanted = pinned(site) or LAST_ACCEPTED
     if wanted == LAST_ACCEPTED:
-        accepted = [entry for entry in alike if entry.is_accepted and (entry.proofs or not destructive)]
+        accepted = [entry for entry in comparable if entry.is_accepted and (entry.proofs or not destructive)]
         return accepted[-1] if accepted else None
     return _named(site, entries, wanted)
 

@@ -51,13 +51,13 @@ def changes(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
 
 
 def updates(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
-    """Return which software differs (``software_of``), in words; Proxmox VE first.
+    """Return a line for each part whose version differs, Proxmox VE first. The arguments are from ``software_of``.
 
-    What only one of two runs recorded isn't compared, unless both asked about that package.
+    A part that only one run has is compared only if both runs asked for it.
     """
     parts = {*old, *new} if _has_packages(old) and _has_packages(new) else old.keys() & new.keys()
     added = {PACKAGE + name for name in ADDED_PACKAGES}
-    if added.isdisjoint(old) or added.isdisjoint(new):
+    if added.isdisjoint(old) or added.isdisjoint(new):  # earlier versions didn't record these packages
         parts -= added
     parts.discard(f"{PACKAGE}pve-manager")  # the version of Proxmox VE is that of this package
     rows = []
@@ -72,6 +72,7 @@ def _has_packages(software: Mapping[str, str]) -> bool:
 
 
 def _configuration(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
+    """Return a line for each part of the configuration that is new, gone or changed; none if a run didn't read it."""
     old = mapping(mapping(before.get("site")).get("configuration"))
     new = mapping(mapping(now.get("site")).get("configuration"))
     if not old or not new:
@@ -102,17 +103,20 @@ def digests_differ(was: object, now: object) -> bool:
 
 
 def _errors(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
+    """Return a line for each error in the nodes' logs that no node had in the earlier run."""
     if not before.get("software"):
         return []
-    old: set[str] = set()
+    known_errors: set[str] = set()
     for node in mapping(before["software"]).values():
-        old.update(strings(mapping(node).get("errors")))
-    nodes: dict[str, list[str]] = {}
+        known_errors.update(strings(mapping(node).get("errors")))
+    nodes_by_error: dict[str, list[str]] = {}
     for name, node in sorted(mapping(now.get("software")).items()):
         for error in strings(mapping(node).get("errors")):
-            if error not in old:
-                nodes.setdefault(error, []).append(name)
-    return _short([f"new in the log of {', '.join(names)}: {error}" for error, names in sorted(nodes.items())], "log")
+            if error not in known_errors:
+                nodes_by_error.setdefault(error, []).append(name)
+    return _short(
+        [f"new in the log of {', '.join(names)}: {error}" for error, names in sorted(nodes_by_error.items())], "log"
+    )
 
 
 def _short(rows: list[str], kind: str) -> list[str]:

@@ -132,7 +132,10 @@ class _Pair(NamedTuple):
 
 
 def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
-    """Compare the samples of one phase or measure."""
+    """Compare the samples of one phase or measure.
+
+    It is ``worse`` in ``EVENTS`` worse events or one drastic one, and ``watch`` in fewer.
+    """
     if not now:
         return Compared(of, "missing", earlier[0].unit, _median(earlier), None)
     unit = now[0].unit
@@ -203,7 +206,10 @@ def _is_drastic(sample: Sample, earlier: Sequence[Sample]) -> bool:
 
 
 def _direction(sample: Sample, earlier: Sequence[Sample]) -> int:
-    """Return 1 if the value is clearly higher than all earlier ones, -1 if it is clearly lower, else 0."""
+    """Return 1 if the value is clearly higher than all earlier ones, -1 if it is clearly lower, else 0.
+
+    "Clearly" means beyond their range, Proxmox's timers and the usual spread, and ``LEAST`` away from their median.
+    """
     middle = _median(earlier)
     spread = _SPREAD.get(sample.of, ROUNDS if sample.unit == "s" else 0.0)
     timers = TIMERS.get((sample.of, sample.subject), ())

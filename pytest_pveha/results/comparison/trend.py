@@ -26,15 +26,15 @@ def trend(site: Path, earlier: Sequence[HistoryEntry], now: HistoryEntry) -> lis
         site: the folder of the run folders.
         earlier: the site's runs.
     """
-    last = [entry for entry in earlier if entry.samples][-_RUNS + 1 :]
+    last_runs = [entry for entry in earlier if entry.samples][-_RUNS + 1 :]
     rows = []
-    before: Mapping[str, str] = {}
-    for entry in [*last, now]:
+    previous_software: Mapping[str, str] = {}
+    for entry in [*last_runs, now]:
         row: dict[str, Any] = {"run": entry.past.run, "finished": entry.past.at, "figures": {}}
         if entry is not now:
             with suppress(OSError, ValueError, KeyError, TypeError):  # removed since the run began
                 stored = json.loads((site / entry.folder / "verdict.json").read_bytes())
                 row["figures"] = figures(StoredVerdict.read(stored))
-        rows.append({**row, "updates": updates(before, entry.software) if before else []})
-        before = entry.software
+        rows.append({**row, "updates": updates(previous_software, entry.software) if previous_software else []})
+        previous_software = entry.software
     return rows

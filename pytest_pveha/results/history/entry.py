@@ -230,6 +230,7 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> History
 
 
 def _failed(tests: Iterable[Mapping[str, Any]]) -> dict[str, tuple[Finding, ...]]:
+    """Return test → the findings that made it rejected or invalid."""
     failed = {}
     for test in tests:
         findings = map(Finding.from_json, dicts(test.get("findings")))
@@ -265,11 +266,11 @@ def _forecasts(facts: RunFacts, tests: Iterable[Mapping[str, Any]]) -> tuple[boo
 
 
 def _tried(lines: list[Line]) -> tuple[str, ...]:
-    """Return the tests that ended, unless the run's end or the state of the whole site kept them from their turn."""
+    """Return the tests that had their turn: they ended, and were neither postponed nor interrupted."""
     closes = list(of_kind(lines, TestClose))
-    waiting = _postponed(lines)
-    waiting |= {line.test for line, close in closes if close.error in _STOPS}
-    return tuple(dict.fromkeys(plain(line.test) for line, _ in closes if line.test and line.test not in waiting))
+    without_turn = _postponed(lines)
+    without_turn |= {line.test for line, close in closes if close.error in _STOPS}
+    return tuple(dict.fromkeys(plain(line.test) for line, _ in closes if line.test and line.test not in without_turn))
 
 
 def _postponed(lines: list[Line]) -> set[str | None]:
@@ -299,25 +300,26 @@ def _is_whole(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judg
 def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
     """Return the seconds that each accepted or not applicable test took, from its first line to its last.
 
-    An event has its own seconds, which don't count for the test that needed it first.
+    An event gets an entry too, if the first test that judges it qualifies. Moves and trials that ran meanwhile
+    are subtracted, because a plan adds their time itself.
     """
     accepted = {test.id for test in tests if test.verdict in ("accepted", "not applicable")} - _postponed(lines)
     begun: dict[str, int] = {}
     seconds: dict[str, float] = {}
-    events: dict[str, str] = {}
-    moving: set[str] = set()
+    first_judge: dict[str, str] = {}
+    moves_and_trials: set[str] = set()
     for line in lines:
         if line.test is None:
             continue
         if line.kind == EventLine.KIND:
-            events.setdefault(EventLine.from_json(line.data).event, line.test)
+            first_judge.setdefault(EventLine.from_json(line.data).event, line.test)
         if line.kind == TestOpen.KIND:
             opened = TestOpen.from_json(line.data)
             if opened.moves or opened.trial:
-                moving.add(line.test)
+                moves_and_trials.add(line.test)
         begin = begun.setdefault(line.test, line.mono)
-        judged = events.get(line.test, line.test)
-        if line.kind == TestClose.KIND and line.test in moving:  # a plan adds that time where it is needed
+        judged = first_judge.get(line.test, line.test)
+        if line.kind == TestClose.KIND and line.test in moves_and_trials:  # shift all starts by its length
             begun = {test: moment + line.mono - begin for test, moment in begun.items()}
         elif line.kind == TestClose.KIND and judged in accepted:
             seconds[plain(line.test)] = (line.mono - begin) / SECOND

@@ -57,8 +57,9 @@ def read_folder(folder: Path) -> HistoryEntry:
     journals: list[list[Line]] = []
     extended = extended_by_heal(folder)
 
-    def again(run: Path) -> bytes:
-        journals.append(extended.sealed if extended else read(run / "journal.jsonl"))  # only once: it takes a while
+    def judge_again(run: Path) -> bytes:
+        # ``verify_run`` calls this first. Keep the journal for the rest, because reading it takes a while.
+        journals.append(extended.sealed if extended else read(run / "journal.jsonl"))
         return dump(judge(journals[0]))
 
     def missing(run: Path) -> str:
@@ -66,8 +67,8 @@ def read_folder(folder: Path) -> HistoryEntry:
 
     try:
         # first what is quick: a killed run has no manifest, and its journal may be long
-        findings = check_manifest(folder) or verify_run(folder, rejudge=again, lacking=missing).findings
-        if [finding.kind for finding in findings] == ["measure"]:
+        findings = check_manifest(folder) or verify_run(folder, rejudge=judge_again, lacking=missing).findings
+        if [finding.kind for finding in findings] == ["measure"]:  # it has a measure that isn't installed here
             raise EvidenceError(f"can't be judged here: {findings[0].text}")
         if findings:
             raise EvidenceError(f"changed since it was sealed: {findings[0]}")

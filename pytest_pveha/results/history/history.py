@@ -50,7 +50,7 @@ class History:
     """What still counts of all this, and what should run next. Only a pytest session has one."""
 
     def with_agenda(self, agenda: Agenda, corrected: Iterable[HistoryEntry]) -> History:
-        """Return the history as the record's model reads it. Those entries replace the ones of their runs."""
+        """Return the history with this agenda, and with the ``corrected`` entries in place of those of their runs."""
         replacing = {entry.folder: entry for entry in corrected}
         if not replacing:
             return replace(self, agenda=agenda)
@@ -115,6 +115,10 @@ def history(reports: Path, site: str, cluster: str, *, simulated: bool, tell: Te
 def _summed(
     entries: Sequence[HistoryEntry], uncounted: Iterable[tuple[str, str]], present: Mapping[str, str]
 ) -> History:
+    """Return the history of these runs, in which newer results replace older ones.
+
+    ``present`` has the guests' present identities, so that earlier guests with their VMIDs don't count.
+    """
     entries = _without_former_guests(entries, present)
     newest: dict[object, Proof] = {}
     seconds: dict[str, float] = {}
@@ -146,12 +150,12 @@ def _summed(
 
 
 def _without_former_guests(entries: Sequence[HistoryEntry], present: Mapping[str, str]) -> list[HistoryEntry]:
-    """Return the entries, oldest first. If a run saw another guest under a number, so did all runs before it."""
-    kept, later, former = [], dict(present), set[str]()
+    """Return the entries, oldest first, without the proofs and boots of guests whose VMID was reused since."""
+    kept, later_identities, replaced = [], dict(present), set[str]()
     for entry in sorted(entries, key=lambda entry: entry.folder, reverse=True):
-        former |= _replaced(entry.identities, later)
-        later |= entry.identities
-        kept.append(entry.without(former) if former else entry)
+        replaced |= _replaced(entry.identities, later_identities)
+        later_identities |= entry.identities
+        kept.append(entry.without(replaced) if replaced else entry)
     return kept[::-1]
 
 

@@ -58,19 +58,19 @@ def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
 def _read_and_store(
     folders: Sequence[Path], store: HistoryStore, tell: Tell
 ) -> tuple[dict[str, HistoryEntry], dict[str, str]]:
-    """Return by folder name the entries that could be read, and why the others couldn't."""
+    """Read the folders, and save them in the store. Return their entries and the errors, both by folder name."""
     entries, errors = {}, {}
     unsaved: dict[str, tuple[str, HistoryEntry]] = {}
     for number, folder in enumerate(folders):
         tell(number, len(folders))
-        before = _stamp(folder)
+        stamp_before = _stamp(folder)
         try:
             entries[folder.name] = read_killed(folder) or read_folder(folder)
         except EvidenceError as error:
             errors[folder.name] = str(error).removeprefix(f"{folder}/")
             continue
-        if before and _stamp(folder) == before:  # it didn't change while it was read
-            unsaved[folder.name] = before, entries[folder.name]
+        if stamp_before and _stamp(folder) == stamp_before:  # it didn't change while it was read
+            unsaved[folder.name] = stamp_before, entries[folder.name]
         if len(unsaved) >= _AT_ONCE:
             store.save(unsaved)
             unsaved.clear()
@@ -81,13 +81,13 @@ def _read_and_store(
 
 def remember(folder: Path) -> None:
     """Store a run that was just sealed, so that the next one doesn't have to read its folder."""
-    before = _stamp(folder)
+    stamp_before = _stamp(folder)
     try:
         entry = read_folder(folder)
     except EvidenceError:
         return  # the next run says why
-    if before and _stamp(folder) == before:
-        HistoryStore(folder.parent).save({folder.name: (before, entry)})
+    if stamp_before and _stamp(folder) == stamp_before:
+        HistoryStore(folder.parent).save({folder.name: (stamp_before, entry)})
 
 
 def _folders(site: Path) -> list[Path]:

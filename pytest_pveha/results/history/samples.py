@@ -79,26 +79,26 @@ def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str,
         lines: its journal.
         tests: the tests of its verdict.json.
     """
-    taken = list(_measures(facts, tests))
-    seen: set[str] = set()
+    collected = list(_measures(facts, tests))
+    seen_events: set[str] = set()
     for test in facts.tests.values():
-        taken += _reboots(test)
+        collected += _reboots(test)
         event = test.event or test.id
-        if event in seen or not test.faults or _PRACTICE in test.id:
+        if event in seen_events or not test.faults or _PRACTICE in test.id:
             continue
-        seen.add(event)
+        seen_events.add(event)
         try:
             begin = begin_of(test)
         except Inconclusive:
             continue
-        for of, subject, low, high in _phases(test, begin):
+        for phase, subject, low, high in _phases(test, begin):
             low, high = max(0.0, low), max(0.0, high)
-            taken.append(Sample(of, subject, event, _kind(test), (low + high) / 2, low, high))
-        taken += _echoes(test, event)
-    taken += _migrations(lines)
+            collected.append(Sample(phase, subject, event, _kind(test), (low + high) / 2, low, high))
+        collected += _echoes(test, event)
+    collected += _migrations(lines)
     if any(test.update for test in facts.tests.values()):  # an update happens once, so each guest and node is an event
-        taken = [replace(sample, event=sample.subject, fault=UPDATE) for sample in taken]
-    return [Sample(*sample.to_json()) for sample in taken]  # rounded, as the store has them
+        collected = [replace(sample, event=sample.subject, fault=UPDATE) for sample in collected]
+    return [Sample(*sample.to_json()) for sample in collected]  # rounded, as the store has them
 
 
 def _reboots(test: TestFacts) -> Iterator[Sample]:
@@ -115,6 +115,7 @@ def _kind(test: TestFacts) -> str:
 
 
 def _measures(facts: RunFacts, tests: Sequence[Mapping[str, Any]]) -> Iterator[Sample]:
+    """Yield a sample for each claim in the verdict's tests that has both bounds."""
     for row in tests:
         test = facts.tests.get(text(row.get("id")))
         for claim in dicts(row.get("claims")):
@@ -152,6 +153,7 @@ class _Moment(NamedTuple):
 
 
 def _phases(test: TestFacts, begin: int) -> Iterator[_Duration]:
+    """Yield how long each phase of the test's recovery took: HA's, the guests' starts, node boots, and Ceph's."""
     victims: set[str] = set()
     for fault in test.faults:
         victims.update(fault.of)
@@ -211,7 +213,7 @@ def _by_ha(test: TestFacts) -> Iterator[_Duration]:
 
 
 def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
-    """Return how long the node took from getting power, or from its reset, until it was back in the cluster."""
+    """Return the least and most seconds from the node's power-on or reset until it rejoined; None if unknown."""
     lost = _change(test.told(f"membership/{node}"), "offline", begin)
     back = None if lost is None else _change(test.told(f"membership/{node}"), "online", lost.high)
     if back is None:
@@ -224,6 +226,7 @@ def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
         # only the heal switches the node on, and a late BMC still says "off" after that
         switched = max((at for at in heals if off.high <= at <= on.high), default=on.low)
         return _between(_Moment(switched, on.high), _Moment(back.low, back.high))
+    # it rejoined right after a cut was healed, so it may have booted long before
     if any(back.low - _REJOINS * SECOND < at <= back.high for at in heals):
         return None
     try:

@@ -63,6 +63,8 @@ class HistoryStore:
             return
 
     def _write(self, rows: list[tuple[str, str, str, str]]) -> None:
+        """Insert the rows in one transaction. A table of another format is dropped first."""
+        # create the file ourselves, so that only its owner can read it
         os.close(os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600))
         with self._open("rw") as database, database:
             database.execute("BEGIN IMMEDIATE")

@@ -31,7 +31,7 @@ _MOST_NAMED: Final = 3
 
 
 def write_index(reports: Path, standings: Sequence[SiteStatus], now: datetime) -> Path:
-    """Keep these sites' rows, write the page with all sites that have one, and return its path.
+    """Store these sites' rows, write the page with all sites that have one, and return its path.
 
     Raises:
         OSError: a file can't be written.
@@ -81,6 +81,7 @@ def _urgency(standing: SiteStatus, now: datetime) -> tuple[int, bool, bool, str]
 
 
 def _row(standing: SiteStatus, now: datetime, reports: Path | None) -> dict[str, Any]:
+    """Return the template's variables for one site."""
     declared, overdue = standing.declared, standing.overdue(now)
     records = sorted((reports / declared.site / RECORDS).glob("*/acceptance.pdf")) if reports else []
     return {
@@ -105,7 +106,7 @@ def when_due(standing: SiteStatus, now: datetime) -> str:
 
 
 def changes(standing: SiteStatus) -> list[str]:
-    """Return each headline figure of the last test, with that of the last one before it that measured it."""
+    """Return a line for each key figure of the last test, with its previous value if an earlier test has one."""
     if not standing.tested:
         return []
     *earlier, last = standing.tested

@@ -14,9 +14,9 @@ from pytest_pveha.terms.verdicts import WORST_FIRST
 
 
 def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) -> None:
-    """Replace the file at once, so that the collector never reads half of it.
+    """Write all sites' gauges. The file is replaced at once, so that the collector never reads half of it.
 
-    Moments instead of ages: the file may be old when it is read, and ``time() - …`` is right all the same.
+    The gauges are timestamps and not ages, because the file may be old when it is read.
 
     Raises:
         OSError: the file can't be written.
@@ -28,7 +28,7 @@ def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) ->
 
     verdict = gauge("verdict", "1 for the verdict of the last destructive run, 0 for all others", "verdict")
     proof = gauge("last_proof_timestamp_seconds", "When the run began that gave the newest accepted proof")
-    look = gauge("last_run_timestamp_seconds", "When the last run began, also if it broke nothing")
+    last_run = gauge("last_run_timestamp_seconds", "When the last run began, also if it broke nothing")
     recovery = gauge("recovery_seconds", "Headline figures of the last destructive run", "figure")
     regression = gauge("regression", "1 if the last destructive run was worse than its baseline, otherwise 0")
     proven = gauge("coverage_proven", "Classic tests, nodes and HA guests that are proven now")
@@ -45,7 +45,7 @@ def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) ->
         if status.proof is not None:
             proof.labels(*site).set(datetime.fromisoformat(status.proof).timestamp())
         if status.latest is not None:
-            look.labels(*site).set(datetime.fromisoformat(status.latest.at).timestamp())
+            last_run.labels(*site).set(datetime.fromisoformat(status.latest.at).timestamp())
         regression.labels(*site).set(bool(status.regression))
         proven.labels(*site).set(status.proven)
         provable.labels(*site).set(status.provable)

@@ -14,7 +14,7 @@ _MOST_ROWS: Final = 100
 
 
 def told(alerts: Alerts | None) -> str:
-    """Return the worst result of each kind of fault that needs an alert; empty if the run has none."""
+    """Return one line with the worst alert result for each kind of fault; empty if no fault needs an alert."""
     if alerts is None:
         return ""
     kinds: dict[str, list[AlertedFault]] = {}
@@ -51,6 +51,7 @@ def _kind(fault: AlertedFault) -> str:
 
 
 def _row(fault: AlertedFault, names: Mapping[str, str]) -> dict[str, Any]:
+    """Return the cells of one fault: its test, its alert, and the bounds of that alert's delay."""
     bounds = ""
     if fault.low is not None and fault.high is not None:
         bounds = f"{durations.tenth(fault.low)} to {durations.seconds(fault.high)}"

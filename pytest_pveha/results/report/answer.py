@@ -103,6 +103,7 @@ def answer(site: KnownSite) -> Answer | None:
 
 
 def _proven_guests(site: KnownSite) -> list[_Proven]:
+    """Return the proven guests whose forecast has a timed boot, and is within their present RTO."""
     forecasts = {forecast.sid: forecast for forecast in site.forecasts}
     proven = []
     for guest in site.of(Kind.GUEST):
@@ -117,7 +118,7 @@ def _proven_guests(site: KnownSite) -> list[_Proven]:
 
 
 def _who(site: KnownSite, proven: Sequence[_Proven]) -> str:
-    """Return the subject with its verb. It is "your guests" only if no guest is left out."""
+    """Return the subject and verb of the lead, such as "2 of your 3 HA guests are"."""
     under_ha = len(site.of(Kind.GUEST))
     if len(proven) == 1:
         return f"{proven[0].name} is"
@@ -135,6 +136,7 @@ def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
 
 
 def _basis(site: KnownSite, proven: Sequence[_Proven]) -> str:
+    """Return the sentences that say what was measured, and what is calculated from it."""
     longest = length(math.ceil(max(guest.boot.high for guest in proven)))
     boot = "each guest's boot"
     if any(guest.boot.by != Timed.RESTART for guest in proven):
@@ -159,6 +161,7 @@ def _measured_so_far(site: KnownSite) -> str:
 
 
 def _limits(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
+    """Yield a sentence for each limit of the answer: unproven guests and nodes, and what "back" means."""
     covered = {guest.sid for guest in proven}
     if others := [guest.name for guest in site.of(Kind.GUEST) if guest.id not in covered]:
         yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
@@ -205,6 +208,7 @@ def _after_late_recovery(late: Sequence[_Late], names: GuestNames) -> Answer:
 
 
 def _why_late(test: JudgedTest, names: GuestNames) -> str:
+    """Return why the guest was late in that test: its slow phase, or else the test's cause."""
     cause = test.cause
     if cause is None:
         return ""
@@ -240,7 +244,7 @@ def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer 
 
 
 def _failure(site: KnownSite) -> Answer:
-    """Return the answer if no recovery was measured to be late."""
+    """Return the answer after a failure other than a measured late recovery: of a guest, a test or a requirement."""
     if guests := [guest for guest in site.of(Kind.GUEST) if guest.state is State.FAILED]:
         if too_slow := _too_slow(site, guests):
             return too_slow

@@ -36,7 +36,7 @@ class BeforeAndAfter:
 
 
 def before_and_after(run: StoredRun) -> BeforeAndAfter | None:
-    """Return None unless an update, a slower figure or a failure makes the reader ask what has changed."""
+    """Return the comparison for page one; None unless an update, a slower figure or a failure calls for it."""
     comparison = run.environment.comparison
     since = compared.since(comparison, run.verdict.verdict)
     if comparison is None or since is None:

@@ -82,8 +82,11 @@ def _rank(cause: VerdictReason) -> tuple[int, bool, int]:
 
 
 def _decisive(test: JudgedTest) -> list[Finding]:
-    """Return the finding that caused the others. Each failed readiness check, network or kind of hardware has one."""
-    if test.verdict not in WORST_FIRST[:-1]:
+    """Return the findings that explain a test that wasn't accepted.
+
+    That is its main cause. The gate and a trial have one for each check or tried thing that failed as badly.
+    """
+    if test.verdict not in WORST_FIRST[:-1]:  # the last is "accepted"
         return []
     first = test.cause
     if first is None:  # verdicts of the first release have only a reason

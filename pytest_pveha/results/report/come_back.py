@@ -67,14 +67,14 @@ def rows(
         limits: each guest's RTO.
     """
     guests = {need.id: need for need in needs if need.kind is Kind.GUEST}
-    found = []
+    table = []
     for guest in sorted(forecasts, key=lambda guest: _WORST_FIRST.index(guest.outcome)):
         need = guests.pop(guest.sid, None)
-        found.append(_row(guest, results.word(need.state) if need else word(guest)))
-    for need in guests.values():
-        found.append(ComeBackRow(need.id, f"{results.word(need.state)}\n{need.why}".rstrip(), seen="nothing"))
-    found = [row._replace(rto=limit(limits[row.guest])) if row.guest in limits else row for row in found]
-    return sorted(found, key=lambda row: _RESULTS.index(row.result.partition("\n")[0]))
+        table.append(_row(guest, results.word(need.state) if need else word(guest)))
+    for need in guests.values():  # those that are left have no forecast
+        table.append(ComeBackRow(need.id, f"{results.word(need.state)}\n{need.why}".rstrip(), seen="nothing"))
+    table = [row._replace(rto=limit(limits[row.guest])) if row.guest in limits else row for row in table]
+    return sorted(table, key=lambda row: _RESULTS.index(row.result.partition("\n")[0]))
 
 
 def rtos(forecasts: Iterable[Forecast]) -> dict[str, float]:
@@ -92,7 +92,7 @@ def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[Acceptance
     if run.verdict.come_back is None:
         return None
     every_name = {**names(run.forecasts), **known}
-    failovers = [_told(_FAILOVERS.get(lost, ""), timed) for lost, timed in run.verdict.come_back.failovers.items()]
+    failovers = [_filled(_FAILOVERS.get(lost, ""), timed) for lost, timed in run.verdict.come_back.failovers.items()]
     guests = rows(run.forecasts, needs, rtos(run.forecasts))
     return {
         "failovers": " ".join(failovers) or "No run has measured a failover, so HA's timers stand in for it.",
@@ -107,12 +107,13 @@ def word(guest: Forecast) -> str:
     return results.PROVEN if only_agent else results.word(guest.outcome)
 
 
-def _row(guest: Forecast, said: str) -> ComeBackRow:
+def _row(guest: Forecast, result_word: str) -> ComeBackRow:
+    """Return a guest's row. ``result_word`` is its result, which may rest on earlier runs too."""
     if not guest.ha:
         why = "It isn't under HA, so it stays down with its node."
         return ComeBackRow(guest.sid, f"{results.NO_RESULT}\n{why}", nodes="none")
-    by_earlier_runs = said == results.PROVEN != word(guest)
-    result = "\n".join([said, *(["Earlier runs have proven the rest."] if by_earlier_runs else _reasons(guest))])
+    by_earlier_runs = result_word == results.PROVEN != word(guest)
+    result = "\n".join([result_word, *(["Earlier runs have proven the rest."] if by_earlier_runs else _reasons(guest))])
     nodes = " or ".join(guest.nodes) or "none"
     if not guest.expected:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
@@ -122,6 +123,7 @@ def _row(guest: Forecast, said: str) -> ComeBackRow:
 
 
 def _reasons(guest: Forecast) -> Iterator[str]:
+    """Yield the sentences that explain why the guest isn't proven, or what limits its proof."""
     if not guest.expected:
         yield f"It would stay down: {guest.why}."
         return
@@ -166,13 +168,13 @@ def _shown(guest: Forecast) -> Iterator[str]:
 def _boot(boot: Timed | None) -> Iterator[str]:
     """Yield how its boot was timed."""
     if boot and boot.unfinished:
-        yield _told(_UNFINISHED, boot)
+        yield _filled(_UNFINISHED, boot)
     elif boot and boot.ended and boot.by == Timed.COPY:
-        yield _told(_BOOTED_COPY, boot)
+        yield _filled(_BOOTED_COPY, boot)
     elif boot:
-        yield _told(_BOOTS.get(boot.by, ""), boot)
+        yield _filled(_BOOTS.get(boot.by, ""), boot)
 
 
-def _told(template: str, timed: Timed) -> str:
+def _filled(template: str, timed: Timed) -> str:
     low, high = length(timed.low), length(timed.high)
     return template.format(time=high if low == high else f"{low} to {high}", high=high, run=timed.run)

@@ -38,25 +38,25 @@ def since(comparison: StoredComparison | None, verdict: str) -> RunComparison | 
     if comparison is None:
         return None
     rows, state = comparison.rows, _state(comparison.rows)
-    than = f"run {comparison.baseline.run} of {day(comparison.baseline.finished)}"
-    named = abridged([row_in_words(row) for row in rows if row.state == state], _ROWS, clauses=True)
+    baseline = f"run {comparison.baseline.run} of {day(comparison.baseline.finished)}"
+    changed_figures = abridged([row_in_words(row) for row in rows if row.state == state], _ROWS, clauses=True)
     compared = [words.measure(row.of) for row in rows if row.state not in ("new", "missing")]
     figures = f"{len(compared)} of {len(rows)} figures ({abridged(compared, _ROWS, clauses=True)})"
     accepted = words.word(verdict) == "accepted"
     if not compared:
-        sentence = f"Not comparable with {than}, which measured other things"
+        sentence = f"Not comparable with {baseline}, which measured other things"
     elif state == "worse":
-        sentence = f"Worse than {than}: {named}"
+        sentence = f"Worse than {baseline}: {changed_figures}"
     elif state == "watch" and accepted:
-        sentence = f"No worse than {than} in {figures}, except in one event: {named}"
+        sentence = f"No worse than {baseline} in {figures}, except in one event: {changed_figures}"
     elif state == "watch":
-        sentence = f"Compared with {than}, one event was worse: {named}"
+        sentence = f"Compared with {baseline}, one event was worse: {changed_figures}"
     elif not accepted:
-        state, sentence = "same", f"The comparison with {than} covers {figures}, and doesn't explain the verdict"
+        state, sentence = "same", f"The comparison with {baseline} covers {figures}, and doesn't explain the verdict"
     elif state == "better":
-        sentence = f"Better than {than}: {named}"
+        sentence = f"Better than {baseline}: {changed_figures}"
     else:
-        sentence = f"No worse than {than} in {figures}"
+        sentence = f"No worse than {baseline} in {figures}"
     if state == "same" and accepted:
         return RunComparison(state, sentence, "")
     return RunComparison(state, sentence, _changes(comparison.changes))

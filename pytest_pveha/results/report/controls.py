@@ -87,6 +87,7 @@ class _Support(NamedTuple):
 
 
 def _control(control: Control, verdict: StoredVerdict) -> dict[str, Any]:
+    """Return the template's variables for one requirement, with the results that support it."""
     supports = list(_supports(control, verdict))
     counts = Counter(support.word for support in supports)
     return {
@@ -100,6 +101,7 @@ def _control(control: Control, verdict: StoredVerdict) -> dict[str, Any]:
 
 
 def _supports(control: Control, verdict: StoredVerdict) -> Iterator[_Support]:
+    """Yield the run's result for each statement and test that the control names."""
     tests = {test.id: test for test in verdict.tests}
     rows = {row.id: row for row in verdict.requirements}
     for question in control.questions:

@@ -32,8 +32,10 @@ def table(verdict: StoredVerdict, names: Mapping[str, str]) -> dict[str, Any] | 
     """Return the report's section, with the worst guests first; None if no guest was down and no fault injected."""
     down = _by_guest(verdict.downtime)
     stops = {row.guest: row for row in verdict.stops}
-    hit = [row.guest for row in verdict.stops if not row.complete or row.ours != StopCounts()]
-    guests = sorted(dict.fromkeys([*down, *hit]), key=lambda sid: -stops.get(sid, _UNCOUNTED).ours.crashes)
+    stopped_or_unwatched = [row.guest for row in verdict.stops if not row.complete or row.ours != StopCounts()]
+    guests = sorted(
+        dict.fromkeys([*down, *stopped_or_unwatched]), key=lambda sid: -stops.get(sid, _UNCOUNTED).ours.crashes
+    )
     if not guests and not stops:
         return None
     shown = guests[:_MOST_GUESTS]
@@ -81,6 +83,7 @@ def _lacks_its_boot(time: Outage | Stall) -> bool:
 
 
 def lasted(time: Outage | Stall) -> str:
+    """Return the length of an outage or stall in words, with only the bounds that are known."""
     if time.high is None or _lacks_its_boot(time):
         return f"at least {durations.duration(time.low)}" if time.low else "not measured"
     low, high = durations.duration(time.low), durations.duration(time.high)
@@ -108,7 +111,7 @@ def _outages_of(sids: Iterable[str], down: Mapping[str, Sequence[Outage]]) -> li
 def _figures(
     sids: Sequence[str], down: Mapping[str, Sequence[Outage]], stops: Mapping[str, GuestStops]
 ) -> dict[str, str]:
-    """Return the sums of these guests."""
+    """Return the cells with these guests' sums: crashes, restarts, migrations, downtime, and its part from healing."""
     outages = _outages_of(sids, down)
     counted = [stops.get(sid, _UNCOUNTED) for sid in sids]
     is_complete = all(row.complete for row in counted)

@@ -68,7 +68,7 @@ def findings(run: StoredRun) -> list[Problem]:
 
 
 def _site(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
-    """Yield the findings about the site and the run as a whole."""
+    """Yield a problem if the site wasn't left as it was found, and one if the run as a whole isn't proven."""
     differences = set(verdict.left.differences)
     for test in verdict.tests:
         if test.id == END:  # its warnings are listed by themselves
@@ -107,8 +107,9 @@ def _tests(run: StoredRun, owner: str, due: str) -> Iterator[Problem]:
 
 
 def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner: str, due: str) -> Problem:
-    word, names = cause.verdict, run.environment.guests
-    result = badge(results.UNCLEAR if all(test.without_fault for test in tests) else word)
+    """Return one problem for the tests that share this cause. A waiver brings its own owner and date."""
+    verdict, names = cause.verdict, run.environment.guests
+    result = badge(results.UNCLEAR if all(test.without_fault for test in tests) else verdict)
     label, observation = result.text.capitalize(), words.named(tests[0].reason, names)
     if cause.code == WAIVED.name:
         label, observation = "Waived", cause.fields.get("why") or observation
@@ -118,11 +119,11 @@ def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner
         title = f"{len(tests)} tests, for the same reason"
     ids = tuple(test.id for test in tests)
     return Problem(
-        severity=_SEVERITY.get(word, "low"),
+        severity=_SEVERITY.get(verdict, "low"),
         badge=result,
         title=f"{label}: {title}",
         observation=observation,
-        impact=_impact(word, ids, run.verdict),
+        impact=_impact(verdict, ids, run.verdict),
         remedy=words.named(words.as_sentence(cause.remedy), names),
         owner=owner,
         due=due,
@@ -149,7 +150,7 @@ def _warnings(run: StoredRun, owner: str) -> Iterator[Problem]:
 
 
 def _impact(word: str, tests: Sequence[str], verdict: StoredVerdict) -> str:
-    """Return what the tests' verdict means, with the statements that it leaves open."""
+    """Return what that verdict of the tests means, and name the statements that it fails or leaves open."""
     unaffected = ["accepted", "warning", "not applicable"]
     if word == "rejected":
         unaffected.append("not proven")

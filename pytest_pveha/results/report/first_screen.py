@@ -13,7 +13,7 @@ from pytest_pveha.results.report.values import Claim
 
 
 def bar(claim: Claim | None) -> Markup:
-    """Return the claim's value as a bar that ends before or behind its objective; empty if there is nothing to draw.
+    """Return the claim's value as a bar with a tick at its objective; empty if there is nothing to draw.
 
     An open end, because a guest never responded, reaches the right edge.
     """
@@ -48,7 +48,7 @@ def _rule(rule: Rule) -> Markup:
 
 
 def _bar(end: float, css: str, limit: float) -> Markup:
-    """The numbers are shares of the width."""
+    """Return the SVG. ``end`` and ``limit`` are shares of the width."""
     return Markup(
         '<svg class="first-chart" height="12" aria-hidden="true">'
         '<rect class="first-track" fill="#ddd" width="100%" height="100%"/>'

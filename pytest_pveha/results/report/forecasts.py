@@ -40,6 +40,7 @@ def _forecast(guest: GuestForecast) -> str:
 
 
 def _measured(guest: GuestForecast) -> str:
+    """Return where and when the guest started and responded, in words, or why that wasn't checked."""
     if not guest.node:
         return f"not started for {_when(*guest.started)}" if guest.started else guest.why_unchecked
     text = f"started on {guest.node}"

@@ -21,7 +21,7 @@ def gaps(verdict: StoredVerdict) -> list[str]:
 
 
 def further_tests(verdict: StoredVerdict) -> str:
-    """Return one line about the tests that nobody asked this run for; empty if there are none."""
+    """Return one line about the tests that this run wasn't asked for, with their commonest reason; empty if none."""
     unasked = [item for item in verdict.not_proven if item.code in left_out.UNASKED]
     if not unasked or verdict.is_steered:  # an update selects its tests itself
         return ""
@@ -35,11 +35,12 @@ def further_tests(verdict: StoredVerdict) -> str:
 
 
 def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
-    told = {RUN, *(test.id for test in verdict.counted_tests)}
+    """Yield each gap with its remedy: skipped nodes, unselected tests, ungranted trials, and missing measurements."""
+    reported_elsewhere = {RUN, *(test.id for test in verdict.counted_tests)}
     unselected: Counter[tuple[str, str]] = Counter()
     ungranted, unmeasured = set(), []
     for item in verdict.not_proven:
-        if item.id in told or item.code in left_out.UNASKED:
+        if item.id in reported_elsewhere or item.code in left_out.UNASKED:
             continue
         if item.id == NO_TURN:
             yield f"A node was passed over: {item.reason}", item.remedy
@@ -62,6 +63,7 @@ def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
 
 
 def _not_measured(measures: Sequence[str], verdict: StoredVerdict) -> str:
+    """Return one line that names the measures without a figure, each kind once."""
     measured: set[str] = set()
     for test in verdict.counted_tests:
         measured.update(claim.measure for claim in test.claims if claim.verdict != "not proven")

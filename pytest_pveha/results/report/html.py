@@ -154,20 +154,22 @@ class _Page:
         """Return the variables of the sections that list tests, and link to their details."""
         tests = [test for test in self._verdict.tests if test.id != GATE]
         ran = [test for test in tests if self._ran(test)]
-        rows = [test for test in ran if is_test(test.id) and not _is_passed_check(test)]
+        scenario_tests = [test for test in ran if is_test(test.id) and not _is_passed_check(test)]
         detailed = self._detailed(ran)
         anchors = {test.id: f"test-{number}" for number, test in enumerate(detailed, start=1)}
-        asked = statements(self._verdict)
+        all_statements = statements(self._verdict)
         return {
             **self._about_findings(anchors),
             "steps": [_listed(test, anchors) for test in ran if not is_test(test.id)],
-            "scenarios": scenarios.table(rows, self._timelines, anchors, self._names) if ran else None,
+            "scenarios": scenarios.table(scenario_tests, self._timelines, anchors, self._names) if ran else None,
             "checks": [_listed(test, anchors) for test in ran if _is_passed_check(test)],
             "tests": [details(anchors[test.id], test, self._timelines.get(test.id), self._names) for test in detailed],
             "without_details": len(ran) - len(detailed),
             "untested": self._untested(tests, ran),
-            "statements": [self._statement(row, anchors) for row in asked if row.tested or row.word != results.OPEN],
-            "further": further(asked),
+            "statements": [
+                self._statement(row, anchors) for row in all_statements if row.tested or row.word != results.OPEN
+            ],
+            "further": further(all_statements),
         }
 
     def _about_findings(self, anchors: dict[str, str]) -> dict[str, Any]:
@@ -195,7 +197,7 @@ class _Page:
         return [test for test in ran if test.id in chosen]
 
     def _untested(self, tests: Sequence[JudgedTest], ran: Sequence[JudgedTest]) -> list[dict[str, Any]]:
-        """Return what was not put to the test, by its reason."""
+        """Return the table's rows for the tests that didn't run and the missing results, one row for each reason."""
         shown, known = {test.id for test in ran}, {RUN, *(test.id for test in tests)}
         by_reason: dict[_Untested, list[str]] = {}
         for test in tests:
@@ -288,6 +290,7 @@ def _coverage(coverage_map: CoverageMap) -> dict[str, Any] | None:
 
 
 def _gate(verdict: StoredVerdict) -> dict[str, Any]:
+    """Return the template's variables for the readiness checks. One that only warned gets the warning's badge."""
     warned = {finding.code for finding in verdict.gate_findings if not finding.counts}
     checks = []
     for check in verdict.gate.checks:

@@ -67,6 +67,7 @@ def figures(verdict: StoredVerdict) -> dict[str, float]:
 
 
 def _measured(verdict: StoredVerdict, names: Mapping[str, str]) -> Iterator[KeyFigure]:
+    """Yield the run's key figures. A watched update has other ones than a run of tests."""
     tests = verdict.counted_tests
     if verdict.is_watched:
         yield _slowest("Downtime of a guest", "downtime", tests, names)
@@ -123,7 +124,7 @@ def _judged_claims(tests: Sequence[JudgedTest], *measures: str) -> list[Claim]:
 
 
 def _slowest(name: str, measure: str, tests: Sequence[JudgedTest], names: Mapping[str, str]) -> KeyFigure:
-    """Return the worst value of a measure in these tests."""
+    """Return the worst value of a measure in these tests. A pass is inconclusive if another test ended too early."""
     claims = _judged_claims(tests, measure)
     ended_early = measure in _RECOVERY and any(map(_ended_early, tests))
     if not claims and ended_early:

@@ -46,7 +46,7 @@ class Screen(NamedTuple):
 
 
 def fitted(parts: Sequence[Part]) -> Screen:
-    """Return the lines that fit, and the others, both in their order."""
+    """Return the lines that fit on the screen, the most needed parts first, and the rest. Both keep their order."""
     room, kept = ROWS, set()
     for number in sorted(range(len(parts)), key=lambda number: parts[number].need):
         height = rows(parts[number].lines)
@@ -93,7 +93,7 @@ def measured(summary: Summary) -> Iterator[Part]:
 
 
 def _result(row: results.ResultRow, width: int) -> str:
-    """A proven figure has met its objective, so that is left out if it would take another row."""
+    """Return a result's line. A proven one omits its objective if that would need a second row."""
     start = f"{row.word:<{width}}  {row.name}"
     if not row.measured:
         return start
@@ -136,12 +136,12 @@ def of_acceptance(
         evidence: where the report is, and how it was sealed.
         asks_for_a_run: the record's steps have a run, which replaces the steps of this one.
     """
-    own = summarise(run)
+    of_this_run = summarise(run)
     parts = [Part(Need.NOTES, [Styled(terminal.heading(run))]), *measured(record)]
-    if not run.verdict.is_accepted and own.sentence != record.sentence:
-        sentence = words.short(f"this run: {own.headline}", _LONGEST)
-        parts.append(Part(Need.ALWAYS, [Styled(sentence, terminal.colour(own.verdict))]))
-    parts += [*causes(own), *left]
+    if not run.verdict.is_accepted and of_this_run.sentence != record.sentence:
+        sentence = words.short(f"this run: {of_this_run.headline}", _LONGEST)
+        parts.append(Part(Need.ALWAYS, [Styled(sentence, terminal.colour(of_this_run.verdict))]))
+    parts += [*causes(of_this_run), *left]
     parts += each(Need.NOTES, terminal.remarks(run))
     if warned := warnings(run.verdict, {}):
         parts += each(Need.NOTES, [f"The report has {words.count(len(warned), 'warning')}."], "yellow")

@@ -47,7 +47,7 @@ def fitted(page: Callable[[Cut], list[str]], width: int, following: Sequence[str
     """
     versions = [page(cut) for cut in Cut if cut is not Cut.NOTHING]
     heights = [_rows((row for line in lines for row in wrapped(line, width)), width) for lines in versions]
-    for room in (ROWS - _rows(following, width), ROWS):
+    for room in (ROWS - _rows(following, width), ROWS):  # first with the following lines, then without
         for lines, height in zip(versions, heights, strict=True):
             if height <= room:
                 return lines

@@ -35,6 +35,7 @@ def matrix(paths: Sequence[PathLine]) -> dict[str, Any] | None:
 
 
 def _cell(path: PathLine | None) -> dict[str, str]:
+    """Return the cell of one path: the sign of its worst check, and the BMC's response time."""
     if path is None:
         sign, css = _LOOKS["cant_tell"]
         return {"sign": sign, "css": css, "text": "not asked"}

@@ -135,7 +135,7 @@ def draw(lanes: Sequence[Lane], marks: Sequence[Mark]) -> Picture:
 
 
 def _reach(lanes: Sequence[Lane], marks: Sequence[Mark]) -> float:
-    """Return the seconds that the axis covers."""
+    """Return the seconds that the axis covers: the last bar or mark, and each RTO that isn't far beyond it."""
     moments = [1.0, *(mark.at for mark in marks)]
     for lane in lanes:
         moments += [bar.end or bar.begin for bar in lane.bars]
@@ -157,7 +157,7 @@ class _Axis(NamedTuple):
 
 
 def _flags(marks: Sequence[Mark], axis: _Axis) -> list[tuple[Mark, Label]]:
-    """Give each mark a label that covers no other label, and no line that comes from above."""
+    """Return each mark with a label in the highest place that is free, or else in a new tier below the others."""
     placed: list[tuple[Mark, Label]] = []
     for mark in marks:
         x = axis.x(mark.at)
@@ -178,6 +178,7 @@ def _places(text: str, x: float, tiers: int) -> Iterator[Label]:
 
 
 def _collides(label: Label, x: float, placed: Sequence[tuple[Mark, Label]], axis: _Axis) -> bool:
+    """Return whether the label, or its line at ``x``, would cross a placed label or that one's line."""
     left, right = _extent(label)
     for mark, other in placed:
         other_left, other_right = _extent(other)

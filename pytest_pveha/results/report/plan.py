@@ -159,6 +159,7 @@ class PlanPage:
         return [test for test in self.document.destructive_tests if test.id not in barred and test.event_id in seconds]
 
     def _page(self, cut: Cut, width: int) -> Iterator[str]:
+        """Yield the plan's lines from top to bottom, without what ``cut`` leaves out."""
         if self.document.destructive_tests:
             yield from production_lines(self.document, self._running, self.risks, cut, width)
             yield ""
@@ -207,6 +208,7 @@ class PlanPage:
             yield f"The run creates {counted(len(test_guests), 'test guest')}, and removes what it has created."
 
     def _faults_in_detail(self) -> Iterator[str]:
+        """Yield the timetable, the test guests, and a paragraph for each destructive test."""
         document, seconds = self.document, self._seconds
         if not document.destructive_tests:
             return
@@ -249,7 +251,7 @@ class PlanPage:
         return [f"{word}: {reason}" for reason in self.trouble if _word_for(reason) == word]
 
     def _obstacles(self, cut: Cut) -> Iterator[str]:
-        """Yield what is known to go wrong."""
+        """Yield what is known to refuse or fail tests: the site's state, the consent, and the second signature."""
         yield from _known(self.decisions, cut)
         for word in ("would not be proven", "will reject the run", _REFUSED):
             yield from _first_of(self._trouble(word), cut)
@@ -265,6 +267,7 @@ class PlanPage:
 
 
 def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:
+    """Yield the lines about the site, the consent's window, and how far the plan knows the targets."""
     kind = "SIMULATED: nothing real is touched" if document.simulated else "real"
     nodes = f": {', '.join(document.nodes)}" if cut < Cut.REMARKS else ""
     yield f"site {document.site} ({kind}), cluster {document.cluster}{nodes}"
@@ -284,7 +287,10 @@ def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:
 
 
 def _timetable(tests: Sequence[PlanEntry], seconds: Mapping[str, float], barred: Mapping[str, str]) -> Iterator[str]:
-    """Yield a line for each event, or for equal ones in a row: from when, what breaks, where, and what it reaches."""
+    """Yield a line for each event, or for equal ones in a row: its start, fault, targets, and what it affects.
+
+    An event that is missing in ``seconds`` won't run, and ``barred`` may say why.
+    """
     yield " from  fault"
     begin = 0.0
 
@@ -341,6 +347,7 @@ def _not_selected(document: RunPlan) -> str:
 
 
 def _left_out_in_short(document: RunPlan, cut: Cut) -> Iterator[str]:
+    """Yield how many tests are left out under each heading, and why some can't be proven."""
     left_out = {
         "not applicable": document.not_applicable,
         "waived": document.waived,
@@ -377,24 +384,24 @@ _NOT_RUN = (_REFUSED, _UNPROVEN, _APART)
 
 
 def _outcomes(decisions: Decisions) -> dict[str, dict[str, Sequence[Finding]]]:
-    """Return for each outcome that is known beforehand its tests, each with its reasons."""
-    found: dict[str, dict[str, Sequence[Finding]]] = {}
+    """Return the predicted outcomes, such as "would be REFUSED": outcome → test id → its findings."""
+    outcomes: dict[str, dict[str, Sequence[Finding]]] = {}
     for name, decision in decisions.items():
-        apart = all(finding.verdict == "not applicable" for finding in decision.skipped)
+        does_not_apply = all(finding.verdict == "not applicable" for finding in decision.skipped)
         reasons = {
             _REFUSED: decision.refused,
             "may be REFUSED": decision.doubts,
             "will be REJECTED": decision.predicted,
-            _APART if apart else _UNPROVEN: decision.skipped,
+            _APART if does_not_apply else _UNPROVEN: decision.skipped,
         }
         for word, findings in reasons.items():
             if findings:
-                found.setdefault(word, {})[name] = findings
-    return found
+                outcomes.setdefault(word, {})[name] = findings
+    return outcomes
 
 
 def _known(decisions: Decisions, cut: Cut) -> Iterator[str]:
-    """Yield each kind of reason against a test once: its findings, their remedies, and the tests."""
+    """Yield the predicted outcomes, grouped by their findings' code: the findings, their remedies, and the tests."""
     for word, findings_by_test in _outcomes(decisions).items():
         if word in (_APART, _UNPROVEN) and cut >= Cut.REMARKS:  # the conclusion counts them
             continue
@@ -468,6 +475,7 @@ def _left_out(document: RunPlan) -> Iterator[str]:
 
 
 def _heading_of_test(number: int, test: PlanEntry, seconds: float) -> Iterator[str]:
+    """Yield a test's first three lines: its faults with targets and duration, its title, and its id."""
     targets = ", ".join(test.target_names)
     if len(test.target_names) > 1 and not test.only_restores:
         targets = f"one of {targets}"
@@ -480,6 +488,7 @@ def _heading_of_test(number: int, test: PlanEntry, seconds: float) -> Iterator[s
 
 
 def _harm_of_test(document: RunPlan, test: PlanEntry) -> Iterator[str]:
+    """Yield what the test can do to the site: its shell commands, the guests that may go down, further faults."""
     for kind, fault in (test.shell_faults or {}).items():
         yield f"{kind} runs {fault.inject!r} as root, and undoes it with {fault.undo!r}"
     if test.spares_guests or (test.spares_guests is None and test.only_restores):
@@ -541,7 +550,10 @@ def _conclusion(
     running: int,
     trouble: Sequence[RunObstacle],
 ) -> str:
-    """Return the plan's last line: whether the run would be granted now."""
+    """Return the plan's last line: whether the run would be granted now.
+
+    ``approval`` says why the second signature is invalid, and ``running`` counts the tests that will run.
+    """
     count = len(document.destructive_tests)
     if not count:
         return "NOTHING would be broken"
@@ -570,6 +582,7 @@ def _foreseen(decisions: Decisions) -> str:
 
 
 def _granted(document: RunPlan, decisions: Decisions, running: int) -> str:
+    """Return the last line of a granted plan: how many tests run, and how many will skip themselves."""
     skipping = len(_outcomes(decisions).get(_UNPROVEN, ()))
     others = ""
     if unproven := skipping + len(document.unprovable):

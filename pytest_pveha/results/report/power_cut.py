@@ -102,6 +102,7 @@ def _when(phase: Phase) -> str:
 
 
 def _response(claim: Claim | None) -> list[Stage]:
+    """Return the last stages: when the slowest guest responded again, and its RTO."""
     if claim is None:
         return [Stage("Guests respond again", "not seen")]
     name = "A test guest responds again" if claim.test_guest else "Guests respond again"
@@ -112,6 +113,7 @@ def _response(claim: Claim | None) -> list[Stage]:
 
 
 def _lane_of_guest(claim: Claim, names: GuestNames, *, is_accepted: bool) -> Lane:
+    """Return a guest's lane: down until its recovery's lower bound, unsure until the upper one, and then up."""
     name = names.guests.get(claim.subject, claim.subject)
     if claim.test_guest or claim.subject in names.test_guests:
         name = "A test guest"

@@ -77,11 +77,12 @@ def _no_limit(test: str, production: str) -> str:
 
 
 def price_lines(price: Price, cut: Cut = Cut.NOTHING, width: int = COLUMNS) -> Iterator[str]:
-    """Yield what the run costs each guest at most."""
+    """Yield the most that the run costs each guest: a summary, a table, and notes on crashes and stalls."""
     guests, total = price.guests, price.total
     yield _summary(guests)
     if any(map(_is_touched, guests)):
         yield from _table(guests, cut, width)
+    # add a row for the total if it is less than the sum of the guests' worst cases
     if any(in_all < summed for in_all, summed in zip(total.counts, sum(guests, Cost()).counts, strict=True)):
         yield f"{_cells_of([total])}in all; not each gets its worst"
     if total.crashes:
@@ -101,6 +102,7 @@ def _is_touched(guest: GuestPrice) -> bool:
 
 
 def _summary(guests: Sequence[GuestPrice]) -> str:
+    """Return one sentence about how many guests may crash, go down or migrate."""
     if not guests:
         return "No production guest is running."
     running = counted(len(guests), "running guest")
@@ -116,16 +118,16 @@ def _summary(guests: Sequence[GuestPrice]) -> str:
 
 
 def _table(guests: Sequence[GuestPrice], cut: Cut, width: int) -> Iterator[str]:
-    """Yield the worst guests first. Those with like figures share a row, which has the highest of each."""
-    alike: dict[tuple[int, ...], list[GuestPrice]] = {}
+    """Yield the table of costs, the worst guests first. Guests with the same counts share a row with their maximum."""
+    groups: dict[tuple[int, ...], list[GuestPrice]] = {}
     for guest in guests:
         figures = list(guest.counts)
-        if cut >= Cut.ADVICE:
+        if cut >= Cut.ADVICE:  # to get fewer rows, tell only "never" from "at least once"
             figures = [min(figure, 1) for figure in figures]
         is_down_without_ha = _goes_down(guest) and not guest.ha
-        alike.setdefault((*figures, _goes_down(guest), is_down_without_ha), []).append(guest)
+        groups.setdefault((*figures, _goes_down(guest), is_down_without_ha), []).append(guest)
     yield f"{_cells('crashes', 'restarts', 'migrations', 'downtime')}guests"
-    for (*_, without_ha), group in sorted(alike.items(), reverse=True):
+    for (*_, without_ha), group in sorted(groups.items(), reverse=True):
         if not _is_touched(group[0]) and cut >= Cut.SOME_NAMES:
             continue
         cells, label = _cells_of(group), f"without{_JOINED}HA: " if without_ha else ""
@@ -142,6 +144,7 @@ def _table(guests: Sequence[GuestPrice], cut: Cut, width: int) -> Iterator[str]:
 
 
 def _named(guests: Sequence[GuestPrice], cut: Cut) -> str:
+    """Return the guests of one row: with names, only as ids, or shortened, as ``cut`` demands."""
     ids = ", ".join(guest.id for guest in guests)
     keep_running = not _goes_down(guests[0])
     if keep_running and cut >= Cut.LISTS:
@@ -176,7 +179,7 @@ def _stalls(stalls: Stalls, cut: Cut) -> str:
 
 
 def _shutdowns(document: RunPlan, cut: Cut) -> Iterator[str]:
-    """Yield the guests that stay off while a node is tested."""
+    """Yield the lines about guests that are shut down while a node is tested, or to make room for others."""
     staying, making_room, reasons = set[str](), set[str](), list[str]()
     for emptied in document.emptied:
         staying.update(sid for sid in emptied.shutdowns if sid not in emptied.elsewhere)
@@ -207,9 +210,11 @@ def _crowded(document: RunPlan) -> Iterator[str]:
 
 
 def _side_effects(tests: Sequence[PlanEntry]) -> Iterator[str]:
+    """Yield the sentences about harm that the table of costs doesn't count."""
     kinds = set[str]()
     for test in tests:
         kinds.update(test.may)
+        # an emptied node has no production that could hang
         kinds.update(kind for kind in test.breaks if kind != "storage-cut" or not test.emptied)
     if any(test.site_reset for test in tests):
         yield _SITE_RESET

@@ -28,7 +28,7 @@ class _PhaseRow(NamedTuple):
 
 
 def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str, Any]:
-    """Return the template's variables."""
+    """Return the template's variables for a rebuild: the load, its chart, a row for each phase, and the times."""
     claims = {(claim.measure, claim.subject): claim for claim in test.claims}
     phases = [
         _PhaseRow(
@@ -78,6 +78,7 @@ def _milliseconds(measured: Measured) -> str:
 
 
 def _chart(anchor: str, rebuild: RebuildTimeline, phases: list[_PhaseRow]) -> Markup | None:
+    """Return the chart of throughput and latency over time, with the rebuild shaded; None with too few points."""
     if len(rebuild.windows) < 2:
         return None
     slowest = tuple((at, ms.value or ms.low) for at, writes in rebuild.windows for ms in [writes.percentile(99)])

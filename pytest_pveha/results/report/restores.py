@@ -52,6 +52,7 @@ def _proven(restores: Restores) -> str:
 
 
 def _tier(tier: TierRestore) -> str:
+    """Return how long the tier's restore took, and the estimate for all guests at that speed."""
     if tier.seconds is None:
         return f"tier {tier.tier} was not restored completely"
     text = f"tier {tier.tier} took {durations.duration(tier.seconds)}"

@@ -160,48 +160,52 @@ def _longest_downtime(claims: Iterable[Claim]) -> Claim | None:
 
 
 def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
-    """Return the word for a classic test: the state that the site's acceptance gives it, where that is known.
+    """Return the word for a classic test. The site's acceptance decides it, so that run and record agree.
 
-    So a run and its record say the same. Only a failed or unclear result of the row's own tests is never improved.
+    The row's own result counts if that state is unknown, or if the row has failed or is unclear.
     """
     is_only_late = (row.verdict, row.shown, row.note) == (Outcome.ACCEPTED, Outcome.IN_PART, caveats.MAYBE_LATE)
-    own = PROVEN if is_only_late else word(row.shown)  # a production guest that may be late has a result of its own
+    row_word = (
+        PROVEN if is_only_late else word(row.shown)
+    )  # a production guest that may be late has a result of its own
     needed = progress.classic(row.id) if progress else None
-    if needed is None or own in (FAILED, UNCLEAR):
-        return own
+    if needed is None or row_word in (FAILED, UNCLEAR):
+        return row_word
     return word(needed.state)
 
 
 def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
     """Return the result of a classic test. If no figure shows why it failed, the note does."""
-    said, claim = word_of_classic(row, progress), row.claim
+    result_word, claim = word_of_classic(row, progress), row.claim
     note = row.note if row.verdict in (Outcome.ACCEPTED, Outcome.STALE, Outcome.WAIVED) else ""
     if row.verdict is Outcome.WAIVED:
         note = f"It is waived: {words.sentence(note)}"
     if row.shown is Outcome.WARNING:
         note = words.joined(_warning([claim]) if claim else ONLY_A_WARNING, note)
     needed = progress.classic(row.id) if progress else None
-    if needed and said not in (word_of_classic(row, None), EXCEPTED):
+    # the acceptance has changed the row's own word
+    if needed and result_word not in (word_of_classic(row, None), EXCEPTED):
         note = words.short(needed.why, _LONGEST_WHY)
-        if said == PROVEN and row.verdict is not Outcome.ACCEPTED:
+        if result_word == PROVEN and row.verdict is not Outcome.ACCEPTED:
             note = BY_EARLIER_RUN
     if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure
-    if needed and said == FAILED and claim is None:
+    if needed and result_word == FAILED and claim is None:
         note = words.short(needed.why, _LONGEST_WHY)
-    return _result(row.name, said, claim, row.felt, note)
+    return _result(row.name, result_word, claim, row.felt, note)
 
 
-def _result(title: str, said: str, claim: Claim | None, felt: Claim | None, note: str) -> ResultRow:
+def _result(title: str, result_word: str, claim: Claim | None, felt: Claim | None, note: str) -> ResultRow:
+    """Return a result's row. ``felt`` is the whole downtime, which replaces a figure counted from a node's return."""
     if claim is None:
-        return ResultRow(title, said, note=note)
+        return ResultRow(title, result_word, note=note)
     objective = "" if claim.objective is None else claim.objective_text
     if claim.measure == "time_after_return" and felt:  # users feel the whole reboot, which has no objective
         guests = "Test guests" if claim.test_guest else "Guests"
         after = f"{guests} responded {claim.figure} after their node was back"
         after += f" (objective: {objective})." if objective else "."
-        return ResultRow(title, said, _figure(felt), note=words.joined(note, after))
-    return ResultRow(title, said, _figure(claim), objective, note, claim)
+        return ResultRow(title, result_word, _figure(felt), note=words.joined(note, after))
+    return ResultRow(title, result_word, _figure(claim), objective, note, claim)
 
 
 def _figure(claim: Claim) -> str:
@@ -220,15 +224,15 @@ def _measurement(claim: Claim) -> str:
 
 
 def main_claim(test: JudgedTest) -> Claim | None:
-    """Return the worst claim of the first measure that the test missed, or else claimed.
+    """Return the figure to show for a test: the worst of a missed measure, or of a known one if it was accepted.
 
-    The main figure of its classic test comes first, and then a recovery.
+    The measures of its classic test have priority, and then the recovery time. Counts are never shown.
     """
     measured = [claim for claim in test.claims if claim.unit != "count" and claim.low is not None]
-    shown = classic.named_like(test.id)
-    first = [*(shown.measures if shown else ()), "recovery_time"]
+    classic_test = classic.named_like(test.id)
+    preferred = [*(classic_test.measures if classic_test else ()), "recovery_time"]
     worst = [claim for claim, _ in worst_claims(measured)]
-    worst.sort(key=lambda claim: first.index(claim.measure) if claim.measure in first else len(first))
+    worst.sort(key=lambda claim: preferred.index(claim.measure) if claim.measure in preferred else len(preferred))
     for claim in worst:
         if claim.verdict == "rejected":
             return claim

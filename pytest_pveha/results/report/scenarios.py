@@ -126,20 +126,20 @@ def table(
     for faults in broken.values():
         hit_nodes.update(_nodes(faults))
     nodes = sorted(hit_nodes, key=_natural)[:OPTIONS]
-    guests, more = _guests(tests)
-    classes = {name: f"n{number}" for number, name in enumerate(nodes, start=1)}
-    classes |= {name: f"g{number}" for number, name in enumerate(guests, start=1)}
+    guests, more_guests = _guests(tests)
+    css_classes = {name: f"n{number}" for number, name in enumerate(nodes, start=1)}
+    css_classes |= {name: f"g{number}" for number, name in enumerate(guests, start=1)}
     scenarios = []
     for group in by_function(tests).values():
-        runs = tuple(_run(test, broken[test.id], anchors, names, classes) for test in group[:MOST_RUNS])
+        runs = tuple(_run(test, broken[test.id], anchors, names, css_classes) for test in group[:MOST_RUNS])
         scenarios.append(_scenario(group, runs))
     verdicts = {shown.css: shown for shown in map(of_test, tests)}
     return ScenarioTable(
         tuple(scenarios),
         tuple(Option(f"v-{css}", shown.text) for css, shown in verdicts.items()),
-        tuple(Option(classes[node], node) for node in nodes),
-        tuple(Option(classes[guest], names.get(guest, guest)) for guest in guests),
-        more,
+        tuple(Option(css_classes[node], node) for node in nodes),
+        tuple(Option(css_classes[guest], names.get(guest, guest)) for guest in guests),
+        more_guests,
     )
 
 
@@ -170,6 +170,7 @@ def _run(
     names: Mapping[str, str],
     classes: Mapping[str, str],
 ) -> TestRow:
+    """Return the row of one test. ``classes`` has the filter's CSS class of each node and guest."""
     verdict = of_test(test)
     concerned = dict.fromkeys((*_nodes(broken), *(claim.subject for claim in test.claims), *_hit(broken)))
     css = [f"v-{verdict.css}", *(classes[name] for name in concerned if name in classes)]
@@ -195,6 +196,7 @@ def _shown_claim(test: JudgedTest) -> Claim | None:
 
 
 def _note(test: JudgedTest) -> str:
+    """Return what the row's verdict and figure don't say: the whole downtime, a caveat or a warning."""
     if only_late(test.findings):
         return _ONLY_LATE
     result = results.of_test(test)
@@ -204,6 +206,7 @@ def _note(test: JudgedTest) -> str:
 
 
 def _margin(claim: Claim | None, names: Mapping[str, str]) -> Margin | None:
+    """Return the claim's figure and objective, with a small drawing if the objective is a positive number."""
     if claim is None:
         return None
     drawing = None
@@ -240,11 +243,11 @@ def _where(broken: Sequence[ChartedFault], names: Mapping[str, str]) -> str:
 
 
 def _guests(tests: Sequence[JudgedTest]) -> tuple[list[str], int]:
-    """Return the guests that can be chosen, the worst ones if there are too many, and how many can't be."""
+    """Return the guests for the filter, the worst ones if there are too many, and how many are left out."""
     strains: dict[str, tuple[int, float]] = {}
     for test in tests:
         for claim in test.claims:
-            if ":" in claim.subject:
+            if ":" in claim.subject:  # only a guest's id has a colon
                 strains[claim.subject] = max(margins.strain(claim), strains.get(claim.subject, (0, -1.0)))
     chosen = sorted(strains, key=lambda guest: strains[guest], reverse=True)[:OPTIONS]
     return sorted(chosen, key=_natural), len(strains) - len(chosen)

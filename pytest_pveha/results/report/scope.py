@@ -84,12 +84,12 @@ def _about_guests(guests: Sequence[AcceptanceCriterion], without_ha: Sequence[st
 
 
 def requirements(run: StoredRun) -> Sequence[AcceptanceCriterion]:
-    """Return the nodes and guests with their states after this run; by itself, if the site's others aren't known."""
+    """Return the requirements with their states after this run; without stored ones, from its own results."""
     if run.completeness:
         return run.completeness.requirements
     needs = []
     nodes = {node: results.word(verdict) for node, verdict in run.verdict.nodes.items()}
-    if set(nodes.values()) != {results.OPEN}:
+    if set(nodes.values()) != {results.OPEN}:  # a run that tested no node lists none
         needs += [AcceptanceCriterion(Kind.NODE, node, node, _state(word)) for node, word in nodes.items()]
     for guest in run.forecasts:
         if guest.ha:
@@ -145,6 +145,7 @@ def _longest_outage(harm: Harm) -> Iterator[str]:
 
 
 def _about_production(harm: Harm) -> Iterator[str]:
+    """Yield the sentences about production: crashes, the longest outage, and what the figures leave out."""
     if crashed := sorted({row.guest for row in harm.stops if row.ours.crashes}):
         yield f"{listed(crashed)} crashed."
     yield from _longest_outage(harm)

@@ -133,18 +133,19 @@ class _Test:
                 by_measure.setdefault(claim.measure, []).append(claim)
         return [self._claims_chart(number, claims) for number, claims in enumerate(by_measure.values(), start=1)]
 
-    def _claims_chart(self, number: int, every: Sequence[Claim]) -> dict[str, Any]:
+    def _claims_chart(self, number: int, claims: Sequence[Claim]) -> dict[str, Any]:
+        """Return the chart of one measure's claims, only the worst of many. ``number`` makes its id unique."""
         bars, described = [], []
-        for claim in margins.worst(every, _MOST_DRAWN):
+        for claim in margins.worst(claims, _MOST_DRAWN):
             name, result = words.subject(claim, self._names), badges.answer(claim.verdict).text
             low = claim.low or 0.0
             bars.append(
                 svg.ValueBar(name, claim.value, low, claim.high, claim.objective, claim.verdict, claim.is_minimum)
             )
             described.append(f"{name}: {claim.figure}, objective {claim.objective_text}, {result}")
-        title = f"{words.measure(every[0].measure).capitalize()} against its objective"
+        title = f"{words.measure(claims[0].measure).capitalize()} against its objective"
         drawing = svg.bars(f"{self._anchor}-claims-{number}", title, f"{'; '.join(described)}.", bars)
-        return {"name": title, "drawing": drawing, "more": len(every) - len(bars)}
+        return {"name": title, "drawing": drawing, "more": len(claims) - len(bars)}
 
     # --- where the time went
 
@@ -165,6 +166,7 @@ class _Test:
         return sorted(self._test.phases, key=lambda phase: phase.start)
 
     def _phases_chart(self) -> Markup | None:
+        """Return the chart with a bar from each phase to the next; None with fewer than two phases."""
         phases = self._phases_in_order()
         if len(phases) < 2:
             return None
@@ -188,6 +190,7 @@ class _Test:
         return worst_probes(self._timeline.probes, _MOST_DRAWN) if self._timeline else ()
 
     def _lanes_chart(self) -> Markup | None:
+        """Return the chart of each probe's responses over time, with the phases as marks; None without probes."""
         if not self._watched() or self._timeline is None:
             return None
         rows = [
@@ -219,6 +222,7 @@ class _Test:
         return f"{name} {words.clean(probe.what or probe.probe)}" if several else name
 
     def _outages(self) -> list[_OutageRow]:
+        """Return a table row for each time in which a shown probe had no good response."""
         rows = []
         for probe in self._shown_probes():
             for gap in gaps(probe):

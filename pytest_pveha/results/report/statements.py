@@ -41,7 +41,7 @@ def statements(verdict: StoredVerdict) -> list[Statement]:
 
 
 def statement(row: JudgedStatement, known: Mapping[str, JudgedTest]) -> Statement:
-    """Return a row of ``requirements``; ``known`` has the run's tests by their ids."""
+    """Return a stored statement with the result that readers see. ``known`` has the run's tests by their ids."""
     text, reason = row.question, row.reason
     tests = tuple(known[test.id] for test in row.tests if test.id in known)
     if row.verdict == WARNING and {test.verdict for test in row.tests} == {NOT_APPLICABLE}:
@@ -56,17 +56,22 @@ def statement(row: JudgedStatement, known: Mapping[str, JudgedTest]) -> Statemen
 
 
 def _as_far_as_asked(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> Statement:
-    """Return a statement for which the run was asked for only some tests. It claims no more than those show."""
-    asked = [test for test in tests if test.verdict != NOT_APPLICABLE]
-    unproven = _unproven(asked)
-    core = _core_among(row.id, asked)
+    """Return a statement of whose tests the run selected only some. It is proven if its core tests have passed.
+
+    Its text is then the core's narrower question, so that it claims no more than those tests show.
+    """
+    applicable = [test for test in tests if test.verdict != NOT_APPLICABLE]
+    unproven = _unproven(applicable)
+    core = _core_among(row.id, applicable)
     text = core.question if core and core.question else row.question
     if unproven:
         reason = some([f"{words.scenario(test.id)}: {results.caveat(test) or test.reason}" for test in unproven])
         return replace(_partly_tested(row, tests), text=text, reason=reason, tested=True)
     if core is None:
         return Statement(text, results.OPEN, row.reason, "", tests, tested=False)
-    return Statement(text, results.PROVEN, f"{_passed(asked)} Further tests would show more.", "", tuple(asked))
+    return Statement(
+        text, results.PROVEN, f"{_passed(applicable)} Further tests would show more.", "", tuple(applicable)
+    )
 
 
 def _unproven(tests: Sequence[JudgedTest]) -> list[JudgedTest]:
@@ -91,13 +96,14 @@ def _core_among(key: str, tests: Sequence[JudgedTest]) -> Core | None:
 
 
 def _partly_tested(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> Statement:
+    """Return an open statement, with a note about those of its tests that have passed."""
     verdicts = {test.verdict for test in row.tests}
-    told = [_passed([test for test in tests if test.is_accepted and test.caveat not in (STOPPED, NO_MIGRATION)])]
+    sentences = [_passed([test for test in tests if test.is_accepted and test.caveat not in (STOPPED, NO_MIGRATION)])]
     if any(test.caveat == NO_CONTENT for test in tests):
-        told.append(NO_CONTENT)
+        sentences.append(NO_CONTENT)
     if "rejected" in verdicts:
-        told.append("Its own checks passed in a test where a guest was late.")
-    note = words.joined(*told)
+        sentences.append("Its own checks passed in a test where a guest was late.")
+    note = words.joined(*sentences)
     tested = bool(note) or not verdicts.isdisjoint((NOT_PROVEN, "waived"))
     return Statement(row.question, results.OPEN, row.reason, note, tests, tested)
 

@@ -122,19 +122,19 @@ class Summary:
         return any("--pveha-continue" in " ".join(step.commands) for step in self.steps)
 
     def remedies(self) -> Iterator[tuple[str, str]]:
-        """Yield each cause that the sentence doesn't tell, with its remedy, as far as page one has room."""
+        """Yield pairs of cause and remedy for page one. A cause is empty if the main sentence already states it."""
         # tests that proved nothing beside a failure were mostly cancelled by it
-        own = [cause for cause in self.causes if cause.verdict != "not proven"] or self.causes
+        main_causes = [cause for cause in self.causes if cause.verdict != "not proven"] or self.causes
         pairs = []
-        for cause in own[:MOST_CAUSES]:
-            untold = "" if cause.sentence in self.sentence else cause.label + cause.sentence
+        for cause in main_causes[:MOST_CAUSES]:
+            cause_text = "" if cause.sentence in self.sentence else cause.label + cause.sentence
             is_replaced = self._can_be_continued and cause.remedy.lower().endswith("run again.")
-            if untold or not is_replaced:
-                pairs.append((untold, "" if is_replaced else cause.remedy))
+            if cause_text or not is_replaced:
+                pairs.append((cause_text, "" if is_replaced else cause.remedy))
         yield from dict.fromkeys(pairs)
-        if more := own[MOST_CAUSES:]:
+        if more := main_causes[MOST_CAUSES:]:
             yield "", f"Read the {words.count(len(more), 'other cause')} on the following pages."
-        if not own and self.change is not None and self.change.is_regression:
+        if not main_causes and self.change is not None and self.change.is_regression:
             yield "", "Find out what has made the figures above worse, before they miss your limits."
 
 
@@ -250,7 +250,7 @@ def what_failed(main: VerdictReason, entries: Sequence[JudgedTest], which: str =
 
 
 def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
-    """Return the words for the tests with that verdict: the first by name, and the others by number."""
+    """Return the subject for the tests with that verdict: the entry ``first`` by name, and the others by number."""
     tests = [test.verdict for test in entries if is_test(test.id)]
     if not is_test(first):
         return f"the step “{results.name(first)}”"
@@ -279,14 +279,15 @@ def timeline(rows: Sequence[ClassicTest], names: GuestNames, told: Answer | None
 # --- did it pass?
 
 
-def _passed(which: str, proven: int, of: int, nodes: Sequence[str], *, test_guests: bool) -> str:
+def _passed(which: str, proven: int, total: int, nodes: Sequence[str], *, test_guests: bool) -> str:
+    """Return the sentence that ``proven`` of ``total`` tests have passed. ``which`` names them all."""
     where = f" on {nodes[0]}" if len(nodes) == 1 else ""
     method = ", measured with test guests" if test_guests else ""
-    if proven == of:
+    if proven == total:
         return f"{words.capital(which)} passed{where}{method}."
     if not proven:
-        return f"Nothing failed{where}, but {which} {'is' if of == 1 else 'are'} not proven yet."
-    share = _NUMBERS[proven] if of < len(_NUMBERS) else proven
+        return f"Nothing failed{where}, but {which} {'is' if total == 1 else 'are'} not proven yet."
+    share = _NUMBERS[proven] if total < len(_NUMBERS) else proven
     return f"Nothing failed, and {share} of {which} {'is' if proven == 1 else 'are'} proven{where}{method}."
 
 
@@ -321,19 +322,19 @@ def _measured_test_guests(verdict: StoredVerdict) -> bool:
     return not measured.isdisjoint(verdict.production.test_guests)
 
 
-def _not_accepted(verdict: StoredVerdict, found: Sequence[VerdictReason]) -> str:
+def _not_accepted(verdict: StoredVerdict, reasons: Sequence[VerdictReason]) -> str:
     """Return the sentence that explains any other verdict."""
     tests = [test for test in verdict.counted_tests if is_test(test.id)]
     is_update = verdict.is_watched or verdict.is_steered
     measured_nothing = not any(test.claims for test in tests)
     if verdict.verdict != "dirty" and verdict.gate.verdict in _NOTHING_BROKEN and measured_nothing:
-        why = next((cause.sentence for cause in found if GATE in cause.entries), "")
+        why = next((cause.sentence for cause in reasons if GATE in cause.entries), "")
         return words.joined(_NOTHING_BROKEN[verdict.gate.verdict], why)
-    if not found:
+    if not reasons:
         return "Nothing is proven."
-    if verdict.verdict == "not proven" and not found[0].entries:
-        return words.joined(found[0].sentence, "" if is_update else _how_far(tests))
-    return what_failed(found[0], verdict.counted_tests, "the update" if is_update else "")
+    if verdict.verdict == "not proven" and not reasons[0].entries:
+        return words.joined(reasons[0].sentence, "" if is_update else _how_far(tests))
+    return what_failed(reasons[0], verdict.counted_tests, "the update" if is_update else "")
 
 
 def _how_far(tests: Sequence[JudgedTest]) -> str:
@@ -352,7 +353,7 @@ def _is_unfinished(test: JudgedTest) -> bool:
 
 
 def _causes(verdict: StoredVerdict, names: GuestNames) -> list[VerdictReason]:
-    """Return the causes of the tests, and before them what concerns the whole run, if that decides its verdict."""
+    """Return the verdict's causes, the deciding one first: what is left broken, the whole run's, or a test's."""
     of_tests = causes([test for test in verdict.counted_tests if not _is_unfinished(test)], names)
     of_run = [_of_whole_run(item, names) for item in verdict.not_proven if item.id == RUN]
     if verdict.verdict == "dirty":
@@ -391,13 +392,13 @@ def _of_whole_run(item: Unproven, names: GuestNames) -> VerdictReason:
 
 
 def _steps(run: StoredRun, *, signable: bool) -> tuple[NextStep, ...]:
-    """Return the steps that the run has stored, or those of its record. Runs of earlier versions have none."""
+    """Return the next steps: the record's if one follows the run, or else those that the run has stored."""
     environment, progress = run.environment, run.completeness
     if environment.record and progress is not None and progress.steps:
         return progress.steps
     if environment.record and progress is not None and progress.is_complete and not environment.next:
         return (NextStep(f"Sign the acceptance record. {when_to_repeat(progress)}", ()),)
-    if environment.next is None and signable:
+    if environment.next is None and signable:  # earlier versions stored no steps
         command = f"pveha acceptance {shell_word(environment.inventory or 'INVENTORY')}"
         return (NextStep("See what the cluster's acceptance still needs:", (command,)),)
     if environment.record and not environment.next:
@@ -422,6 +423,7 @@ def _notes_of_own_tests(verdict: StoredVerdict) -> Iterator[str]:
 
 
 def _notes(run: StoredRun, names: GuestNames) -> Iterator[str]:
+    """Yield what else the reader of page one must know, with the warnings last."""
     verdict, owner = run.verdict, run.environment.findings.owner
     yield from _notes_of_own_tests(verdict)
     if verdict.levels_of_site:

@@ -194,14 +194,15 @@ def curves(ident: str, title: str, description: str, rows: Sequence[Curve], band
 
 
 def _curve(scale: _Scale, row: Curve, top: float) -> Markup:
+    """Draw one curve in the panel that begins at ``top``, with its label and round grid levels."""
     values = [value for _, value in row.points if value > 0] or [1.0]
     power = math.ceil(math.log10(max(values)))
     if row.logarithmic:
-        least = min(math.floor(math.log10(min(values))), power - 1)
-        levels = [10.0**exponent for exponent in range(least, power + 1)]
+        lowest_power = min(math.floor(math.log10(min(values))), power - 1)
+        levels = [10.0**exponent for exponent in range(lowest_power, power + 1)]
     else:
-        most = next(10.0**power * part for part in (0.2, 0.4, 0.6, 1.0, 2.0) if 10.0**power * part >= max(values))
-        levels = [0.0, most / 2, most]
+        axis_top = next(10.0**power * part for part in (0.2, 0.4, 0.6, 1.0, 2.0) if 10.0**power * part >= max(values))
+        levels = [0.0, axis_top / 2, axis_top]
 
     def y(value: float) -> float:
         low, high = levels[0], levels[-1]
@@ -220,13 +221,13 @@ def margin(
     value: float | None, low: float, high: float | None, objective: float, verdict: str, *, origin: float = 0.0
 ) -> Markup:
     """Draw a measured value within its objective, as small as a table's cell. The text beside it says the same."""
-    reach = low if value is None else value
-    most = max(objective - origin, (reach - origin) * 0.93, ((high or reach) - origin) * 0.93)
-    scale = _Scale(origin, origin + most * 1.15, 1.0, _MARGIN - 12)
+    bar_end = low if value is None else value
+    span = max(objective - origin, (bar_end - origin) * 0.93, ((high or bar_end) - origin) * 0.93)
+    scale = _Scale(origin, origin + span * 1.15, 1.0, _MARGIN - 12)
     parts = [_rect("track", scale.x(origin), scale.x(objective), 4.0, 10.0)]
-    parts.append(_rect(f"bar {_css(verdict)}", scale.x(origin), scale.x(reach), 4.0, 10.0))
+    parts.append(_rect(f"bar {_css(verdict)}", scale.x(origin), scale.x(bar_end), 4.0, 10.0))
     if high is None:
-        parts.append(_arrow(scale.x(reach) + 1, 2.0))
+        parts.append(_arrow(scale.x(bar_end) + 1, 2.0))
     elif high > low:
         parts.append(_whisker(scale.x(low), scale.x(high), 9.0))
     parts.append(_line("objective", scale.x(objective), 0.0, scale.x(objective), 18.0))
@@ -248,7 +249,7 @@ class _Scale:
         return self._left + share * (self._right - self._left)
 
     def ticks(self) -> list[float]:
-        """Return three to eight round numbers of seconds."""
+        """Return three to eight round numbers of seconds, for the axis."""
         rough = (self.high - self.low) / 6
         magnitude = 10.0 ** math.floor(math.log10(rough))
         small = (magnitude * factor for factor in (1, 2, 5, 10))
@@ -264,7 +265,7 @@ class _Scale:
         return Markup("").join(_line("grid", x, y + 24, x, height) for x in places)
 
     def labels(self, y: float = 0.0) -> Markup:
-        """Draw the lines' labels. They belong above everything else."""
+        """Draw the ticks' labels, in the largest unit that divides them all. They belong above everything else."""
         ticks = self.ticks()
         size, unit = next(
             (size, unit) for size, unit in ((3600, "h"), (60, "min"), (1, "s")) if size == 1 or _all_of(ticks, size)
@@ -281,6 +282,7 @@ def _all_of(ticks: Sequence[float], size: int) -> bool:
 
 
 def _bar(scale: _Scale, row: ValueBar, y: float) -> Markup:
+    """Draw one row at height ``y``: its label, bar, error bounds, objective and figure."""
     reach = row.value if row.value is not None else row.low
     parts = [
         _label(row.label, y),
@@ -302,6 +304,7 @@ def _bar(scale: _Scale, row: ValueBar, y: float) -> Markup:
 
 
 def _lane(ident: str, scale: _Scale, row: Lane, y: float) -> Markup:
+    """Draw one probe's lane at height ``y``. An outage gets its length written inside if that fits."""
     parts = [_label(row.label, y)]
     for segment in row.segments:
         low, high = scale.x(segment.start), scale.x(segment.end)
@@ -328,15 +331,15 @@ def _lane(ident: str, scale: _Scale, row: Lane, y: float) -> Markup:
 
 
 def _flags(scale: _Scale, marks: Iterable[Mark]) -> tuple[list[tuple[Mark, float]], int]:
-    """Return each mark with the height of its number, and the number of tiers that keep the numbers apart."""
-    ends: list[float] = []
+    """Return each mark with the y of its number, and the count of tiers. Close marks go into different tiers."""
+    last_x_by_tier: list[float] = []
     placed: list[tuple[Mark, int]] = []
     for mark in sorted(marks, key=lambda mark: (mark.at, mark.number)):
         x = scale.x(mark.at)
-        tier = next((n for n, end in enumerate(ends) if x - end >= 19), len(ends))
-        ends[tier : tier + 1] = [x]
+        tier = next((n for n, end in enumerate(last_x_by_tier) if x - end >= 19), len(last_x_by_tier))
+        last_x_by_tier[tier : tier + 1] = [x]  # appends if the tier is new
         placed.append((mark, tier))
-    return [(mark, 18.0 * tier) for mark, tier in placed], len(ends)
+    return [(mark, 18.0 * tier) for mark, tier in placed], len(last_x_by_tier)
 
 
 def _flag(scale: _Scale, mark: Mark, y: float) -> Markup:

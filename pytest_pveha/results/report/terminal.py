@@ -58,7 +58,7 @@ def summary_lines(run: StoredRun) -> list[str]:
 
 
 def notes(run: StoredRun, *, brief: bool) -> list[Styled]:
-    """Return what comes before page one, since the last lines are read first: the run's warnings and its gaps.
+    """Return the run's warnings, gaps and remarks. They precede page one, because people read the end first.
 
     Args:
         brief: tell only the main warnings, and no remedies for them.
@@ -181,6 +181,7 @@ def _moves(run: StoredRun) -> Iterator[str]:
 
 
 def _warnings(run: StoredRun, *, brief: bool) -> Iterator[Styled]:
+    """Yield a heading and a line for each warning. ``brief`` keeps only the main ones, without remedies."""
     groups = warnings(run.verdict, run.environment.guests)
     if not groups:
         return
@@ -197,7 +198,7 @@ def remarks(run: StoredRun, *, with_comparison: bool = True) -> list[str]:
     """Return a line each about alerts, restores, repairs, and what has changed."""
     verdict = run.verdict
     levels = [f"{changed.code} ({changed.level}): {changed.reason}" for changed in verdict.levels_of_site]
-    told = {
+    text_by_label = {
         "alerts": alerts.told(verdict.alerts),
         "changed guests": some(verdict.guest_changes, most=8),
         "levels changed by the inventory": words.short("; ".join(levels), 300),
@@ -205,7 +206,7 @@ def remarks(run: StoredRun, *, with_comparison: bool = True) -> list[str]:
         "changed by others, and left so": _each_kind(verdict.left.by_others),
     }
     lines = restores.lines(verdict.restores)
-    lines += [f"{label}: {text}" for label, text in told.items() if text]
+    lines += [f"{label}: {text}" for label, text in text_by_label.items() if text]
     if with_comparison and (compared := since(run.environment.comparison, verdict.verdict)):
         lines.append(f"{compared.sentence}.")
         if compared.changes:
@@ -240,9 +241,9 @@ def _each_kind(repairs: Sequence[str]) -> str:
     for repair in repairs:
         kinds.setdefault(words.without_numbers(repair), []).append(repair)
     shown = sorted(kinds.values(), key=len)[:_REPAIRED]
-    told = []
+    texts = []
     for first, *others in shown:
-        told.append(f"{first} (and {len(others)} like it)" if others else first)
+        texts.append(f"{first} (and {len(others)} like it)" if others else first)
     if more := len(repairs) - sum(map(len, shown)):
-        told.append(f"and {more} more")
-    return "; ".join(told)
+        texts.append(f"and {more} more")
+    return "; ".join(texts)

@@ -25,17 +25,17 @@ class AnswerGap:
 
 
 def gaps(probe: ProbeTimeline) -> Iterator[AnswerGap]:
-    """Yield the probe's times without good answers in order, without merging any."""
-    waiting: list[ChartedAnswers] = []
+    """Yield each span in which the probe had no good answer, in order."""
+    not_good: list[ChartedAnswers] = []
     for segment in probe.segments:
         if segment.answer != "good":
-            waiting.append(segment)
+            not_good.append(segment)
             continue
-        if waiting:
-            yield _gap(waiting, segment.start)
-        waiting = []
-    if waiting:
-        yield _gap(waiting, None)
+        if not_good:
+            yield _gap(not_good, segment.start)
+        not_good = []
+    if not_good:
+        yield _gap(not_good, None)
 
 
 def worst_probes(probes: Sequence[ProbeTimeline], most: int) -> list[ProbeTimeline]:

@@ -23,13 +23,13 @@ def trend_chart(figure: KeyFigure) -> Markup:
     if not known:
         return Markup("")
     chart = _Chart(figure, highest=max(1.0, figure.limit or 0.0, *known))
-    told = (
+    description = (
         f"{figure.name} in the last {len(figure.trend)} runs, "
         f"from {durations.length(min(known))} to {durations.length(max(known))}"
     )
     parts = Markup("").join([*chart.axis(), *chart.updates(), *chart.limit(), *chart.values()])
     shape = Markup('<svg class="first-trend" viewBox="0 0 {} {}" font-size="12" role="img" aria-label="{}">{}</svg>')
-    return shape.format(_WIDTH, _HEIGHT, told, parts)
+    return shape.format(_WIDTH, _HEIGHT, description, parts)
 
 
 @dataclass(frozen=True, slots=True)

@@ -263,10 +263,13 @@ class ClassicTest:
 
     @staticmethod
     def of(result: ClassicOutcome) -> ClassicTest:
+        """Convert the judge's result. Phases and recoveries come from one test, preferably that of the worst figure."""
         worst = result.worst
-        measured = [test for test in result.tests if any(claim is worst for claim in test["claims"])]
-        with_phases = [test for test in (*measured, *result.tests) if test.get("phases")]
-        timed = min(with_phases, key=lambda test: test["verdict"] != result.verdict, default={})  # a failure first
+        with_worst = [test for test in result.tests if any(claim is worst for claim in test["claims"])]
+        with_phases = [test for test in (*with_worst, *result.tests) if test.get("phases")]
+        timed = min(
+            with_phases, key=lambda test: test["verdict"] != result.verdict, default={}
+        )  # one with the verdict wins
         claims = Claim.each(timed.get("claims", ()))
         return ClassicTest(
             id=result.classic.id,

@@ -50,6 +50,7 @@ def _time_spent(spent: TimeSpent) -> str:
 
 
 def _gate(verdict: StoredVerdict) -> Iterator[str]:
+    """Yield the gate's result, and each readiness check that didn't pass, unless it only warns."""
     yield _row(results.word(verdict.gate.verdict), "readiness checks before the first fault")
     counting = {finding.code for finding in verdict.gate_findings if finding.counts}
     for check in verdict.gate.checks:
@@ -92,8 +93,8 @@ def _claim(claim: Claim) -> str:
 
 
 def _not_proven(verdict: StoredVerdict) -> Iterator[str]:
-    told = {test.id for test in verdict.tests if test.id != GATE}
-    left = [item for item in verdict.not_proven if item.id not in told and item.code not in UNASKED]
+    listed_tests = {test.id for test in verdict.tests if test.id != GATE}
+    left = [item for item in verdict.not_proven if item.id not in listed_tests and item.code not in UNASKED]
     if left:
         yield "not proven:"
     for item in left:

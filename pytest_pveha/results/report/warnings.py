@@ -71,6 +71,7 @@ def _rank(warned: _Warned) -> tuple[bool, bool]:
 
 
 def _group(code: str, same: Sequence[_Warned], names: Mapping[str, str]) -> WarningGroup:
+    """Return the warnings with that code as one group. Of several about one subject, the latest counts."""
     by_subject = {}
     for _, finding in same:
         by_subject[finding.subject or finding.headline, finding.verdict] = finding

@@ -79,9 +79,9 @@ def _versions(before: Mapping[str, str], after: Mapping[str, str] | None) -> tup
 def steps(verdict: StoredVerdict, names: Mapping[str, str]) -> tuple[UpdateStep, ...]:
     """Return the update's reboots and moves in their order; none if the run watched no update."""
     update = verdict.update or WatchedUpdate()
-    told = [(row.at or "", _reboot(row)) for row in update.reboots]
-    told += [(row.at or "", words.named(_move(row), names)) for row in update.moves]
-    return tuple(UpdateStep(at.partition("T")[2].removesuffix("Z"), text) for at, text in sorted(told))
+    timed_texts = [(row.at or "", _reboot(row)) for row in update.reboots]
+    timed_texts += [(row.at or "", words.named(_move(row), names)) for row in update.moves]
+    return tuple(UpdateStep(at.partition("T")[2].removesuffix("Z"), text) for at, text in sorted(timed_texts))
 
 
 def _reboot(row: Reboot) -> str:
