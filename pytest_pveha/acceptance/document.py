@@ -130,7 +130,8 @@ def _about(record: Record) -> RecordTable:
         "Written": f"{words.moment(record.at)}, by pytest-pveha {record.pveha} ({record.build})",
         "Key": record.key or "none",
     }
-    return RecordTable("About this record", {"Fact": 19, "Value": 81}, [list(row) for row in facts.items()], True)
+    cells = [list(row) for row in facts.items()]
+    return RecordTable("About this record", {"Fact": 19, "Value": 81}, cells, background=True)
 
 
 def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -190,7 +191,9 @@ def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
 def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what was tested."""
     columns = {"Test": 19, RESULT: 25, "Objective": 13, "Worst figure": 24, "Date and run": 19}
-    yield RecordTable("The six classic tests", columns, [_classic(record, row) for row in record.classic], True)
+    yield RecordTable(
+        "The six classic tests", columns, [_classic(record, row) for row in record.classic], background=True
+    )
     yield _node_times(record)
     yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
     passed = [row for row in record.results if row.verdict is Outcome.ACCEPTED]
@@ -199,20 +202,20 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield _passed(record, "Steps around the tests", "Step", steps, grouped=True)
     longest_first = sorted(stalls.notable(Stall.each(record.stalls)), key=lambda stall: -stall.low)
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
-    yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], True)
+    yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], background=True)
     cells = [[_lines(words.sentence(words.capital(row.headline)), row.code), _since(row)] for row in record.warnings]
-    yield RecordTable("Warnings", {"Warning": 81, "Date and run": 19}, cells, True)
+    yield RecordTable("Warnings", {"Warning": 81, "Date and run": 19}, cells, background=True)
     cells = [[row.change, _when(row)] for row in record.reconfigured]
-    yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, cells, True)
+    yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, cells, background=True)
     columns = {"Folder": 27, "Verdict": 25, "Signed": 12, "pytest-pveha": 36}
-    yield RecordTable("Runs", columns, [_run(record, run) for run in reversed(record.runs)], True)
+    yield RecordTable("Runs", columns, [_run(record, run) for run in reversed(record.runs)], background=True)
 
 
 def _passed(record: Record, title: str, heading: str, passed: list[ResultRow], *, grouped: bool) -> RecordTable:
     """Return a table of passed tests or steps. Those with a fault come first."""
     groups = sorted(_groups(passed, grouped, _remark), key=lambda rows: not rows[0].targets)
     cells = [[_tests(record, rows), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)] for rows in groups]
-    return RecordTable(title, {heading: 59, RESULT: 22, "Date and run": 19}, cells, True)
+    return RecordTable(title, {heading: 59, RESULT: 22, "Date and run": 19}, cells, background=True)
 
 
 def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -222,13 +225,15 @@ def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     for test in stopped:
         by_reason.setdefault(test.reason.partition("; ")[0], []).append(results.with_target(test.id))
     cells = [[_some(names, 8 if grouped else len(names)), reason] for reason, names in by_reason.items()]
-    yield RecordTable("Selected tests that didn't run", {"Tests": 50, "Why": 50}, cells, True)
+    yield RecordTable("Selected tests that didn't run", {"Tests": 50, "Why": 50}, cells, background=True)
     if not grouped:
         faults: dict[str, list[str]] = {}
         for row in record.never_proven:
             faults.setdefault(", ".join(row.targets), []).append(row.fault)
         cells = [[", ".join(names), targets] for targets, names in faults.items()]
-        yield RecordTable("Never proven for these targets", {"Faults": 60, "Nodes and guests": 40}, cells, True)
+        yield RecordTable(
+            "Never proven for these targets", {"Faults": 60, "Nodes and guests": 40}, cells, background=True
+        )
 
 
 def _classic(record: Record, row: ClassicRow) -> list[str]:
@@ -254,7 +259,7 @@ def _node_times(record: Record) -> RecordTable:
         times = [_worst_time([proof for proof in proofs if proof.requirement == test]) for test in _OF_NODES]
         rows.append([tested.node, results.word(states[tested.node]), *times, _when(tested)])
     columns = {"Node": 13, RESULT: 14, **dict.fromkeys(_OF_NODES.values(), 18), "Date and run": 19}
-    return RecordTable(NODE_TIMES, columns, rows, True)
+    return RecordTable(NODE_TIMES, columns, rows, background=True)
 
 
 def _worst_time(worst_first: Sequence[ProofRow]) -> str:
