@@ -63,18 +63,19 @@ class AlertListener:
             task.join()
 
     def _loop(self) -> None:
-        with suppress(EvidenceError):  # the run ends for it
-            last = False
-            while not last:
+        """Read the alerts at each interval, and once more after ``stop``. Then write the last streak."""
+        with suppress(EvidenceError):  # a journal that can't be written ends the run by itself
+            is_last = False
+            while not is_last:
                 if not self._over:
                     self._clock.sleep(self._monitoring.every)
-                last = self._over
+                is_last = self._over
                 self.read()
             self.flush()
 
     def read(self) -> str:
-        """Read the alerts once. Return why that failed; empty if it didn't."""
-        asked, alerts, trouble = self._clock.now().mono, [], ""
+        """Read the alerts once, and record what has changed. Return why that failed; empty if it didn't."""
+        asked_at, alerts, trouble = self._clock.now().mono, [], ""
         try:
             alerts = self._monitoring.source.read()
         except (PvehaError, OSError) as error:
@@ -82,13 +83,14 @@ class AlertListener:
         answered = self._clock.now()
         if not trouble:
             self._compare(alerts, answered)
-            self._asked = asked
-        late = asked - self._ended > self._monitoring.every * SECOND + HELD_UP
-        if self._streak is None or late or bool(trouble) != bool(self._streak.trouble):
+            self._asked = asked_at
+        is_after_gap = asked_at - self._ended > self._monitoring.every * SECOND + HELD_UP
+        # a streak is a series of readings without a gap that all succeed or all fail
+        if self._streak is None or is_after_gap or bool(trouble) != bool(self._streak.trouble):
             self.flush()
-            self._streak = AlertsRead(answered.mono, asked, trouble)
-        self._streak = replace(self._streak, last=asked)
-        if asked - self._written > SYNC:
+            self._streak = AlertsRead(answered.mono, asked_at, trouble)
+        self._streak = replace(self._streak, last=asked_at)
+        if asked_at - self._written > SYNC:
             self.flush()
         self._ended = self._clock.now().mono
         return trouble
@@ -101,20 +103,25 @@ class AlertListener:
 
     def _compare(self, alerts: Sequence[Alert], answered: Instant) -> None:
         """Write what is new and what has ended. An alert that returns, as after a restart of the source, isn't new."""
-        known = self._named
+        earlier_subjects = self._named
         texts = [alert.text for alert in alerts]
-        self._named = {text: known[text] if text in known else tuple(self._names.subjects_in(text)) for text in texts}
+        self._named = {
+            text: earlier_subjects[text] if text in earlier_subjects else tuple(self._names.subjects_in(text))
+            for text in texts
+        }
         listed = {(alert.id, alert.started, self._named[alert.text]): alert for alert in alerts}
         for key in sorted(self._open - listed.keys()):
             AlertEnd(self._lines[key].number, answered.mono).write_to(self._write)
         for key, alert in listed.items():
             subjects = self._named[alert.text]
             if key not in self._lines:
+                # convert the source's epoch seconds to mono ns, within bounds
                 started = max(-NEVER, min(NEVER, round(alert.started * SECOND) - answered.utc + answered.mono))
                 number, name, topics = len(self._lines), alert.name[:LONGEST_NAME], topics_in(alert.name, alert.text)
                 self._lines[key] = AlertLine(
                     number, name, subjects, topics, self._asked, answered.mono, started, alert.muted
                 )
-            if key not in self._open and (subjects or self._streak is not None):  # else it is old, and about others
+            # at the first reading, an alert that names no part of the site is left out
+            if key not in self._open and (subjects or self._streak is not None):
                 self._lines[key].write_to(self._write)
         self._open = set(listed)

@@ -73,7 +73,7 @@ def not_there() -> Answer:
 
 
 def together(answers: Mapping[str, Answer], good: str) -> Answer:
-    """Return one answer for several subjects: the worst, with what was seen of each that has it; else yes."""
+    """Combine several subjects' answers. Any "no" wins, then any "can't tell"; otherwise say yes with ``good``."""
     for verdict, answer_with in (("no", no), ("cant_tell", cant_tell)):
         if reasons := [f"{name}: {answer.saw}" for name, answer in answers.items() if answer.verdict == verdict]:
             return answer_with("; ".join(reasons))

@@ -69,12 +69,12 @@ def agree(one: Nodes, other: Nodes, mons: Nodes) -> Condition:
         if not mons:
             return yes(OUT_OF_SCOPE)
         observer.look()
-        quorate = _those([*one, *other], lambda node: corosync.quorum(node).quorate)
-        inside = _those(mons, lambda node: shell.mon_in_quorum(node))
-        saw = f"corosync: {or_nobody(quorate)} quorate; Ceph: the mons of {or_nobody(inside)} in quorum"
+        quorate = _names_where([*one, *other], lambda node: corosync.quorum(node).quorate)
+        mons_in_quorum = _names_where(mons, lambda node: shell.mon_in_quorum(node))
+        saw = f"corosync: {or_nobody(quorate)} quorate; Ceph: the mons of {or_nobody(mons_in_quorum)} in quorum"
         if not (quorate == set(one.names) or quorate == set(other.names)):
             return no(saw)
-        return yes(saw) if inside and inside <= quorate else no(saw)
+        return yes(saw) if mons_in_quorum and mons_in_quorum <= quorate else no(saw)
 
     # Corosync has chosen by now. A longer wait would end after the other room's reset, when its nodes can't tell.
     return Condition("corosync and Ceph go on in one and the same room", ask, limit=3 * ha_timers.ROUND)
@@ -100,8 +100,8 @@ def data_served(nodes: Nodes, mons: Nodes) -> Condition:
         pgs = shell.pgs(mon, deadline(ASK))
         if not pgs:
             return cant_tell(f"{mon.name} told of no placement group")
-        if idle := [pg.id for pg in pgs if not serves(pg.state)]:
-            return no(f"{len(idle)} of {len(pgs)} placement groups are not active")
+        if inactive := [pg.id for pg in pgs if not serves(pg.state)]:
+            return no(f"{len(inactive)} of {len(pgs)} placement groups are not active")
         acting = {osd for pg in pgs for osd in pg.acting}
         hosts = {places[osd].host for osd in acting if osd in places}
         rooms = {node.room for node in nodes if node.name in hosts}
@@ -124,19 +124,19 @@ def undisturbed(mons: Nodes) -> Condition:
             return yes(OUT_OF_SCOPE)
         observer.look()
         deadline = observer.site.clock.deadline
-        inside = _those(mons, lambda node: shell.mon_in_quorum(node))
-        if outside := {*mons.names} - inside:
+        in_quorum = _names_where(mons, lambda node: shell.mon_in_quorum(node))
+        if outside := {*mons.names} - in_quorum:
             return no(f"the mons of {or_nobody(outside)} are not in quorum")
-        teller = next(iter(mons))
-        pgs = shell.pgs(teller, deadline(ASK))
+        first_mon = next(iter(mons))
+        pgs = shell.pgs(first_mon, deadline(ASK))
         if not pgs:
-            return cant_tell(f"{teller.name} told of no placement group")
-        if idle := [pg.id for pg in pgs if not serves(pg.state)]:
-            return no(f"{len(idle)} of {len(pgs)} placement groups are not active")
-        return yes(f"{len(pgs)} placement groups are active, and the mons of {or_nobody(inside)} in quorum")
+            return cant_tell(f"{first_mon.name} told of no placement group")
+        if inactive := [pg.id for pg in pgs if not serves(pg.state)]:
+            return no(f"{len(inactive)} of {len(pgs)} placement groups are not active")
+        return yes(f"{len(pgs)} placement groups are active, and the mons of {or_nobody(in_quorum)} in quorum")
 
     return Condition("Ceph serves all data, and all its mons agree", ask, limit=limits.ASKING)
 
 
-def _those(nodes: Iterable[Node], ask: Callable[[Node], bool]) -> set[str]:
+def _names_where(nodes: Iterable[Node], ask: Callable[[Node], bool]) -> set[str]:
     return {node.name for node in nodes if ask(node)}

@@ -17,7 +17,7 @@ STEP: Final = 0.1
 
 
 def ask_beside(observer: Observer, names: Iterable[str], ask: Callable[[str], T], *, every: float) -> dict[str, T]:
-    """Return the answer for each name. Look at the site every so many seconds until all have come.
+    """Call ``ask`` for all names concurrently, and return the answers. Meanwhile, poll the site ``every`` seconds.
 
     ``ask`` needs a deadline of its own. What it raises is raised when all have ended.
     """
@@ -33,10 +33,10 @@ def ask_beside(observer: Observer, names: Iterable[str], ask: Callable[[str], T]
     with ExitStack() as tasks:
         for name in sorted(waiting):
             tasks.callback(clock.spawn(f"beside-{name}", partial(collect, name)).join)
-        due = max(observer.looked + round(every * SECOND), clock.now().mono + round(STEP * SECOND))
+        next_poll = max(observer.looked + round(every * SECOND), clock.now().mono + round(STEP * SECOND))
         while waiting:
-            if clock.now().mono >= due:
+            if clock.now().mono >= next_poll:
                 observer.look()
-                due = clock.now().mono + round(every * SECOND)
+                next_poll = clock.now().mono + round(every * SECOND)
             clock.sleep(STEP)
     return dict(sorted(answers.items()))

@@ -99,7 +99,7 @@ def back(osd: OsdDaemon) -> Condition:
         state = _osd_map(observer).osds.get(osd.id)
         if state is None:
             return cant_tell(f"Ceph knows no {osd.name}")
-        if state.up and state.up_from == osd.up_from:
+        if state.up and state.up_from == osd.up_from:  # the epoch of its last start is still the old one
             return no(f"Ceph has not noticed yet that {osd.name} was away")
         return yes(f"{osd.name} is up again and in") if state.up and state.in_ else no(f"{osd.name} is not up and in")
 
@@ -198,13 +198,13 @@ def as_predicted(told: Prediction) -> Condition:
         pgs = ask_any_node(observer, lambda node: shell.pgs(node, observer.site.clock.deadline(ASK)))
         if told.unsure:
             return cant_tell(f"{len(told.unsure)} placement groups are in a state that allows no prediction")
-        if dead := [pg.id for pg in pgs if not serves(pg.state)]:
-            return no(f"{len(dead)} placement groups serve nothing, such as {dead[0]}")
-        short = {pg.id for pg in pgs if "undersized" in pg.state.split("+")}
-        other = short ^ set(told.undersized)
-        if other:
-            return no(f"{len(short)} are undersized, {len(told.undersized)} were to be; {len(other)} differ")
-        return yes(f"{len(short)} of {len(pgs)} placement groups are undersized, as foreseen, and all serve")
+        if inactive := [pg.id for pg in pgs if not serves(pg.state)]:
+            return no(f"{len(inactive)} placement groups serve nothing, such as {inactive[0]}")
+        undersized = {pg.id for pg in pgs if "undersized" in pg.state.split("+")}
+        differing = undersized ^ set(told.undersized)
+        if differing:
+            return no(f"{len(undersized)} are undersized, {len(told.undersized)} were to be; {len(differing)} differ")
+        return yes(f"{len(undersized)} of {len(pgs)} placement groups are undersized, as foreseen, and all serve")
 
     return Condition("each placement group is as it was foreseen", ask, limit=PEERS)
 

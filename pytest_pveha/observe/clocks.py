@@ -24,6 +24,7 @@ def wrong_clock(observer: Observer, manager: Manager, node: str) -> str:
         if abs(stamp - now) > FRESH and name in site.nodes.names:
             with suppress(SiteError):
                 ahead = site.nodes[name].clock_offset()
+                # FRESH is the age from which a timestamp is stale; half of that makes the clock suspect
                 if abs(ahead.offset) - ahead.error > FRESH / 2:
                     way = "ahead of" if ahead.offset > 0 else "behind"
                     return f"the clock of {name} is {abs(ahead.offset):.0f} s {way} ours"

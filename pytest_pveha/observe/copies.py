@@ -120,17 +120,19 @@ def node_of_original(observer: Observer, copy: RestoredCopy) -> str:
 
 
 def age(observer: Observer, backup: Backup) -> tuple[float, float]:
-    """Return the least and the greatest age (s) of the backup: any node's clock may have stamped it, in whole
-    seconds."""
+    """Return the least and the greatest possible age of the backup, in seconds.
+
+    Any node's clock may have stamped the backup, and the stamp is rounded down to whole seconds.
+    """
     site, clock = observer.site, observer.site.clock
     asked: Instant = clock.now()
     offsets = once_per_pass((site.nodes, age), lambda: [node.clock_offset() for node in site.nodes])
     answered = clock.now()
-    behind, ahead = (
+    lowest_offset, highest_offset = (
         min(offset.offset - offset.error for offset in offsets),
         max(offset.offset + offset.error for offset in offsets),
     )
-    return asked.utc / 1e9 - (backup.taken + 1 - behind), answered.utc / 1e9 - (backup.taken - ahead)
+    return asked.utc / 1e9 - (backup.taken + 1 - lowest_offset), answered.utc / 1e9 - (backup.taken - highest_offset)
 
 
 _NOT_ALLOWED = re.compile(r"Permission check failed|only root can set|only possible for root")
@@ -155,24 +157,27 @@ RESTORE_FAILED = define(
 )
 
 
-def _unless_failed(observer: Observer, copy: RestoredCopy) -> TaskState | None:
-    """Return the restore's task, if it has one yet. Raises as ``restored`` says."""
+def _restore_task_or_raise(observer: Observer, copy: RestoredCopy) -> TaskState | None:
+    """Return the restore's task; None if it has none yet.
+
+    If the task has failed, raise NotMet. If a lock or our token's rights caused that, raise PreflightRefused instead.
+    """
     copies = observer.site.copies
     task = next(iter(copies.restores(copy.sid, copy.node, copy.since)), None)
     if task is None or task.running or task.succeeded:
         return task
     log = copies.log(task.upid, copy.node)
-    why = next((line for line in reversed(log) if line and not _AFTERMATH.search(line)), "")
-    if LOCKED.search(f"{task.ended} {why}"):
-        raise refusal(SITE_CHANGING, f"a sync or another job has locked the backup of {copy.of.sid}: {why[:200]}")
-    if _NOT_ALLOWED.search(f"{task.ended} {why}"):
+    cause = next((line for line in reversed(log) if line and not _AFTERMATH.search(line)), "")
+    if LOCKED.search(f"{task.ended} {cause}"):
+        raise refusal(SITE_CHANGING, f"a sync or another job has locked the backup of {copy.of.sid}: {cause[:200]}")
+    if _NOT_ALLOWED.search(f"{task.ended} {cause}"):
         raise refusal(
             RESTORE_DENIED,
             f"PVE refused the restore to {copy.sid} to our API token, which says nothing about the backup: "
-            f"{task.ended[:200]}: {why[:200]}",
+            f"{task.ended[:200]}: {cause[:200]}",
         )
-    ended = "" if why and _NO_CAUSE.search(task.ended) else f"{task.ended[:200]}: "
-    raise restore_failed(copy.of.sid, copy.sid, ended + _PREAMBLE.sub("", why)[:300])
+    ended = "" if cause and _NO_CAUSE.search(task.ended) else f"{task.ended[:200]}: "
+    raise restore_failed(copy.of.sid, copy.sid, ended + _PREAMBLE.sub("", cause)[:300])
 
 
 def _unless_full(observer: Observer, copy: RestoredCopy) -> None:
@@ -207,21 +212,21 @@ def restored(copy: RestoredCopy) -> Condition:
     """
 
     def ask(observer: Observer) -> Answer:
-        if (task := _unless_failed(observer, copy)) is None:
+        if (task := _restore_task_or_raise(observer, copy)) is None:
             return no(f"no restore to {copy.sid} is there on {copy.node}")
         _unless_full(observer, copy)
         if task.succeeded:
             return yes(f"the restore to {copy.sid} ended {task.ended}")
-        last = next(filter(None, reversed(observer.site.copies.log(task.upid, copy.node))), "")
-        return no(f"the restore to {copy.sid} runs: {last[:100]}")
+        last_line = next(filter(None, reversed(observer.site.copies.log(task.upid, copy.node))), "")
+        return no(f"the restore to {copy.sid} runs: {last_line[:100]}")
 
-    def logged(observer: Observer) -> list[int]:
+    def distinct_log_lines(observer: Observer) -> list[int]:
         copies = observer.site.copies
         logs = (copies.log(task.upid, copy.node) for task in copies.restores(copy.sid, copy.node, copy.since)[:1])
         return [len({_ELAPSED.sub("", line) for line in log}) for log in logs]
 
     limit = ONE_PER_CENT if GuestId.of(copy.sid).is_vm else UNSEEN_RESTORE
-    return Condition(f"{copy.of.sid} is restored", ask, limit=limit, progress=logged)
+    return Condition(f"{copy.of.sid} is restored", ask, limit=limit, progress=distinct_log_lines)
 
 
 @expectation(
@@ -251,7 +256,7 @@ def runs(copy: RestoredCopy) -> Condition:
         if copy.sid in ages:
             return yes(f"{copy.sid} runs on {copy.node}")
         if copy.live:
-            _unless_failed(observer, copy)
+            _restore_task_or_raise(observer, copy)
         return no(f"no process of {copy.sid} on {copy.node}")
 
     return Condition(f"the copy of {copy.of.sid} runs", ask, limit=2 * progress.STALLED, progress=progress.migrations)
@@ -285,7 +290,7 @@ def answers_inside(copy: RestoredCopy) -> Condition:
             observer.site.inside(copy.sid, copy.node).ping()
         except AgentAway as away:
             if copy.live:
-                _unless_failed(observer, copy)
+                _restore_task_or_raise(observer, copy)
             return cant_tell(str(away)) if NO_AGENT in str(away) else no(str(away))
         return yes(f"{copy.sid} responds inside")
 
@@ -332,19 +337,20 @@ def still_up(copy: RestoredCopy) -> Condition:
 
 
 def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
-    """Take from the copy what could reach other machines, and return if nothing of that is left.
+    """Isolate the copy before its start: remove risky settings, empty CD drives, and join the closed network if any.
 
     Raises:
-        PreflightRefused: something is left, so the copy must not be started.
+        PreflightRefused: the copy could still disturb other machines, so it must not be started.
     """
     site, deadline = observer.site, observer.site.clock.deadline
     settings = settings_of(observer, copy)
-    if drop := hazards(settings):
-        if refused := [key for key in drop if key.partition(".")[0] in _REFUSED]:
+    if risky_keys := hazards(settings):
+        if irremovable := [key for key in risky_keys if key.partition(".")[0] in _REFUSED]:
             raise refusal(
-                COPY_NOT_ISOLATED, f"{copy.sid} has {', '.join(refused)}, which no tool takes away; it is not started"
+                COPY_NOT_ISOLATED,
+                f"{copy.sid} has {', '.join(irremovable)}, which no tool takes away; it is not started",
             )
-        site.copies.drop(copy.sid, site.nodes[copy.node], tuple(drop), deadline(READ))
+        site.copies.drop(copy.sid, site.nodes[copy.node], tuple(risky_keys), deadline(READ))
         settings = settings_of(observer, copy)
     changes = dict.fromkeys(copy.ejected, EMPTY_DRIVE)
     if copy.network is not None:
@@ -379,38 +385,42 @@ def plugged_in(copy: RestoredCopy) -> Condition:
 def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> list[str]:
     """Say how the copy could disturb its original or other machines; empty if it cannot."""
     site = observer.site
-    if (theirs := copy.original.saved) is None:
-        theirs = site.copies.settings(copy.of.sid, node_of_original(observer, copy)) or {}
+    if (of_original := copy.original.saved) is None:
+        of_original = site.copies.settings(copy.of.sid, node_of_original(observer, copy)) or {}
     reasons = []
     if copy.network is not None and copy.network.node == copy.node:
         reasons += leaks(site.nodes[copy.node], copy.network)
-        closed = [key for key, nic in connected_nics(settings).items() if nic["bridge"] in copy.network.names.values()]
-        settings = {key: value for key, value in settings.items() if key not in closed}
+        closed_nics = [
+            key for key, nic in connected_nics(settings).items() if nic["bridge"] in copy.network.names.values()
+        ]
+        settings = {key: value for key, value in settings.items() if key not in closed_nics}
     reasons += [f"{card} is up" for card in open_links(settings)]
     reasons += [f"{key} is set" for key in hazards(settings)]
-    reasons += [f"{key} ({volume}) isn't its own volume" for key, volume in _foreign(observer, copy, settings).items()]
+    reasons += [
+        f"{key} ({volume}) isn't its own volume" for key, volume in _foreign_drives(observer, copy, settings).items()
+    ]
     if settings.get("onboot", "0") != "0":
         reasons.append(f"it starts at boot ({settings['onboot']})")
-    reasons += [f"the address {mac} is the original's" for mac in sorted(addresses(settings) & addresses(theirs))]
+    reasons += [f"the address {mac} is the original's" for mac in sorted(addresses(settings) & addresses(of_original))]
     if copy.tag not in re.split(r"[;, ]", settings.get("tags", "")):
         reasons.append(f"our tag is not on it ({settings.get('tags', 'none')})")
-    if "smbios1" in settings and settings["smbios1"] == theirs.get("smbios1"):
+    if "smbios1" in settings and settings["smbios1"] == of_original.get("smbios1"):
         reasons.append("its UUID is the original's")
     if copy.sid in site.cluster.ha_rules().resources:
         reasons.append("HA manages it")
     return reasons
 
 
-def _foreign(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> dict[str, str]:
+def _foreign_drives(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> dict[str, str]:
     """Return key and volume of the drives that don't belong to the copy.
 
     Some storage plugins name volumes in their own way, so the storage has the last word.
     """
     site, drives = observer.site, foreign_volumes(settings, copy.sid)
-    if not drives or site.backups is None or (terms := site.backups.block.restore) is None:
+    if not drives or site.backups is None or (restore := site.backups.block.restore) is None:
         return drives
-    own = site.backups.disks(terms.storage, copy.sid, copy.node)
-    return {key: volume for key, volume in drives.items() if volume not in own}
+    own_volumes = site.backups.disks(restore.storage, copy.sid, copy.node)
+    return {key: volume for key, volume in drives.items() if volume not in own_volumes}
 
 
 def settings_of(observer: Observer, copy: RestoredCopy) -> dict[str, str]:

@@ -40,6 +40,7 @@ def may_be_freezing(site: Site, sid: str, node: str, error: AgentAway) -> bool:
 
 
 def _may_be_replicating(site: Site, guest: GuestId, node: str) -> bool:
+    """Return whether the guest's replication job or migration is running, or we can't see that."""
     try:
         if any(job.running and job.vmid == guest.vmid for job in site.replication.on(node).values()):
             return True

@@ -23,14 +23,19 @@ def runs_on(guest: Guest, node: Node) -> Condition:
 
     If a move fails, the guest stays ``started`` where it was, and HA does not try again. The LRM's journal says why.
     """
-    started, why = ha.started(Guests([guest]), Nodes([node])), ha.HaRefusals()
+    started, refusals = ha.started(Guests([guest]), Nodes([node])), ha.HaRefusals()
 
     def ask(observer: Observer) -> Answer:
         answer = started.ask(observer)
-        state, at = Placement.of(observer.last(f"service/{guest.sid}"))
-        if answer.verdict != "no" or state != "started" or at == node.name or at not in observer.site.nodes.names:
+        state, present_node = Placement.of(observer.last(f"service/{guest.sid}"))
+        if (
+            answer.verdict != "no"
+            or state != "started"
+            or present_node == node.name
+            or present_node not in observer.site.nodes.names
+        ):
             return answer
-        reason = why.of(observer, observer.site.nodes[at], [guest.sid])
+        reason = refusals.of(observer, observer.site.nodes[present_node], [guest.sid])
         return never(answer.saw + reason) if reason else no(answer.saw)
 
     return Condition(
@@ -62,7 +67,7 @@ def started_again(guest: Guest, on: Node) -> Condition:
         placed = runs_on(guest, on).ask(observer)
         if placed.verdict != "yes":
             return placed
-        return _age(observer, guest, on, younger=True)
+        return _compare_process_age(observer, guest, on, younger=True)
 
     return Condition(
         f"{guest.sid} is started again on {on.name}",
@@ -85,17 +90,17 @@ def untouched(guest: Guest, on: Node) -> Condition:
         placed = runs_on(guest, on).ask(observer)
         if placed.verdict != "yes":
             return placed
-        return _age(observer, guest, on, younger=False)
+        return _compare_process_age(observer, guest, on, younger=False)
 
     return Condition(f"HA leaves {guest.sid} alone on {on.name}", ask, limit=limits.ASKING)
 
 
-def _age(observer: Observer, guest: Guest, node: Node, *, younger: bool) -> Answer:
-    """Compare the process's age, in whole seconds, with the incident's."""
+def _compare_process_age(observer: Observer, guest: Guest, node: Node, *, younger: bool) -> Answer:
+    """Say yes if the guest's process is younger than the incident; with ``younger=False``, if it is older."""
     processes = observer.processes(node)
     age = processes.ages.get(guest.sid)
     if age is None:
         return cant_tell(f"the process of {guest.sid} has just gone from {node.name}")
-    incident = processes.answered_at.utc / SECOND - observer.incident.since
-    saw = f"its process on {node.name} is {age} s old, the incident {incident:.0f} s"
-    return yes(saw) if (age <= incident) is younger else no(saw)
+    incident_age = processes.answered_at.utc / SECOND - observer.incident.since
+    saw = f"its process on {node.name} is {age} s old, the incident {incident_age:.0f} s"
+    return yes(saw) if (age <= incident_age) is younger else no(saw)

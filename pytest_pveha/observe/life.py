@@ -23,7 +23,7 @@ HALF_A_PERIOD = 0.5
 
 
 def answers(observer: Observer, node: Node) -> bool:
-    """Ask whether the node responds, and note that.
+    """Return whether the node accepts a connection, and record that in the journal.
 
     A silence begins when the question was sent: a live node would have answered it.
     """
@@ -95,7 +95,7 @@ def restarted_as_set(victim: Node) -> Condition:
             )
         why = f"kernel.panic is {panic}, its watchdog is {watchdog}"
         if answers(observer, victim):
-            observer.boot_id(victim)
+            observer.boot_id(victim)  # records the id that booted_anew compares
             if booted_anew(observer, victim):
                 return yes(f"{victim.name} restarted by itself ({why})")
         return no(f"{victim.name} is still down, although it is set to restart ({why})")
@@ -120,7 +120,7 @@ def recovered(residents: Guests, victim: Node) -> Condition:
         view = observer.look()
         if view.manager is None:
             return view.unseen()
-        places = {}
+        node_by_guest = {}
         for sid in observer.awaited(residents).sids:
             service = view.manager.services.get(sid)
             if service is None:
@@ -129,14 +129,14 @@ def recovered(residents: Guests, victim: Node) -> Condition:
                 return no(f"{sid} is {service.state} on {service.node}")
             if service.node == victim.name and not _is_back(observer, victim):
                 return no(f"{sid} is still given to {victim.name}, which was not reset yet")
-            places[sid] = service.node
-        for name in sorted(set(places.values())):
+            node_by_guest[sid] = service.node
+        for name in sorted(set(node_by_guest.values())):
             running = observer.processes(observer.site.nodes[name]).ages
-            missing = sorted(sid for sid, node in places.items() if node == name and sid not in running)
+            missing = sorted(sid for sid, node in node_by_guest.items() if node == name and sid not in running)
             if missing:
                 return no(f"no process of {', '.join(missing)} on {name}")
         _note_life(observer, victim)
-        return yes(", ".join(f"{sid} on {node}" for sid, node in sorted(places.items())))
+        return yes(", ".join(f"{sid} on {node}" for sid, node in sorted(node_by_guest.items())))
 
     return Condition(
         f"the guests of {victim.name} run again, there or elsewhere",
@@ -148,6 +148,7 @@ def recovered(residents: Guests, victim: Node) -> Condition:
 
 
 def _is_back(observer: Observer, victim: Node) -> bool:
+    """Return whether the node responds and has a new boot id. Both readings go into the journal."""
     if not answers(observer, victim):
         return False
     try:
@@ -160,13 +161,14 @@ def _is_back(observer: Observer, victim: Node) -> bool:
 def _note_life(observer: Observer, victim: Node) -> None:
     """If the node still answers and was not reset, write when: its guests may run there as well."""
     asked = observer.site.clock.now()
+    # _is_back also records whether the node responds
     if _is_back(observer, victim) or observer.last(f"answering/{victim.name}") == "no":
         return
     observer.note(f"lives/{victim.name}", str(asked.mono), asked, observer.site.clock.now(), "ssh")
 
 
 def booted_anew(observer: Observer, victim: Node) -> bool:
-    """Whether the node's boot id has changed since the incident began."""
+    """Return whether the recorded boot id of the node has changed since the incident began. Sends no request."""
     changed = observer.change(f"boot_id/{victim.name}")
     now = observer.site.clock.now()
     if changed is None:

@@ -48,10 +48,10 @@ def closed_its_watchdog(victim: Node) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         lines = victim.journal(observer.incident.since, ("pve-ha-lrm",))
-        asked = [number for number, line in enumerate(lines) if _ASKED in line.text]
-        if not asked:
+        shutdown_indexes = [number for number, line in enumerate(lines) if _ASKED in line.text]
+        if not shutdown_indexes:
             return cant_tell(f"the journal of {victim.name} does not say that its LRM was asked to go")
-        if any(_CLOSED in line.text for line in lines[asked[0] :]):
+        if any(_CLOSED in line.text for line in lines[shutdown_indexes[0] :]):
             return yes(f"the LRM of {victim.name}: {_CLOSED}")
         return no(f"the LRM of {victim.name} never closed its watchdog: the node was reset on its way down")
 
@@ -70,10 +70,11 @@ def empty(node: Node) -> Condition:
         view = observer.look()
         if view.manager is None:
             return view.unseen()
-        left = sorted(sid for sid, row in view.manager.services.items() if row.node == node.name and row.running)
+        in_ha = sorted(sid for sid, row in view.manager.services.items() if row.node == node.name and row.running)
         running = sorted(observer.processes(node).ages.keys() & {*observer.site.guests.sids})
-        if left or running:
-            return no(f"still on {node.name}: {', '.join(dict.fromkeys([*left, *running]))}")
+        if in_ha or running:
+            return no(f"still on {node.name}: {', '.join(dict.fromkeys([*in_ha, *running]))}")
+        # the CRM master holds a watchdog of its own, even without guests
         if node.watchdog_has_clients() and view.manager.master != node.name:
             return no(f"{node.name} is empty, and its watchdog is still held open")
         return yes(f"{node.name} is empty")

@@ -182,7 +182,7 @@ class Observer:
 
     @contextmanager
     def waiting(self) -> Iterator[None]:
-        """While open, the run waits for the site. Waits inside of it are not counted twice."""
+        """Add the time of the block to ``waited``. Nested blocks are not counted twice."""
         begin, before = self.site.clock.now().mono, self.waited
         try:
             yield
@@ -191,7 +191,7 @@ class Observer:
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """While open, a test lets time pass on purpose."""
+        """Add the time of the block to ``watched``: the time that tests let pass on purpose."""
         begin = self.site.clock.now().mono
         try:
             yield
@@ -229,6 +229,7 @@ class Observer:
             return self._look()
 
     def _look(self) -> View:
+        """Read membership and HA status, record their changes and the operator's answers, and call the listeners."""
         membership: Membership | None = None
         manager: Manager | None = None
         trouble, proxmox = "", True
@@ -256,17 +257,20 @@ class Observer:
                 )
         self.questions.record_answers()
         view = View(membership, manager, trouble, proxmox)
-        within, self._listening = self._listening, True
+        was_listening, self._listening = self._listening, True
         try:
             for listener in tuple(self._listeners):
                 listener(view)
         finally:
-            self._listening = within
+            self._listening = was_listening
         self.looked = self.site.clock.now().mono
         return view
 
     def keep_looking(self) -> None:
-        """Look, if the last look was long ago. Does nothing when a listener calls it."""
+        """Renew the lock, and poll the cluster if the last poll is ``UNSEEN`` old; otherwise call only ``glances``.
+
+        When a listener calls it, it only renews the lock.
+        """
         self.keep_lease()
         if not self._listening and self.site.clock.now().mono - self.looked >= UNSEEN:
             self.look()
@@ -274,7 +278,7 @@ class Observer:
             self._glance()
 
     def pause(self, seconds: float) -> None:
-        """Let that time pass, but go on with the glances."""
+        """Sleep for that many seconds, and call ``glances`` after each second."""
         clock = self.site.clock
         end = clock.now().mono + round(seconds * SECOND)
         while (now := clock.now().mono) < end:
@@ -317,18 +321,19 @@ class Observer:
         asked, answered = processes.asked_at, processes.answered_at
         self.note(f"boot_id/{node.name}", processes.boot_id, asked, answered, "ssh")
         for sid in self.site.guests.sids:
-            what = seen_name("process", sid, node.name)
+            key = seen_name("process", sid, node.name)
             state = "running" if sid in processes.ages else "absent"
-            if briefly and state == "absent" and what not in self._last:
-                self._last[what], self._began[what] = _Reading(state, asked.mono), asked.mono
-            new = self.note(what, state, asked, answered, "ssh")
+            if briefly and state == "absent" and key not in self._last:
+                # with this as its last value, ``note`` sees no change and writes no line
+                self._last[key], self._began[key] = _Reading(state, asked.mono), asked.mono
+            has_changed = self.note(key, state, asked, answered, "ssh")
             if state == "absent":
                 continue
-            low, high = begun(processes, sid)
+            earliest, latest = begun(processes, sid)
             # a guest that was restarted between two looks runs at both, and its process is another one
-            if new or low > self._started.get(what, high) + ANEW:
-                self._note_start(sid, node.name, low, high)
-            self._started[what] = high
+            if has_changed or earliest > self._started.get(key, latest) + ANEW:
+                self._note_start(sid, node.name, earliest, latest)
+            self._started[key] = latest
 
     def _note_start(self, sid: str, node: str, low: int, high: int) -> None:
         """Write when the process started, by its own age: that is closer than the moments of our looks."""
@@ -370,10 +375,10 @@ class Observer:
         if old is not None and old.value == value:
             return False
         self._began[what] = asked.mono
-        was, low = old or (None, asked.mono)
+        old_value, old_seen_at = old or (None, asked.mono)
         if old is not None:
-            self._changes[what] = (low, answered.mono)
-        Seen(what, was, value, low, answered.mono, source).write_to(self.write)
+            self._changes[what] = (old_seen_at, answered.mono)
+        Seen(what, old_value, value, old_seen_at, answered.mono, source).write_to(self.write)
         return True
 
 

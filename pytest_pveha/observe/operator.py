@@ -29,7 +29,7 @@ def ask_operator(
     questions = observer.questions
     seconds = operator.answer_within if within is None else within
     questions.put(step, text, operator, seconds, waits=True)
-    asked = text.splitlines()[-1] if text.endswith("?") else text
+    question = text.splitlines()[-1] if text.endswith("?") else text
     looked = observer.site.clock.now().mono
 
     def answered(observer: Observer) -> Answer:
@@ -39,19 +39,19 @@ def ask_operator(
             observer.look()
         if (why := questions.contact.stop_asked()) is not None:
             raise StopAsked(why)
-        said = questions.said(step)
-        if said is None:
+        reply = questions.said(step)
+        if reply is None:
             return cant_tell("no answer yet")
-        if said.word == "refuse":
-            raise refusal(NO_OPERATOR, f"{said.user} refuses ({step}: {asked})")
-        return yes(f"{said.user} says {said.word}")
+        if reply.word == "refuse":
+            raise refusal(NO_OPERATOR, f"{reply.user} refuses ({step}: {question})")
+        return yes(f"{reply.user} says {reply.word}")
 
     try:
         wait_until(Condition(f"{operator.who} answers to {step}", answered), seconds, observer)
     except CantTell:
         raise refusal(
             NO_OPERATOR,
-            f"{operator} gave no answer in {seconds:g} s ({step}: {asked}); answer on the terminal, or with "
+            f"{operator} gave no answer in {seconds:g} s ({step}: {question}); answer on the terminal, or with "
             f"`pveha answer RUN {step}` in another one of the same user on this machine",
         ) from None
     finally:

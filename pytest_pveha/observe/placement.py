@@ -31,32 +31,32 @@ def by_the_rules(guests: Guests) -> Condition:
         view = observer.look()
         if view.membership is None or view.manager is None:
             return view.unseen()
-        online = [name for name, there in view.membership.online.items() if there]
+        online = [name for name, is_online in view.membership.online.items() if is_online]
         rules = observer.site.cluster.ha_rules()
-        where = {sid: row.node for sid, row in view.manager.services.items() if row.state == "started"}
+        node_by_guest = {sid: row.node for sid, row in view.manager.services.items() if row.state == "started"}
         sids = observer.awaited(guests).sids
-        absent = sorted(sid for sid in sids if sid not in where)
+        absent = sorted(sid for sid in sids if sid not in node_by_guest)
         if absent:
             return no(f"not started: {', '.join(absent)}")
-        allowed, untold = rightful(rules, online), rules.untold()
-        wrong, unknown = [], []
+        allowed, unclear_rules = rightful(rules, online), rules.untold()
+        violations, unknown = [], []
         for sid in sids:
-            if sid in untold:
-                unknown.append(untold[sid])
-            elif sid in allowed and where[sid] not in allowed[sid]:
+            if sid in unclear_rules:
+                unknown.append(unclear_rules[sid])
+            elif sid in allowed and node_by_guest[sid] not in allowed[sid]:
                 homes = " or ".join(sorted(allowed[sid])) or "no node"
-                wrong.append(f"{sid} is on {where[sid]}, and by its rules belongs on {homes}")
+                violations.append(f"{sid} is on {node_by_guest[sid]}, and by its rules belongs on {homes}")
         for together, members in company(rules):
-            if broken := _parted_or_met(together, members, where):
-                wrong.append(broken)
-        if wrong:
-            return no("; ".join(wrong))
+            if broken := _affinity_violation(together, members, node_by_guest):
+                violations.append(broken)
+        if violations:
+            return no("; ".join(violations))
         return cant_tell("; ".join(unknown)) if unknown else yes(f"{guests_are(len(sids))} where the rules allow")
 
     return Condition(f"{guests_are(len(guests))} where HA's rules allow", ask, limit=limits.ASKING)
 
 
-def _parted_or_met(together: bool, sids: frozenset[str], where: Mapping[str, str]) -> str:
+def _affinity_violation(together: bool, sids: frozenset[str], where: Mapping[str, str]) -> str:
     """Say how these services break a rule that keeps them together or apart; empty if they do not."""
     there = sorted((sid, where[sid]) for sid in sids if sid in where)
     nodes = [node for _, node in there]

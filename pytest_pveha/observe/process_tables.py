@@ -30,15 +30,19 @@ class UnwatchedEnds:
         self._last[node] = processes
 
     def compare(self, node: str, processes: Processes) -> None:
-        """Note the guests whose process isn't the one that a watcher saw last, or that the run began with."""
-        began = {sid: begun(processes, sid)[0] for sid in processes.ages}
+        """Remember the guests whose process has ended or restarted since the node's last table or the run's start."""
+        earliest_starts = {sid: begun(processes, sid)[0] for sid in processes.ages}
         if (last := self._last.get(node)) is None:
-            self._guests.update(sid for sid in began if began[sid] > self._opened + ANEW)
+            self._guests.update(sid for sid in earliest_starts if earliest_starts[sid] > self._opened + ANEW)
         else:
-            self._guests.update(sid for sid in last.ages if sid not in began or began[sid] > begun(last, sid)[1] + ANEW)
+            self._guests.update(
+                sid
+                for sid in last.ages
+                if sid not in earliest_starts or earliest_starts[sid] > begun(last, sid)[1] + ANEW
+            )
 
     def until_now(self) -> set[str]:
-        """Read the watched nodes once more, and return the guests. Those of a silent node may have ended too."""
+        """Read the watched nodes again, and return all guests whose process ended unwatched or whose node is silent."""
         site = self._site
         tables = site.nodes.named(self._last).answering(lambda node: node.processes(site.clock.deadline(READ)))
         for node, last in self._last.items():

@@ -46,13 +46,17 @@ def migrations(observer: Observer) -> list[Hashable]:
     failures = Counter(task.id for task in tasks if task.error)
     marks: list[Hashable] = [(sid, row.state, row.node) for sid, row in cluster.manager().services.items()]
     for task in tasks:
+        # HA repeats a failed migration without end, so a running retry counts only up to TRIES
         if not task.error and (task.took is not None or failures[task.id] < TRIES):
             marks += [(task.type, task.id, task.node, mark) for mark in _marks(observer, task)]
     return marks
 
 
 def _marks(observer: Observer, task: RecentTask) -> Iterator[Hashable]:
-    """Return a task's marks. Until it sends data, each minute is one for as long as Proxmox itself would wait."""
+    """Yield a task's progress marks: "ended"; or "began", and then how much it has sent.
+
+    Until the task sends data, its age in minutes is the mark, up to the time that Proxmox itself would wait.
+    """
     if task.took is not None:
         yield "ended"
         return
@@ -110,13 +114,13 @@ class Recovery:
         self._least: dict[tuple[int, int], tuple[int, int]] = {}
 
     def __call__(self, observer: Observer) -> list[Hashable]:
-        """Return the lows so far. They begin anew when OSDs come or go."""
+        """Return one mark: the fewest missing and misplaced copies seen with this many OSDs up and in."""
         status = ceph_map.status(observer)
         if not status.told_all:
             return []
-        osds = (status.osds_up, status.osds_in)
-        degraded, misplaced = self._least.get(osds, (status.degraded, status.misplaced))
+        osd_counts = (status.osds_up, status.osds_in)
+        degraded, misplaced = self._least.get(osd_counts, (status.degraded, status.misplaced))
         # backfill of misplaced copies may only begin when the missing ones are rebuilt
         misplaced = status.misplaced if status.degraded < degraded else min(misplaced, status.misplaced)
-        self._least[osds] = (min(degraded, status.degraded), misplaced)
-        return [(osds, self._least[osds])]
+        self._least[osd_counts] = (min(degraded, status.degraded), misplaced)
+        return [(osd_counts, self._least[osd_counts])]

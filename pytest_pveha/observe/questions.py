@@ -105,25 +105,25 @@ class Questions:
         now = self._clock.now().mono
         self._open[step] = now
         self._until = max(self._until, now + round((within + COMES_UP) * SECOND))
-        words = f"{operator}: {text}\nThen type: {question.command} done (or: refuse)"
+        message = f"{operator}: {text}\nThen type: {question.command} done (or: refuse)"
         terminal = contact.terminal
         if terminal is None:
-            self._tell("", words)
+            self._tell("", message)
         elif not terminal.listens:
-            terminal.show(words)
+            terminal.show(message)
         elif waits and text.endswith("?"):
-            *facts, last = text.splitlines()
-            elsewhere = (
+            *explanation, prompt = text.splitlines()
+            instructions = (
                 f"The run waits for {length(within)}. In another terminal, type: {question.command} yes (or: no)"
             )
-            terminal.show("\n".join([*facts, elsewhere]))
-            self._prompt(terminal, step, f"{last} [y/n]")
+            terminal.show("\n".join([*explanation, instructions]))
+            self._prompt(terminal, step, f"{prompt} [y/n]")
         else:
-            terminal.show(f"{words}\nHere it is enough to type yes (done) or no (refuse).")
+            terminal.show(f"{message}\nHere it is enough to type yes (done) or no (refuse).")
             if waits:
                 self._prompt(terminal, step, "Is it done? [y/n]")
         try:
-            operator.call(f"{words}\n", self._clock)
+            operator.call(f"{message}\n", self._clock)
         except SiteError as error:
             Note(str(error)).write_to(self._write)
             self._tell("", str(error))
@@ -149,16 +149,17 @@ class Questions:
         return word
 
     def said(self, step: str) -> OperatorAnswer | None:
-        """Return the answer, or None. The journal gets it when it is first seen."""
+        """Return the answer to that step, or None. A new answer closes the question, and goes into the journal."""
         contact = self.contact
-        before = self._open.get(step)
+        unanswered_at = self._open.get(step)
         now = self._clock.now().mono
-        way = "pveha answer"
-        if before is not None and step == next(reversed(self._open)) and (word := self._typed(step)) is not None:
+        channel = "pveha answer"
+        # a line typed on the terminal answers only the newest open question
+        if unanswered_at is not None and step == next(reversed(self._open)) and (word := self._typed(step)) is not None:
             contact.desk.say(step, word, login())
-            way = "terminal"
+            channel = "terminal"
         said = contact.desk.answer(step)
-        if before is None:
+        if unanswered_at is None:
             return said
         if said is None:
             self._open[step] = now
@@ -166,7 +167,7 @@ class Questions:
         del self._open[step]
         self._end_prompt(step)
         self._keep(step)
-        AnswerLine(step, said.word, said.user, way, before, now).write_to(self._write)
+        AnswerLine(step, said.word, said.user, channel, unanswered_at, now).write_to(self._write)
         return said
 
     def record_answers(self) -> None:

@@ -25,7 +25,7 @@ GLANCE = 3.0
 NEVER_RESET = 240.0
 """Seconds after a cut at which a node that still runs has failed, however slowly it boots. HA has long fenced it."""
 
-_BITTEN = "watchdog expired"
+_WATCHDOG_FIRED = "watchdog expired"
 """watchdog-mux writes this before the hardware resets the node (pve-ha-manager watchdog-mux.c)."""
 
 
@@ -50,10 +50,11 @@ def kept(nodes: Nodes) -> Condition:
 
 
 def _all_say(nodes: Nodes, *, quorate: bool) -> Condition:
+    """Return the condition that each node's own corosync reports exactly that state of quorum."""
     word = "quorate" if quorate else "not quorate"
 
     def ask(observer: Observer) -> Answer:
-        observer.look()
+        observer.look()  # lets the watchers record the cluster's state
         counts = []
         for node in nodes:
             quorum = corosync.quorum(node)
@@ -85,7 +86,7 @@ def refuses_writes(nodes: Nodes) -> Condition:
             try:
                 refusal = corosync.write_refused(node, PROBE)
             except SiteError:
-                observer.boot_id(node, GLANCE)
+                observer.boot_id(node, GLANCE)  # records the id that _new_boot compares
                 if _new_boot(observer, node, _began(observer)):
                     continue  # it was reset and has no /etc/pve yet; the test's claims judge that reset
                 raise
@@ -114,17 +115,17 @@ def reset(nodes: Nodes) -> Condition:
             if _new_boot(observer, node, began):
                 continue
             try:
-                observer.boot_id(node, GLANCE)
+                observer.boot_id(node, GLANCE)  # records the id that _new_boot compares
             except SiteError:
                 waiting.append(f"{node.name} is silent")
                 continue
             if not _new_boot(observer, node, began):
                 waiting.append(f"{node.name} hasn't rebooted")
-                if overdue and not corosync.quorum(node).quorate:
+                if overdue and not corosync.quorum(node).quorate:  # its watchdog should have reset it long ago
                     return never(waiting[-1])
         if waiting:
             return no("; ".join(waiting))
-        return yes("; ".join(f"{node.name} has a new boot id{_why(observer, node)}" for node in nodes))
+        return yes("; ".join(f"{node.name} has a new boot id{_watchdog_remark(observer, node)}" for node in nodes))
 
     return Condition(
         f"{_names(nodes)}: reset by the own watchdog",
@@ -141,6 +142,7 @@ def _began(observer: Observer) -> int:
 
 
 def _new_boot(observer: Observer, node: Node, began: int) -> bool:
+    """Return whether the node's recorded boot id has changed since ``began`` (mono ns). Sends no request."""
     change = observer.change(f"boot_id/{node.name}")
     if change is None:
         return False
@@ -148,13 +150,13 @@ def _new_boot(observer: Observer, node: Node, began: int) -> bool:
     return first_seen >= began
 
 
-def _why(observer: Observer, node: Node) -> str:
+def _watchdog_remark(observer: Observer, node: Node) -> str:
     """Say that the node's journal has the watchdog's last line, if that survived the reset."""
     try:
         lines = node.journal(observer.incident.since, ("watchdog-mux",))
     except SiteError:
         return ""
-    return ", its journal: watchdog expired" if any(_BITTEN in line.text for line in lines) else ""
+    return ", its journal: watchdog expired" if any(_WATCHDOG_FIRED in line.text for line in lines) else ""
 
 
 @expectation(
@@ -261,6 +263,8 @@ def device_gone(nodes: Nodes) -> Condition:
 
 
 def _device(nodes: Nodes, *, votes: bool) -> Condition:
+    """Return the condition that each node counts votes of the quorum device; with ``votes=False``, that none does."""
+
     def ask(observer: Observer) -> Answer:
         observer.look()
         counts = []
@@ -293,8 +297,8 @@ def device_missed(nodes: Nodes) -> Condition:
     def ask(observer: Observer) -> Answer:
         observer.look()
         states = {node.name: corosync.device_state(node) for node in nodes}
-        if blind := [name for name, state in states.items() if state == "Connected"]:
-            return no(f"{', '.join(blind)} says that it is connected")
+        if connected := [name for name, state in states.items() if state == "Connected"]:
+            return no(f"{', '.join(connected)} says that it is connected")
         return yes("; ".join(f"{name}: {state}" for name, state in states.items()))
 
     return Condition(
@@ -347,32 +351,34 @@ def _names(nodes: Nodes) -> str:
 def links_down(observer: Observer, nodes: Nodes, to: Nodes | None = None) -> list[str]:
     """Return which corosync links of these nodes are down, in words. With ``to``, only links to those nodes count."""
     site = observer.site
-    named = {number: name for name, number in site.cluster.node_ids().items()}
+    name_by_id = {number: name for name, number in site.cluster.node_ids().items()}
     down = []
     for node, links in nodes.each(corosync.links).items():
         for link, peers in links.items():
-            lost = [named.get(peer, f"node {peer}") for peer, up in sorted(peers.items()) if not up]
+            lost = [name_by_id.get(peer, f"node {peer}") for peer, up in sorted(peers.items()) if not up]
             if lost := [name for name in lost if to is None or name in to.names]:
                 down.append(f"link {link} of {node} to {', '.join(lost)}")
     return down
 
 
 def divided(observer: Observer) -> str:
-    """Return which of the nodes that answer have no quorum, and which links between those that answer are down.
+    """Describe which responding nodes lack quorum, and which of their links to responding nodes are down.
 
-    Empty if all of them are quorate. The API shows only the view of the node that answers it.
+    Empty if all are quorate. We ask each node, because the API shows only the view of the node that serves it.
     """
     site = observer.site
     quorate: dict[str, bool] = {}
     for node in site.nodes:
         with suppress(SiteError):
             quorate[node.name] = node.votes(site.clock.deadline(GLANCE)).quorate
-    outside, inside = ([name for name, has in quorate.items() if has is side] for side in (False, True))
-    if not outside:
+    without_quorum, with_quorum = ([name for name, has in quorate.items() if has is side] for side in (False, True))
+    if not without_quorum:
         return ""
-    words = f"no quorum on {', '.join(outside)}" + (f", though there is on {', '.join(inside)}" if inside else "")
+    text = f"no quorum on {', '.join(without_quorum)}" + (
+        f", though there is on {', '.join(with_quorum)}" if with_quorum else ""
+    )
     with suppress(SiteError):
         answering = Nodes(site.nodes[name] for name in quorate)
-        if down := links_down(observer, Nodes(site.nodes[name] for name in outside), answering):
-            words += f" (down: {', '.join(down)})"
-    return words
+        if down := links_down(observer, Nodes(site.nodes[name] for name in without_quorum), answering):
+            text += f" (down: {', '.join(down)})"
+    return text

@@ -58,7 +58,7 @@ def worst_lag(site: Site, jobs: Iterable[Status], places: Collection[str]) -> La
 
 
 def too_rare(observer: Observer, replicas: Replicas) -> Guests:
-    """Return the guests whose best schedule exceeds their RPO, and write their lags.
+    """Return the guests whose most frequent replication is still rarer than their RPO, and record their lags.
 
     A job's duration doesn't decide here, because our own migrations and faults may have stretched its last run.
     """
@@ -67,12 +67,12 @@ def too_rare(observer: Observer, replicas: Replicas) -> Guests:
         lags = (worst_lag(site, [job], ()) for job in replicas.reports[guest.sid].jobs)
         best = min(lags, key=lambda lag: lag.interval)
         if best.interval > site.replica_rpo[guest.sid]:
-            _note(observer, guest, best)
+            _record_lag(observer, guest, best)
             late.append(guest)
     return Guests(late)
 
 
-def _note(observer: Observer, guest: Guest, lag: Lag) -> None:
+def _record_lag(observer: Observer, guest: Guest, lag: Lag) -> None:
     now = observer.site.clock.now()
     observer.note(f"replica_lag/{guest.sid}", f"{lag.seconds:.1f}", now, now, str(lag))
 
@@ -109,25 +109,30 @@ def started_from(replicas: Replicas) -> Condition:
             return view.unseen()
         sources = []
         site = observer.site
-        may = site.cluster.ha_rules().candidates() if replicas else {}
+        allowed_nodes = site.cluster.ha_rules().candidates() if replicas else {}
         for guest in replicas:
-            where = manager.services[guest.sid].node if guest.sid in manager.services else ""
-            if where not in observer.site.nodes or where == replicas.homes[guest.sid]:
+            node_name = manager.services[guest.sid].node if guest.sid in manager.services else ""
+            if node_name not in observer.site.nodes or node_name == replicas.homes[guest.sid]:
                 return no(f"{guest.sid} is not on another node yet")
-            node = observer.site.nodes[where]
+            node = observer.site.nodes[node_name]
             vmid = GuestId.of(guest.sid).vmid
-            every = replication.snapshots(node)
+            all_snapshots = replication.snapshots(node)
             # a snapshot that was made since the fault is of the guest as it runs now
-            snapshots = replication.newest(replicas.before(every, observer.incident.broken_at), vmid)
+            snapshots = replication.newest(replicas.before(all_snapshots, observer.incident.broken_at), vmid)
             if not snapshots:
-                return cant_tell(f"{where} has no snapshot of replication of {guest.sid} from before the fault")
+                return cant_tell(f"{node_name} has no snapshot of replication of {guest.sid} from before the fault")
             # the guest is as old as its oldest disk
             oldest = min(snapshots.values(), key=lambda snapshot: snapshot.created)
-            what, told = seen_name("replica", guest.sid, where), str(replicas.last_sync(guest.sid, where))
-            Seen(what, told, str(oldest.epoch), *replicas.origin(guest.sid, oldest)).write_to(observer.write)
+            key, reported_sync = (
+                seen_name("replica", guest.sid, node_name),
+                str(replicas.last_sync(guest.sid, node_name)),
+            )
+            Seen(key, reported_sync, str(oldest.epoch), *replicas.origin(guest.sid, oldest)).write_to(observer.write)
             if jobs := replicas.reports[guest.sid].jobs:
-                _note(observer, guest, worst_lag(site, jobs, {where, *may.get(guest.sid, site.nodes.names)}))
-            sources.append(f"{guest.sid} on {where} from {oldest.epoch}")
+                _record_lag(
+                    observer, guest, worst_lag(site, jobs, {node_name, *allowed_nodes.get(guest.sid, site.nodes.names)})
+                )
+            sources.append(f"{guest.sid} on {node_name} from {oldest.epoch}")
         return yes("; ".join(sources) or "no guest is replicated by the cluster's jobs")
 
     return Condition("what each guest started from is known", ask, limit=limits.ASKING)
@@ -145,14 +150,14 @@ def turned_round(replicas: Replicas) -> Condition:
         view = observer.look()
         if (manager := view.manager) is None:
             return view.unseen()
-        wrong = []
+        problems = []
         for guest in replicas:
-            where, home = manager.services[guest.sid].node, replicas.homes[guest.sid]
+            present_node, home = manager.services[guest.sid].node, replicas.homes[guest.sid]
             vmid = GuestId.of(guest.sid).vmid
-            jobs = observer.site.replication.on(where).values()
+            jobs = observer.site.replication.on(present_node).values()
             if not any(job.vmid == vmid and job.target == home for job in jobs):
-                wrong.append(f"{where} has no job that replicates {guest.sid} to {home}")
-        return no("; ".join(wrong)) if wrong else yes("every job goes back to where its guest was")
+                problems.append(f"{present_node} has no job that replicates {guest.sid} to {home}")
+        return no("; ".join(problems)) if problems else yes("every job goes back to where its guest was")
 
     return Condition("the replication jobs turn round", ask, limit=3 * _SCHEDULER)
 
@@ -186,14 +191,14 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
             since = first_asked_at + offset + 1  # a job's times are whole seconds, rounded down
             vmid = GuestId.of(guest.sid).vmid
             jobs = observer.site.replication.on(node.name).values()
-            mine = [job for job in jobs if job.vmid == vmid and not job.disabled]
-            replicas.update_jobs(guest.sid, node.name, mine)
-            if not mine:
+            own_jobs = [job for job in jobs if job.vmid == vmid and not job.disabled]
+            replicas.update_jobs(guest.sid, node.name, own_jobs)
+            if not own_jobs:
                 late.append(f"{guest.sid} has no job on {node.name}")
-            for job in mine:
+            for job in own_jobs:
                 if not job.fail_count and job.last_sync > since:
                     continue
-                if trigger and _needs_trigger(job, mine, since, now=asked_at + offset):
+                if trigger and _needs_trigger(job, own_jobs, since, now=asked_at + offset):
                     replication.run_soon(node, job.id, observer.site.clock.deadline(READ))
                 if not job.fail_count and any(other.running for other in jobs):  # a node runs one job at a time
                     queued.append(f"job {job.id} on {node.name} is running, or waits for one that is")

@@ -89,23 +89,23 @@ def noticed(storage: Served, nodes: Nodes) -> Condition:
     With multipath or LVM, it calls all paths down. Its status would hang: that asks LVM, which waits for the LUN
     (pve-storage, Storage.pm, storage_info).
     """
-    first = next(iter(nodes))
-    paths = [(lun, path) for _, lun, path in storage.paths([first.name])]
+    node = next(iter(nodes))
+    paths = [(lun, path) for _, lun, path in storage.paths([node.name])]
 
     def ask(observer: Observer) -> Answer:
         observer.look()
         if paths and (storage.under_lvm or any(lun.device for lun, _ in paths)):
             disks = {path.device for _, path in paths}
-            working = [path for lun in multipath.read(first).luns for path in lun.working]
+            working = [path for lun in multipath.read(node).luns for path in lun.working]
             if up := [path for path in working if path.device in disks]:
-                return no(f"{first.name} calls the path {up[0]} working")
-            return yes(f"{first.name} has no working path to {storage.name}")
-        status = observer.site.storages.found(first.name, observer.site.clock.deadline(PATIENT)).get(storage.name)
+                return no(f"{node.name} calls the path {up[0]} working")
+            return yes(f"{node.name} has no working path to {storage.name}")
+        status = observer.site.storages.found(node.name, observer.site.clock.deadline(PATIENT)).get(storage.name)
         if status is None:
-            return cant_tell(f"{first.name} does not tell of storage {storage.name}")
+            return cant_tell(f"{node.name} does not tell of storage {storage.name}")
         if status.active:
-            return no(f"{first.name} calls {storage.name} active")
-        return yes(f"{first.name} calls {storage.name} inactive")
+            return no(f"{node.name} calls {storage.name} active")
+        return yes(f"{node.name} calls {storage.name} inactive")
 
     return Condition(f"{storage.name} is seen to be inactive", ask, limit=limits.ASKING)
 

@@ -88,22 +88,22 @@ def rebooted(node: Node, before: Snapshot) -> Condition:
 def ha_working(nodes: Nodes) -> Condition:
     """The CRM master and every node's LRM have written since the first question, every node is online, and no HA
     service is still on its way, in the inventory or not."""
-    first: list[float] = []
+    asked_at: list[float] = []
 
     def ask(observer: Observer) -> Answer:
-        first.append(observer.site.clock.now().utc / SECOND)
+        asked_at.append(observer.site.clock.now().utc / SECOND)
         view = observer.look()
         if view.manager is None:
             return view.unseen()
         manager = view.manager
-        if not manager.master or manager.timestamp <= first[0]:
+        if not manager.master or manager.timestamp <= asked_at[0]:
             return no(f"the CRM master ({manager.master or 'nobody'}) has not written yet")
-        late = [node.name for node in nodes if not _wrote(manager, node.name, first[0])]
+        late = [node.name for node in nodes if not _wrote(manager, node.name, asked_at[0])]
         if late:
             return no(f"the LRM of {', '.join(late)} has not written yet")
-        off = [node.name for node in nodes if manager.nodes.get(node.name) != "online"]
-        if off:
-            return no(", ".join(f"HA calls {name} {manager.nodes.get(name)}" for name in off))
+        not_online = [node.name for node in nodes if manager.nodes.get(node.name) != "online"]
+        if not_online:
+            return no(", ".join(f"HA calls {name} {manager.nodes.get(name)}" for name in not_online))
         if moving := under_way(manager):
             return no(f"still on their way: {', '.join(moving)}")
         return yes(f"{manager.master} is master, every LRM writes")
@@ -128,9 +128,9 @@ def home(guests: Guests, before: Snapshot) -> Condition:
         away = []
         for sid in guests.sids:
             row = view.manager.services.get(sid)
-            now = str(Placement(row.state, row.node)) if row is not None else "absent"
-            if now != before.services.get(sid, "absent"):
-                away.append(f"{sid} {now}")
+            placement = str(Placement(row.state, row.node)) if row is not None else "absent"
+            if placement != before.services.get(sid, "absent"):
+                away.append(f"{sid} {placement}")
         if away:
             return no(f"not as before: {', '.join(away)}")
         if moving := under_way(view.manager):

@@ -189,13 +189,13 @@ def sample(lateness: Path) -> int:
     from pytest_pveha.observe.watchers.sampler import Sampler
 
     late = array("q")
-    hear = Sampler._heard
+    hear = Sampler._add_to_streak
 
     def heard(self: Sampler, question: Any, *out: int) -> None:
         late.append(question.sent - question.due)
         hear(self, question, *out)
 
-    Sampler._heard = heard  # type: ignore[method-assign,assignment]
+    Sampler._add_to_streak = heard  # type: ignore[method-assign,assignment]
     code = sampler_process.main()
     lateness.write_bytes(late.tobytes())
     return code

@@ -92,17 +92,17 @@ RING = AUDITS["ring_quiet"]
 
 
 def audit(scene: Scene) -> list[tuple[Audit, Answer]]:
-    """Ask every audit that follows a test, and is about something that the site has.
+    """Run each audit that follows a test and applies to this site, and return the audits with their answers.
 
-    Those of this folder share a pass. The others may measure, so they get none.
+    The audits of this folder share one read cache (a pass). The others may measure times, so they get none.
     """
     site, answers = scene.observer.site, []
-    looking = Pass(site.clock)
+    shared_reads = Pass(site.clock)
     for candidate in _after_every_test():
         if candidate.of_proxmox and not site.cluster.proxmox:
             continue
         if candidate.only_if is None or candidate.only_if(scene):
-            with looking.open() if candidate in CLUSTER else no_pass():
+            with shared_reads.open() if candidate in CLUSTER else no_pass():
                 answers.append((candidate, asked(candidate, scene)))
     return answers
 

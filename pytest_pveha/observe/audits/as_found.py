@@ -40,6 +40,7 @@ def _settings(scene: Scene) -> Answer:
         for change, cause in set_by_people(observer, scene.found, now).items()
         if cause.by == "somebody" and change not in observer.warned_of and not change.subject.startswith(OPTION)
     ]
+    # no later test repeats these warnings
     observer.warned_of.update(unexplained)
     findings = _compared(scene, settings_as_left(observer, scene.found, now), now, NOT_RESTORED)
     findings += [configuration.UNEXPLAINED(change.subject, settings.in_words(change)) for change in unexplained]
@@ -71,10 +72,11 @@ def _configuration(scene: Scene) -> Answer:
         nonlocal now
         now = configuration.read(observer, observer.site.nodes.names)
         unexplained = (change for change in configuration.changes(found, now) if change not in observer.explained)
-        waiting = [configuration.in_words(change) for change in unexplained if configuration.is_loss(change)]
-        waiting += configuration.unread(found, now)
-        return no("; ".join(waiting)) if waiting else yes("nothing is missing")
+        missing = [configuration.in_words(change) for change in unexplained if configuration.is_loss(change)]
+        missing += configuration.unread(found, now)
+        return no("; ".join(missing)) if missing else yes("nothing is missing")
 
+    # the wait only fills ``now``; the comparison below reports what is still missing
     with suppress(NotMet, CantTell):
         wait_until(Condition("what is configured is there again", complete), STARTS, observer, every=PAUSE)
     result = configuration.compare(observer, found, scene.found.configured_at, now, scene.victims)

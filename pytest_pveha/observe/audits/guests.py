@@ -49,24 +49,24 @@ OTHER_STATE: Final = define(
 def _once(scene: Scene) -> Answer:
     """Say whether no guest runs twice, and whether each of the inventory runs or is stopped as HA wants it."""
     wanted = _wanted(scene)
-    where: dict[str, list[str]] = {}
+    nodes_by_guest: dict[str, list[str]] = {}
     waiting: set[str] = set()
     for node in scene.observer.site.nodes:
         processes = scene.processes(node)
         waiting |= processes.waiting
         for sid in processes.ages:
-            where.setdefault(sid, []).append(node.name)
-    wrong = [TWICE(sid, nodes=nodes) for sid, nodes in sorted(where.items()) if len(nodes) > 1]
-    gone = _removed(scene)
+            nodes_by_guest.setdefault(sid, []).append(node.name)
+    findings = [TWICE(sid, nodes=nodes) for sid, nodes in sorted(nodes_by_guest.items()) if len(nodes) > 1]
+    removed = _removed(scene)
     for sid in scene.observer.site.guests.sids:
-        if sid in gone:
+        if sid in removed:
             continue
         state = wanted.get(sid, "not under HA")
-        if sid not in where and state not in ("stopped", "disabled", "ignored"):
-            wrong.append(NOWHERE(sid))
-        if sid in where and sid not in waiting and state in ("stopped", "disabled"):
-            wrong.append(NOT_STOPPED(sid, node=where[sid][0], wanted=state))
-    return unless([*wrong, *map(REMOVED, gone)], yes("each guest's process runs exactly once, where it should"))
+        if sid not in nodes_by_guest and state not in ("stopped", "disabled", "ignored"):
+            findings.append(NOWHERE(sid))
+        if sid in nodes_by_guest and sid not in waiting and state in ("stopped", "disabled"):
+            findings.append(NOT_STOPPED(sid, node=nodes_by_guest[sid][0], wanted=state))
+    return unless([*findings, *map(REMOVED, removed)], yes("each guest's process runs exactly once, where it should"))
 
 
 @invariant("services", "Every HA service is as asked for, none in error", STUCK, rank=4, of_proxmox=True)
@@ -76,19 +76,19 @@ def _services(scene: Scene) -> Answer:
     A service whose state others have configured since the run began may still be on its way.
     """
     manager = scene.observer.site.cluster.manager()
-    wanted, before = _wanted(scene), scene.found.wanted
-    asked = {
+    wanted, wanted_at_first = _wanted(scene), scene.found.wanted
+    expected = {
         sid: "stopped" if state == "disabled" else state
         for sid, state in wanted.items()
-        if before is None or before.get(sid) == state
+        if wanted_at_first is None or wanted_at_first.get(sid) == state
     }
-    wrong = []
+    findings = []
     for sid, row in sorted(manager.services.items()):
         if row.state in ("error", "fence", "recovery"):
-            wrong.append(STUCK(sid, state=row.state))
-        elif row.state != asked.get(sid, row.state):
-            wrong.append(OTHER_STATE(sid, state=row.state, wanted=asked[sid]))
-    return unless(wrong, yes("every service is in its configured state, none in error"))
+            findings.append(STUCK(sid, state=row.state))
+        elif row.state != expected.get(sid, row.state):
+            findings.append(OTHER_STATE(sid, state=row.state, wanted=expected[sid]))
+    return unless(findings, yes("every service is in its configured state, none in error"))
 
 
 def _wanted(scene: Scene) -> dict[str, str]:

@@ -34,13 +34,15 @@ def _news(scene: Scene) -> Answer:
 
 
 def _gaps(scene: Scene) -> list[str]:
-    """Return the nodes that ran on while another one was reset, and whose journal doesn't say that a member left."""
-    site, before = scene.observer.site, scene.before.boot_ids
-    booted = {node.name for node in site.nodes if before.get(node.name) not in (None, scene.processes(node).boot_id)}
+    """Return the nodes whose journal has a gap: another node was reset, but their corosync logged no member leaving."""
+    site, earlier_boot_ids = scene.observer.site, scene.before.boot_ids
+    rebooted = {
+        node.name for node in site.nodes if earlier_boot_ids.get(node.name) not in (None, scene.processes(node).boot_id)
+    }
     return [
         node.name
-        for node in (site.nodes if booted and site.cluster.proxmox else ())
-        if node.name not in booted
+        for node in (site.nodes if rebooted and site.cluster.proxmox else ())
+        if node.name not in rebooted
         and not any(line.unit == "corosync" and " left: " in line.text for line in scene.journal(node))
     ]
 

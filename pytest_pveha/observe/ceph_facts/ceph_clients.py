@@ -14,12 +14,12 @@ from pytest_pveha.passes import in_parallel
 
 def ceph_storages(storages: Mapping[str, Defined]) -> set[str]:
     """Return the storages on the nodes' own Ceph, including directories in its file systems."""
-    own = [storage for storage in storages.values() if storage.is_on_own_ceph]
-    mounts = [storage.path for storage in own if storage.path]
+    on_own_ceph = [storage for storage in storages.values() if storage.is_on_own_ceph]
+    mounts = [storage.path for storage in on_own_ceph if storage.path]
     return {
         name
         for name, storage in storages.items()
-        if storage in own or any(map(PurePosixPath(storage.path).is_relative_to, mounts))
+        if storage in on_own_ceph or any(map(PurePosixPath(storage.path).is_relative_to, mounts))
     }
 
 

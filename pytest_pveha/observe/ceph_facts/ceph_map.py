@@ -98,10 +98,12 @@ def read(observer: Observer, but: Iterable[str] = ()) -> CephMap:
 def status(observer: Observer, but: Iterable[str] = ()) -> CephStatus:
     """Return Ceph's status."""
     deadline = observer.site.clock.deadline
-    return _remembered(observer, lambda: ask_any_node(observer, lambda node: shell.status(node, deadline(ASK)), but))
+    return _status_noting_epoch(
+        observer, lambda: ask_any_node(observer, lambda node: shell.status(node, deadline(ASK)), but)
+    )
 
 
-def _remembered(observer: Observer, ask: Callable[[], CephStatus]) -> CephStatus:
+def _status_noting_epoch(observer: Observer, ask: Callable[[], CephStatus]) -> CephStatus:
     """Return Ceph's status, and remember since when its OSD map is the same."""
     clock = observer.site.clock
     asked, status = as_of(clock, ask)
@@ -119,15 +121,15 @@ def whole(observer: Observer, found: CephStatus) -> Answer:
         return cant_tell(f"Ceph does not tell of all placement groups: {found.in_words}")
     if not found.clean:
         return no(f"{found.in_words}; {found.degraded} copies lacking, {found.misplaced} elsewhere")
-    same = observer.ceph_memory.unchanged_for(found.epoch)
-    if same < SETTLED:
+    same_for = observer.ceph_memory.unchanged_for(found.epoch)
+    if same_for < SETTLED:
         return cant_tell(
-            f"{found.in_words}; but its OSD map is known to be the same for {same:.0f} s only, and what is said of "
+            f"{found.in_words}; but its OSD map is known to be the same for {same_for:.0f} s only, and what is said of "
             f"placement groups may be {SETTLED:.0f} s old"
         )
     pgs = ask_any_node(observer, lambda node: shell.pgs(node, observer.site.clock.deadline(ASK)))
-    if other := [pg for pg in pgs if not is_whole(pg.state)]:
-        return no(f"{found.in_words}; but by its manager {other[0].id} is {other[0].state}")
+    if unclean := [pg for pg in pgs if not is_whole(pg.state)]:
+        return no(f"{found.in_words}; but by its manager {unclean[0].id} is {unclean[0].state}")
     return yes(found.in_words)
 
 
@@ -150,7 +152,7 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
             waiting.enter_context(observer.waiting())
         while True:
             try:
-                latest = status(observer) if ask is None else _remembered(observer, ask)
+                latest = status(observer) if ask is None else _status_noting_epoch(observer, ask)
             except SiteError:
                 if deadline.expired() or not any(_lost(observer, node) for node in observer.site.nodes):
                     raise
@@ -159,8 +161,8 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
                     answer = whole(observer, latest)
                 except SiteError as error:
                     answer = cant_tell(str(error))
-                passing = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
-                if not passing or deadline.expired():
+                is_transient = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
+                if not is_transient or deadline.expired():
                     return latest, answer
                 if latest.clean and not observer.has_listeners:  # nothing can be told sooner, and nobody needs a look
                     clock.sleep(max(0, math.ceil(SETTLED - observer.ceph_memory.unchanged_for(latest.epoch)) - 1))

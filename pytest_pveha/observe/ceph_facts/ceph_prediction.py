@@ -63,7 +63,7 @@ class CephMap:
 
     @property
     def gaps(self) -> tuple[str, ...]:
-        """What is in one map and missing in another. No prediction is possible from such maps."""
+        """Describe what is in one map and missing in another. No prediction is possible from such maps."""
         serving = sorted(osd.id for osd in self.osd_map.osds.values() if osd.up and osd.in_)
         pgs = Counter(pg.pool for pg in self.pgs)
         return (
@@ -127,12 +127,12 @@ class Prediction:
     @property
     def in_words(self) -> str:
         """The prediction, for messages."""
-        groups = [f"{len(some)} {word}" for word, some in self._groups if some]
+        groups = [f"{len(pgs)} {word}" for word, pgs in self._groups if pgs]
         gone = ", ".join(f"osd.{osd}" for osd in sorted(self.osds)) or "nothing"
-        future = "; ".join(self.no_place) if self.no_place else f"{gib(self.rebuild_bytes)} to rebuild"
+        outlook = "; ".join(self.no_place) if self.no_place else f"{gib(self.rebuild_bytes)} to rebuild"
         if self.stays_in:
-            future += f"; mons would not mark {', '.join(f'osd.{osd}' for osd in sorted(self.stays_in))} out"
-        return f"without {gone}: {', '.join(groups) or 'no placement group is hit'}; {future}"
+            outlook += f"; mons would not mark {', '.join(f'osd.{osd}' for osd in sorted(self.stays_in))} out"
+        return f"without {gone}: {', '.join(groups) or 'no placement group is hit'}; {outlook}"
 
     @property
     def _groups(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -154,10 +154,10 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
     live = ceph.up - lost
     stays_in = lost if noout else _not_marked_out(ceph, lost)
     undersized, inactive, unreadable, unsure = [], [], [], []
-    hit: dict[int, int] = {}  # each pool that loses a copy → how many copies of placement groups Ceph must rebuild
+    copies_to_rebuild: dict[int, int] = {}  # by id, for each pool that loses a copy
     for pg in ceph.pgs:
         pool = ceph.osd_map.pools.get(pg.pool)
-        left = [osd for osd in pg.acting if osd in live]
+        live_copies = [osd for osd in pg.acting if osd in live]
         states = set(pg.state.split("+"))
         if lost.intersection(pg.acting):
             states.discard("laggy")  # it waits for the lost OSD until Ceph marks that down (seen on 18.2.7)
@@ -165,19 +165,23 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
             unsure.append(pg.id)
             continue
         if set(pg.acting) & lost:
-            hit[pool.id] = hit.get(pool.id, 0) + len(set(pg.acting) & (lost - stays_in))
-        if len(left) < pool.needed:
+            copies_to_rebuild[pool.id] = copies_to_rebuild.get(pool.id, 0) + len(set(pg.acting) & (lost - stays_in))
+        if len(live_copies) < pool.needed:
             unreadable.append(pg.id)
-        if len(left) < pool.min_size or not serves(pg.state):
+        if len(live_copies) < pool.min_size or not serves(pg.state):
             inactive.append(pg.id)
-        elif len(left) < pool.size:
+        elif len(live_copies) < pool.size:
             undersized.append(pg.id)
     usable = frozenset(osd for osd in live if ceph.osd_map.osds[osd].in_)
-    no_place = {pool.id: why for pool in _hit(ceph, hit) if (why := _lacks(ceph, pool, usable))}
-    rebuilt = [pool for pool in _hit(ceph, hit) if hit[pool.id] and pool.id not in no_place]
-    rebuild_bytes = sum(hit[pool.id] * _piece(ceph, pool) for pool in rebuilt)
+    no_place = {
+        pool.id: why for pool in _pools_in(ceph, copies_to_rebuild) if (why := _why_no_room(ceph, pool, usable))
+    }
+    rebuilt = [
+        pool for pool in _pools_in(ceph, copies_to_rebuild) if copies_to_rebuild[pool.id] and pool.id not in no_place
+    ]
+    rebuild_bytes = sum(copies_to_rebuild[pool.id] * _bytes_per_copy(ceph, pool) for pool in rebuilt)
     receivers = _receivers(ceph, rebuilt, usable, lost)
-    fill = _fill(ceph, usable) if rebuilt else _as_now(ceph, lost)
+    fill = _fill(ceph, usable) if rebuilt else _average_fill(ceph, lost)
     return Prediction(
         osds=lost,
         undersized=tuple(undersized),
@@ -212,19 +216,21 @@ def host_rebuild(ceph: CephMap) -> HostRebuild:
     if (largest := ceph.largest("host")) is None:
         return NO_HOST
     name, osds = largest
-    left = without(ceph, osds)
-    if left.clean_again:
-        return HostRebuild(name, left.rebuild_bytes, left.receivers, by_itself=True)
+    prediction = without(ceph, osds)
+    if prediction.clean_again:
+        return HostRebuild(name, prediction.rebuild_bytes, prediction.receivers, by_itself=True)
     pools = ceph.osd_map.pools
-    held = sum(len(osds.intersection(pg.acting)) * _piece(ceph, pools[pg.pool]) for pg in ceph.pgs if pg.pool in pools)
-    return HostRebuild(name, held, len(osds), by_itself=False)
+    held_bytes = sum(
+        len(osds.intersection(pg.acting)) * _bytes_per_copy(ceph, pools[pg.pool]) for pg in ceph.pgs if pg.pool in pools
+    )
+    return HostRebuild(name, held_bytes, len(osds), by_itself=False)
 
 
-def _hit(ceph: CephMap, hit: Mapping[int, int]) -> list[Pool]:
-    return [pool for pool in ceph.osd_map.pools.values() if pool.id in hit]
+def _pools_in(ceph: CephMap, by_pool_id: Mapping[int, int]) -> list[Pool]:
+    return [pool for pool in ceph.osd_map.pools.values() if pool.id in by_pool_id]
 
 
-def _piece(ceph: CephMap, pool: Pool) -> int:
+def _bytes_per_copy(ceph: CephMap, pool: Pool) -> int:
     """Return the average bytes of one copy, or piece, of a placement group."""
     return ceph.stored.get(pool.id, 0) // pool.needed // max(1, pool.pg_num)
 
@@ -232,7 +238,7 @@ def _piece(ceph: CephMap, pool: Pool) -> int:
 # --- places -----------------------------------------------------------------------------------------------------------
 
 
-def _lacks(ceph: CephMap, pool: Pool, usable: frozenset[int]) -> str:
+def _why_no_room(ceph: CephMap, pool: Pool, usable: frozenset[int]) -> str:
     """Say why these OSDs cannot have all copies of the pool; empty if they can."""
     rule = ceph.rules.get(pool.rule)
     if rule is None:
@@ -255,6 +261,7 @@ def room_for(rule: CrushRule, size: int, places: Mapping[int, CrushPlace], usabl
 
 
 def _candidates(take: Take, places: Mapping[int, CrushPlace], usable: Iterable[int]) -> list[int]:
+    """Return the usable OSDs that this ``take`` step of a CRUSH rule can choose, by root, device class and weight."""
     return [
         osd
         for osd in sorted(usable)
@@ -270,58 +277,61 @@ def _fit(steps: Sequence[CrushStep], below: Sequence[tuple[int, CrushPlace]], wa
     if not steps:
         return 1 if below else 0
     step, *later = steps
+    # in CRUSH, 0 means as many as the pool wants, and -N that many fewer
     count = step.count if step.count > 0 else wanted + step.count
-    groups: dict[str, list[tuple[int, CrushPlace]]] = {}
+    buckets: dict[str, list[tuple[int, CrushPlace]]] = {}
     for osd, place in below:
         name = str(osd) if step.type == "osd" else place.where.get(step.type, "")
         if name:
-            groups.setdefault(name, []).append((osd, place))
-    best_first = sorted((_fit(later, group, wanted) for group in groups.values()), reverse=True)
+            buckets.setdefault(name, []).append((osd, place))
+    best_first = sorted((_fit(later, group, wanted) for group in buckets.values()), reverse=True)
     return sum(best_first[: max(0, count)])
 
 
 def _not_marked_out(ceph: CephMap, lost: frozenset[int]) -> frozenset[int]:
     """Return the lost OSDs that the mons leave in: too few others would be in, or a whole rack or more is down."""
     down = lost | (ceph.places.keys() - ceph.up)
-    kept: set[int] = set()
+    staying_in: set[int] = set()
     for kind in NOT_MARKED_OUT:
         for members in ceph.domains(kind).values():
             if members <= down:
-                kept |= members & lost
-    every = len(ceph.osd_map.osds)
-    inside = sum(osd.in_ for osd in ceph.osd_map.osds.values())
-    for osd in sorted(lost - kept):
+                staying_in |= members & lost
+    osd_count = len(ceph.osd_map.osds)
+    in_count = sum(osd.in_ for osd in ceph.osd_map.osds.values())
+    for osd in sorted(lost - staying_in):
         if not ceph.osd_map.osds[osd].in_:
             continue
-        if inside < MIN_IN * every:  # the mons check this before each OSD
-            kept.add(osd)
+        if in_count < MIN_IN * osd_count:  # the mons check this before each OSD
+            staying_in.add(osd)
         else:
-            inside -= 1
-    return frozenset(kept)
+            in_count -= 1
+    return frozenset(staying_in)
 
 
 def _receivers(ceph: CephMap, pools: Iterable[Pool], usable: frozenset[int], lost: frozenset[int]) -> frozenset[int]:
-    """Return the OSDs that can receive copies. If no failure domain is free, these are the others of the hit
-    domains."""
+    """Return the OSDs that can receive the rebuilt copies of these pools.
+
+    If every remaining failure domain needs a copy anyway, only the OSDs in the lost OSDs' own domains receive any.
+    """
     receivers: set[int] = set()
     for take, copies in (part for pool in pools for part in ceph.rules[pool.rule].parts(pool.size)):
         candidates, domain = _candidates(take, ceph.places, usable), take.failure_domain
-        if not _candidates(take, ceph.places, lost):
+        if not _candidates(take, ceph.places, lost):  # this part of the rule has lost no OSD
             continue
         if domain == "osd":
             receivers |= set(candidates)
             continue
-        names = {ceph.places[osd].where.get(domain, "") for osd in candidates}
-        of_lost = {ceph.places[osd].where.get(domain, "") for osd in lost if osd in ceph.places}
-        beside = {osd for osd in candidates if ceph.places[osd].where.get(domain, "") in of_lost}
-        receivers |= beside if beside and len(names) <= copies else set(candidates)
+        live_domains = {ceph.places[osd].where.get(domain, "") for osd in candidates}
+        hit_domains = {ceph.places[osd].where.get(domain, "") for osd in lost if osd in ceph.places}
+        in_hit_domains = {osd for osd in candidates if ceph.places[osd].where.get(domain, "") in hit_domains}
+        receivers |= in_hit_domains if in_hit_domains and len(live_domains) <= copies else set(candidates)
     return frozenset(receivers)
 
 
 # --- bytes ------------------------------------------------------------------------------------------------------------
 
 
-def _as_now(ceph: CephMap, lost: frozenset[int]) -> float:
+def _average_fill(ceph: CephMap, lost: frozenset[int]) -> float:
     """Return how full the other OSDs are on average."""
     left = [room.used / room.total for osd, room in ceph.rooms.items() if room.total and osd not in lost]
     return sum(left) / len(left) if left else 0.0
@@ -343,16 +353,16 @@ def _fullest(ceph: CephMap, lost: frozenset[int], receivers: frozenset[int], add
 
 def _fill(ceph: CephMap, usable: frozenset[int]) -> float:
     """Return how full the fullest failure domain becomes if these OSDs have all copies, by rules and weights."""
-    rooms = {osd: room for osd, room in ceph.rooms.items() if room.total}
-    load: dict[tuple[str, str], float] = {}
-    raw = 0.0
-    members: dict[tuple[str, str], set[int]] = {}
+    usages = {osd: room for osd, room in ceph.rooms.items() if room.total}
+    bytes_by_domain: dict[tuple[str, str], float] = {}
+    all_copies_bytes = 0.0
+    osds_by_domain: dict[tuple[str, str], set[int]] = {}
     for pool in ceph.osd_map.pools.values():
         rule = ceph.rules.get(pool.rule)
         if rule is None:
             continue
-        piece = ceph.stored.get(pool.id, 0) / pool.needed
-        raw += piece * pool.size
+        copy_bytes = ceph.stored.get(pool.id, 0) / pool.needed
+        all_copies_bytes += copy_bytes * pool.size
         for take, copies in rule.parts(pool.size):
             domain = take.failure_domain
             groups: dict[str, set[int]] = {}
@@ -361,30 +371,33 @@ def _fill(ceph: CephMap, usable: frozenset[int]) -> float:
                 groups.setdefault(name, set()).add(osd)
             weights = {name: sum(ceph.places[osd].weight for osd in osds) for name, osds in groups.items()}
             for name, share in _shares(weights, copies).items():
-                load[domain, name] = load.get((domain, name), 0.0) + share * piece
-                members.setdefault((domain, name), set()).update(groups[name])
-    used = sum(room.used for room in rooms.values())
-    overhead = max(1.0, used / raw) if raw else 1.0
+                bytes_by_domain[domain, name] = bytes_by_domain.get((domain, name), 0.0) + share * copy_bytes
+                osds_by_domain.setdefault((domain, name), set()).update(groups[name])
+    used = sum(room.used for room in usages.values())
+    # OSDs use more than the copies' bytes, such as for metadata
+    overhead = max(1.0, used / all_copies_bytes) if all_copies_bytes else 1.0
     fills = [
-        load[key] * overhead / total
-        for key, osds in members.items()
-        if (total := sum(rooms[osd].total for osd in osds if osd in rooms))
+        bytes_by_domain[key] * overhead / total
+        for key, osds in osds_by_domain.items()
+        if (total := sum(usages[osd].total for osd in osds if osd in usages))
     ]
     return max(fills, default=0.0)
 
 
 def _shares(weights: Mapping[str, float], size: int) -> dict[str, float]:
-    """Return the probability that each failure domain has one of ``size`` copies: by weight, and at most one in
-    each."""
+    """Return the probability that each failure domain holds one of ``size`` copies.
+
+    Copies are shared by weight. A domain holds at most one, so its excess goes to the other domains.
+    """
     shares: dict[str, float] = {}
-    left, open_ = float(size), {name: weight for name, weight in weights.items() if weight > 0}
-    while open_:
-        total = sum(open_.values())
-        capped = [name for name, weight in open_.items() if left * weight / total >= 1]
+    copies_left, uncapped = float(size), {name: weight for name, weight in weights.items() if weight > 0}
+    while uncapped:
+        total = sum(uncapped.values())
+        capped = [name for name, weight in uncapped.items() if copies_left * weight / total >= 1]
         if not capped:
-            return shares | {name: left * weight / total for name, weight in open_.items()}
+            return shares | {name: copies_left * weight / total for name, weight in uncapped.items()}
         for name in capped:
             shares[name] = 1.0
-            del open_[name]
-        left = max(0.0, size - float(sum(shares.values())))
+            del uncapped[name]
+        copies_left = max(0.0, size - float(sum(shares.values())))
     return shares

@@ -66,7 +66,7 @@ class CephRoutes:
 
 
 def read_routes(nodes: Nodes, osd_map: OsdMap) -> CephRoutes:
-    """Ask the nodes for their routes to all OSDs that are up."""
+    """Read the nodes' routes to all OSDs that are up. The result has no networks if all routes are direct."""
     osds = [osd for osd in osd_map.osds.values() if osd.up]
     public = {osd.public for osd in osds if osd.public}
     cluster = {osd.back for osd in osds if osd.back}
@@ -79,6 +79,7 @@ def read_routes(nodes: Nodes, osd_map: OsdMap) -> CephRoutes:
     networks = []
     for addresses in (public, cluster):
         hosts = frozenset(owners[address] for address in addresses if address in owners)
+        # every node is a client on the public network, but only OSD hosts use the cluster network
         users = frozenset(wirings) if addresses is public else hosts
         neighbours = {node: _neighbours(hops[node], addresses, owners) for node in wirings}
         networks.append(RoutedNetwork(users, hosts, neighbours))
@@ -101,7 +102,7 @@ def _owners(wirings: Mapping[str, RingWiring]) -> dict[str, str]:
 
 
 def _neighbours(hops: Mapping[str, str], addresses: Collection[str], owners: Mapping[str, str]) -> set[str]:
-    """A gateway that is no node is a router, which stays when a node goes down."""
+    """Return the nodes that are next hops to these addresses. A router stays up, so a route through one is direct."""
     neighbours = set()
     for address, hop in hops.items():
         if address in addresses and address in owners:

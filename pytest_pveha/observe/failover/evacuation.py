@@ -124,9 +124,9 @@ def evacuation(
     targets = sorted(reserved.keys() & state.ha.nodes.keys() - {node})
     leaving = [sid for sid, home in state.running.items() if home == node and sid in state.guests and sid not in own]
 
-    open_to, immovable = _choices(facts, leaving, targets)
-    groups = _groups(open_to, lambda sid: neighbours(facts, sid).union(state.ha.partners.get(sid, ())))
-    choices = {group: [to for to in targets if all(to in open_to[sid] for sid in group)] for group in groups}
+    targets_by_guest, immovable = _choices(facts, leaving, targets)
+    groups = _groups(targets_by_guest, lambda sid: neighbours(facts, sid).union(state.ha.partners.get(sid, ())))
+    choices = {group: [to for to in targets if all(to in targets_by_guest[sid] for sid in group)] for group in groups}
     for group in groups:
         if not choices[group]:
             immovable |= dict.fromkeys(group, f"no node can take all of {', '.join(group)}, which must stay together")
@@ -147,7 +147,7 @@ def evacuation(
     restarting = sorted(allowed.restarts.intersection(moves))
     not_restarted = _against_restarts(facts, {sid: moves[sid] for sid in restarting}, together, alike)
     stuck = _stuck(facts, [sid for sid in moves if GuestId.of(sid).is_container], immovable)
-    homes = state.running | moves
+    nodes_afterwards = state.running | moves
     return Evacuation(
         node,
         moves={sid: target for sid, target in moves.items() if sid not in stuck},
@@ -156,7 +156,7 @@ def evacuation(
         together=together,
         kept=tuple(sid for sid in state.ha.recovered_from([node]) if sid not in own and _must_stay(facts, sid)),
         stuck=stuck,
-        crowded=tuple(sid for sid in moves if moves[sid] in _nodes_of_peers([sid], services, homes)),
+        crowded=tuple(sid for sid in moves if moves[sid] in _nodes_of_peers([sid], services, nodes_afterwards)),
         for_memory=tuple(sid for sid in for_memory if sid not in stuck),
         elsewhere={sid: target for sid, target in elsewhere.items() if sid not in stuck},
         restarts=tuple(sid for sid in restarting if sid not in not_restarted),
@@ -168,18 +168,18 @@ def _choices(
     facts: MobilityFacts, leaving: Sequence[str], targets: Sequence[str]
 ) -> tuple[dict[str, list[str]], dict[str, str]]:
     """Return the targets of each guest that has any, and why the others have none."""
-    open_to, immovable = dict[str, list[str]](), dict[str, str]()
+    targets_by_guest, immovable = dict[str, list[str]](), dict[str, str]()
     for sid in leaving:
-        against = {target: next(against_move(facts, sid, target), None) for target in targets}
-        if possible := [target for target in targets if against[target] is None]:
-            open_to[sid] = possible
+        obstacle_by_target = {target: next(against_move(facts, sid, target), None) for target in targets}
+        if possible := [target for target in targets if obstacle_by_target[target] is None]:
+            targets_by_guest[sid] = possible
         else:
-            immovable[sid] = _in_words(filter(None, against.values())) or "no other node may take it"
+            immovable[sid] = _in_words(filter(None, obstacle_by_target.values())) or "no other node may take it"
     for sid in list(immovable):
-        for partner in sorted(facts.state.ha.partners.get(sid, frozenset()) & open_to.keys()):
+        for partner in sorted(facts.state.ha.partners.get(sid, frozenset()) & targets_by_guest.keys()):
             immovable[partner] = f"HA keeps it with {sid}, which can't leave"
-            del open_to[partner]
-    return open_to, immovable
+            del targets_by_guest[partner]
+    return targets_by_guest, immovable
 
 
 def _in_words(hindrances: Iterable[MoveObstacle]) -> str:
@@ -191,7 +191,7 @@ def _in_words(hindrances: Iterable[MoveObstacle]) -> str:
 
 
 def _groups(sids: Collection[str], company: Callable[[str], frozenset[str]]) -> list[Group]:
-    """Divide the guests so that each is in one group with its company, and with the company of those."""
+    """Divide the guests into groups that move together: each with its ``company``, and with theirs in turn."""
     groups: list[frozenset[str]] = []
     for sid in sids:
         linked = company(sid).intersection(sids) | {sid}
@@ -220,7 +220,7 @@ def _fit(
     choices: Choices,
     room: Mapping[str, int],
 ) -> _Placement:
-    """Return the guests' targets, and the bytes of those that fit nowhere."""
+    """Place the guests in up to three attempts, each less strict. Return their targets, and the bytes of the rest."""
     state, needed = facts.state, dict[str, int]()
     for group in choices:
         needed |= {sid: needs(state.guests[sid]) for sid in group}
@@ -245,9 +245,10 @@ class _Packing:
     preferred: Mapping[Group, Collection[str]]
 
     def without(self, stopped: Collection[Group], headroom: float = 0.0) -> _Placement:
-        """Place the guests while those are shut down, and leave that share of each target free besides."""
+        """Place the other guests as if ``stopped`` were shut down, and keep ``headroom`` of each target free."""
         state, memory = self.facts.state, dict(self.facts.state.memory)
         for sid in chain(*stopped):
+            # a shutdown on a target frees memory there
             if (home := state.running[sid]) != self.node:
                 total, used = memory[home]
                 memory[home] = total, used - self._held(sid)
@@ -259,24 +260,25 @@ class _Packing:
         return _fit(self.facts, self.services, self.preferred, moving, room)
 
     def enough(self, allowed: frozenset[str], immovable: Collection[str]) -> list[Group]:
-        """Return the groups without which the others fit, and of which none could stay. If none suffice, return all.
+        """Return a minimal list of groups to shut down so that the others fit; all that may stop if no list suffices.
 
-        The node's own guests go first, because a real failure would stop them too.
+        The node's own guests go first, because a real failure would stop them too. Guests on the targets follow.
         """
-        own = self._dispensable(self.choices, allowed, immovable)
-        if self._suffice(own):
-            return self._fewest(own, [[group] for group in reversed(own)])
-        others = self._dispensable(self._on_targets(allowed), allowed, [*immovable, *chain(*own)])
-        if not self._suffice([*own, *others]):
-            return own if not self.without(own).no_room else [*own, *others]
+        on_this_node = self._dispensable(self.choices, allowed, immovable)
+        if self._suffice(on_this_node):
+            return self._fewest(on_this_node, [[group] for group in reversed(on_this_node)])
+        on_targets = self._dispensable(self._on_targets(allowed), allowed, [*immovable, *chain(*on_this_node)])
+        if not self._suffice([*on_this_node, *on_targets]):
+            # no choice leaves headroom, but the node's own guests may be enough without it
+            return on_this_node if not self.without(on_this_node).no_room else [*on_this_node, *on_targets]
         by_target: dict[str, list[Group]] = {}
-        for group in others:
+        for group in on_targets:
             by_target.setdefault(self.facts.state.running[group[0]], []).append(group)
-        singles = [[group] for group in reversed([*own, *others])]
-        return self._fewest([*own, *others], [*by_target.values(), *singles])
+        singles = [[group] for group in reversed([*on_this_node, *on_targets])]
+        return self._fewest([*on_this_node, *on_targets], [*by_target.values(), *singles])
 
     def _fewest(self, stopped: list[Group], to_spare: Iterable[Collection[Group]]) -> list[Group]:
-        """Keep each of ``to_spare`` running if the rest suffice. Sparing small ones first leaves the fewest to stop."""
+        """Return ``stopped`` without each set of ``to_spare``, in their order, whose shutdown isn't needed for room."""
         for spared in to_spare:
             rest = [group for group in stopped if group not in spared]
             if rest != stopped and self._suffice(rest):
@@ -301,8 +303,10 @@ class _Packing:
         for group in groups:
             if without_ha.issuperset(group) and not any(any(against_stop(facts, sid)) for sid in group):
                 sizes[group] = sum(needs_to_move(state.guests[sid], facts.held_memory) for sid in group)
-        missed = facts.needed([*down, *chain(*sizes)]) if sizes else {}
-        return sorted((group for group in sizes if missed.keys().isdisjoint(group)), key=lambda group: -sizes[group])
+        needed_by_nodes = facts.needed([*down, *chain(*sizes)]) if sizes else {}
+        return sorted(
+            (group for group in sizes if needed_by_nodes.keys().isdisjoint(group)), key=lambda group: -sizes[group]
+        )
 
     def _held(self, sid: str) -> int:
         """Return the bytes that the guest's shutdown frees."""
@@ -314,13 +318,13 @@ def _against_restarts(
     facts: MobilityFacts, moves: Mapping[str, str], together: Sequence[Group], alike: Collection[str]
 ) -> dict[str, str]:
     """Return those of the guests that must not restart on their targets, each with the reason."""
-    missed = facts.needed(moves) if moves else {}
+    roles = facts.needed(moves) if moves else {}
     reasons = {}
     for sid, target in moves.items():
         if not GuestId.of(sid).is_vm or sid not in facts.state.ha.services:
             reasons[sid] = "it is no VM under HA"
-        elif sid in missed:
-            reasons[sid] = f"it is {missed[sid]}"
+        elif sid in roles:
+            reasons[sid] = f"it is {roles[sid]}"
         elif any(sid in group for group in together):
             reasons[sid] = "it must move together with other guests"
         elif target not in alike:  # with a newer QEMU it gets a newer machine type
@@ -341,20 +345,23 @@ def _place(
     """Return the target of each guest that fits: away from its service's other members, where most memory is free."""
     sizes = {group: sum(needed[sid] for sid in group) for group in choices}
     totals = {node: total for node, (total, _) in state.memory.items()}
-    left, moves = dict(room), dict[str, str]()
+    free_bytes, moves = dict(room), dict[str, str]()
 
-    def best(group: Group) -> list[str]:
+    def possible_targets(group: Group) -> list[str]:
         largest = max(needs(state.guests[sid]) for sid in group)  # QEMU asks for all of it at once
         large_enough = [target for target in choices[group] if largest <= totals.get(target, 0)]
-        fitting = [target for target in large_enough if sizes[group] <= left[target]]
-        taken = _nodes_of_peers(group, services, ChainMap(moves, state.running))
-        return [target for target in fitting if target not in taken] or fitting
+        fitting = [target for target in large_enough if sizes[group] <= free_bytes[target]]
+        peers_nodes = _nodes_of_peers(group, services, ChainMap(moves, state.running))
+        return [target for target in fitting if target not in peers_nodes] or fitting
 
-    for group in sorted(choices, key=lambda group: _Turn(choices=len(best(group)), smallness=-sizes[group])):
-        if targets := best(group):
-            first = [node for node in targets if node in preferred.get(group, ())]
-            target = max(first or targets, key=left.__getitem__)
-            left[target] -= sizes[group]
+    # groups with the fewest possible targets go first, and among those the largest
+    for group in sorted(
+        choices, key=lambda group: _Turn(choices=len(possible_targets(group)), smallness=-sizes[group])
+    ):
+        if targets := possible_targets(group):
+            preferred_targets = [node for node in targets if node in preferred.get(group, ())]
+            target = max(preferred_targets or targets, key=free_bytes.__getitem__)
+            free_bytes[target] -= sizes[group]
             moves |= dict.fromkeys(group, target)
     return moves
 
@@ -365,10 +372,10 @@ def _nodes_of_peers(sids: Collection[str], services: Sequence[Collection[str]], 
     return {nodes[peer] for peer in peers.difference(sids) if peer in nodes}
 
 
-def _stuck(facts: MobilityFacts, restarted: Sequence[str], immovable: Mapping[str, str]) -> dict[str, str]:
+def _stuck(facts: MobilityFacts, containers: Sequence[str], immovable: Mapping[str, str]) -> dict[str, str]:
     """Return the guests that would have to stop but must not, each with the reason."""
     stuck = {sid: f"it is {role}" for sid, role in facts.needed(immovable).items()}
-    for sid in (*restarted, *immovable):
+    for sid in (*containers, *immovable):
         if hindrance := next(against_stop(facts, sid), None):
             stuck[sid] = str(hindrance)
     for sid in stuck.keys() & immovable.keys():

@@ -72,14 +72,14 @@ class Memory:
         homes = {self.running[sid] for sid in coming}.intersection(merged_on)
         merged = sum(by_ksm for _, by_ksm in filter(None, map(self.reserve, sorted(homes))))
         room = {node: max(0, self._left(node, reserve) + merged) for node, reserve in reserves.items()}
-        over = never_placed({sid: self._least(self.guests[sid]) for sid in coming}, room, coming)
-        found = {guest.sid: guest.figures("even with ballooning, KSM and swap") for guest in over}
+        left_over = never_placed({sid: self._least(self.guests[sid]) for sid in coming}, room, coming)
+        unfit = {guest.sid: guest.figures("even with ballooning, KSM and swap") for guest in left_over}
         # the kernel refuses QEMU one allocation of more than RAM and swap (Documentation/mm/overcommit-accounting.rst)
-        whole = {node: self.nodes[node][0] + swap for node, (swap, _) in reserves.items()}
+        ram_and_swap = {node: self.nodes[node][0] + swap for node, (swap, _) in reserves.items()}
         for sid, nodes in coming.items():
-            for guest in unplaced({sid: needs(self.guests[sid])}, whole, {sid: nodes}):
-                found.setdefault(sid, guest.figures("even without other guests"))
-        return found
+            for guest in unplaced({sid: needs(self.guests[sid])}, ram_and_swap, {sid: nodes}):
+                unfit.setdefault(sid, guest.figures("even without other guests"))
+        return unfit
 
     def is_overfull(self, node: str) -> bool | None:
         """Return whether the node's guests don't fit even at their smallest; None if some figures are missing."""
@@ -100,7 +100,7 @@ class Memory:
         return self.nodes[node][0] + sum(reserve) - sum(map(self._least, self._on(node)))
 
     def _least(self, guest: GuestRow) -> int:
-        """Return the bytes that a guest certainly takes. A VM may not touch all of its memory, or give some back."""
+        """Return the bytes that a guest certainly takes; 0 if unknown. A VM may leave memory untouched, or balloon."""
         if not GuestId.of(guest.sid).is_vm:
             return needs(guest)
         if (hardware := self.hardware(guest.sid)) is None:
@@ -139,30 +139,30 @@ def unplaced(
     Args:
         allowed: guest → the only nodes that it may run on. A guest that is missing may run on any.
     """
-    left, over = dict(room), []
+    free_bytes, left_over = dict(room), []
     for sid in sorted(sizes, key=lambda sid: (-sizes[sid], sid)):
         size = sizes[sid]
-        open_to = {node: free for node, free in left.items() if node in (allowed or {}).get(sid, left)}
-        best = max(open_to, key=open_to.__getitem__, default=None)
-        if best is None or size > left[best]:
-            over.append(Unplaced(sid, size, open_to))
+        candidates = {node: free for node, free in free_bytes.items() if node in (allowed or {}).get(sid, free_bytes)}
+        best = max(candidates, key=candidates.__getitem__, default=None)
+        if best is None or size > free_bytes[best]:
+            left_over.append(Unplaced(sid, size, candidates))
         else:
-            left[best] -= size
-    return over
+            free_bytes[best] -= size
+    return left_over
 
 
 def never_placed(
     sizes: Mapping[str, int], room: Mapping[str, int], allowed: Mapping[str, Collection[str]] | None = None
 ) -> list[Unplaced]:
-    """Return guests that are left over only if some are left over in every possible placement.
+    """Return the guests that are left over, but only if no possible placement has room for all.
 
     That is so if a guest is larger than the room of each of its nodes, or if guests that are bound to the same nodes
     are together larger than all the room there.
     """
-    open_to = {sid: frozenset(node for node in room if node in (allowed or {}).get(sid, room)) for sid in sizes}
-    over = {guest.sid: guest for sid, size in sizes.items() for guest in unplaced({sid: size}, room, allowed)}
-    for nodes in sorted({*open_to.values(), frozenset(room)}, key=lambda nodes: (len(nodes), sorted(nodes))):
-        bound = {sid: size for sid, size in sizes.items() if open_to[sid] <= nodes and sid not in over}
-        if sum(bound.values()) > sum(room[node] for node in nodes):
-            over |= {guest.sid: guest for guest in unplaced(bound, room, allowed)}
-    return [over[sid] for sid in sorted(over)]
+    nodes_by_guest = {sid: frozenset(node for node in room if node in (allowed or {}).get(sid, room)) for sid in sizes}
+    left_over = {guest.sid: guest for sid, size in sizes.items() for guest in unplaced({sid: size}, room, allowed)}
+    for nodes in sorted({*nodes_by_guest.values(), frozenset(room)}, key=lambda nodes: (len(nodes), sorted(nodes))):
+        confined = {sid: size for sid, size in sizes.items() if nodes_by_guest[sid] <= nodes and sid not in left_over}
+        if sum(confined.values()) > sum(room[node] for node in nodes):
+            left_over |= {guest.sid: guest for guest in unplaced(confined, room, allowed)}
+    return [left_over[sid] for sid in sorted(left_over)]

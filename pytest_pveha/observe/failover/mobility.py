@@ -103,7 +103,7 @@ def against_migration(facts: MobilityFacts, sid: str, node: str) -> Iterator[Mov
 
 
 def against_relocation(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
-    """Yield the part of that which also holds if the guest restarts there. It comes back live if Proxmox lets it."""
+    """Yield the obstacles to a stay on that node that apply to both a live migration and a restart there."""
     state, hardware = facts.state, facts.hardware(sid)
     home = state.running[sid]
     if one_way(state.versions(), home, node) and not facts.returns_updated:
@@ -174,6 +174,7 @@ def idle_volumes(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
 
 
 def _rules(state: FailoverState, sid: str, node: str) -> Iterator[MoveObstacle]:
+    """Yield each way in which HA's rules keep the guest off that node, or may do so."""
     if why := state.ha.untold.get(sid):
         yield MoveObstacle(why)
     if node not in state.ha.candidates.get(sid, {node}):
@@ -194,17 +195,18 @@ def _lost_gateways(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveOb
 
 
 def _older_qemu(facts: MobilityFacts, sid: str, home: str, node: str) -> Iterator[MoveObstacle]:
-    """A VM keeps the machine type with which it booted, so the target's QEMU must know that type."""
+    """Yield an obstacle if the QEMU of ``node`` lacks the machine type that the VM keeps since its boot."""
     if facts.targets_updated:
         return
-    there = facts.machines(node)
-    missing = facts.machines(home) - there
-    if there and missing and (machine := facts.machine(sid)) in missing:
+    known_there = facts.machines(node)
+    missing = facts.machines(home) - known_there
+    if known_there and missing and (machine := facts.machine(sid)) in missing:
         why = f"it runs with the machine type {machine}, which the QEMU of {node} doesn't have"
         yield MoveObstacle(why, "install the same QEMU on all nodes")
 
 
 def _refused_by_proxmox(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
+    """Yield the obstacles that Proxmox's own check before a migration reports for that node."""
     answer = facts.preconditions(sid)
     if answer.local_resources:
         yield MoveObstacle(f"Proxmox refuses to migrate it with {', '.join(answer.local_resources)}")
@@ -231,12 +233,13 @@ def routed_bridges(facts: MobilityFacts, sid: str) -> list[str]:
     """
     home, hardware = facts.state.running[sid], facts.hardware(sid)
     private = facts.private_bridges(home)
-    found = {bridge for bridge, gateway in hardware.gateways if gateway in facts.addresses(home, bridge)}
+    routed = {bridge for bridge, gateway in hardware.gateways if gateway in facts.addresses(home, bridge)}
     for bridge in {nic.link.bridge for nic in hardware.nics} & private:
         has_gateway = any(name == bridge for name, _ in hardware.gateways)
+        # a bridge without an uplink is routed if the node has an address there, or no guest can be the gateway
         if facts.addresses(home, bridge) or (has_gateway and not _has_router(facts, sid, bridge)):
-            found.add(bridge)
-    return sorted(found)
+            routed.add(bridge)
+    return sorted(routed)
 
 
 def _has_router(facts: MobilityFacts, sid: str, bridge: str) -> bool:

@@ -96,18 +96,18 @@ class GuestOutcome:
 def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     """Return what becomes of each guest that must leave these nodes: first those that HA moves, in its order."""
     ha, gone = state.ha, loss.nodes | loss.emptied
-    found = _moved(state, loss)
-    may_start = [outcome for outcome in found.values() if outcome.fate == "restarts" or not outcome.certain]
-    found |= _with_memory(state, gone, may_start)
+    outcomes = _moved(state, loss)
+    may_start = [outcome for outcome in outcomes.values() if outcome.fate == "restarts" or not outcome.certain]
+    outcomes |= _with_memory(state, gone, may_start)
     for sid, home in state.running.items():
-        if home not in loss.nodes or sid in found:
+        if home not in loss.nodes or sid in outcomes:
             continue
         if sid in ha.services:
             why = loss.halts or f"HA doesn't recover a guest in the state {ha.services[sid].state}"
-            found[sid] = GuestOutcome(sid, home, "not-recovered", why=why)
+            outcomes[sid] = GuestOutcome(sid, home, "not-recovered", why=why)
         else:
-            found[sid] = GuestOutcome(sid, home, "not-ha", why="not under HA")
-    return found
+            outcomes[sid] = GuestOutcome(sid, home, "not-ha", why="not under HA")
+    return outcomes
 
 
 def _moved(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
@@ -131,17 +131,19 @@ def _placed(
     state: FailoverState, loss: LostParts, sid: str, place: RecoveryTarget, allowed: frozenset[str]
 ) -> GuestOutcome:
     """Return whether a guest can start where HA puts it. ``allowed`` has all nodes that HA may try after a failure."""
-    home, nodes, every = state.running[sid], sorted(place.nodes - {NOWHERE}), sorted(allowed - {NOWHERE})
-    if not nodes:
+    home, chosen, possible = state.running[sid], sorted(place.nodes - {NOWHERE}), sorted(allowed - {NOWHERE})
+    if not chosen:
         return GuestOutcome(sid, home, "no-node", why="HA's rules allow no other node")
-    outcome = GuestOutcome(sid, home, "restarts", nodes=tuple(nodes), why_unsure=place.why_unsure, options=tuple(every))
+    outcome = GuestOutcome(
+        sid, home, "restarts", nodes=tuple(chosen), why_unsure=place.why_unsure, options=tuple(possible)
+    )
     # a migration takes the disks along, and leaves the guest running if it fails
-    tried = [*nodes, *(node for node in every if node not in nodes)] if home in loss.nodes else []
-    tied = {node: why for node in tried if (why := obstacle(state, sid, home, node))}
-    lacking = {node: why for node in tried if (why := tied.get(node) or state.lacks(sid, node) or "")}
+    tried = [*chosen, *(node for node in possible if node not in chosen)] if home in loss.nodes else []
+    tied_to_home = {node: why for node in tried if (why := obstacle(state, sid, home, node))}
+    lacking = {node: why for node in tried if (why := tied_to_home.get(node) or state.lacks(sid, node) or "")}
     if lacking:
         # after a failed start HA tries another node (max_relocate), but it can't migrate a guest without its disks
-        certain = tied.keys() >= {*nodes} or lacking.keys() >= {*every}
+        certain = tied_to_home.keys() >= {*chosen} or lacking.keys() >= {*possible}
         return replace(outcome, fate="cannot-start", certain=certain, why=next(iter(lacking.values())))
     if NOWHERE in place.nodes:
         return replace(outcome, fate="no-node", certain=False, why="HA's rules may leave it no node")
@@ -154,10 +156,12 @@ def suitable(state: FailoverState, sid: str) -> frozenset[str]:
     The nodes that get it after one failure count even if they lack something: that is for the test to find.
     """
     ha, home = state.ha, state.ha.services[sid].node
-    taken = ha.closed_to(sid)
-    first = options(ha, [home]).get(sid, frozenset()).difference(taken)
-    others = [node for node in ha.nodes if node not in {*taken, *first, home}]
-    return first | {node for node in others if not (obstacle(state, sid, home, node) or state.lacks(sid, node))}
+    rivals_nodes = ha.closed_to(sid)
+    recovery_nodes = options(ha, [home]).get(sid, frozenset()).difference(rivals_nodes)
+    others = [node for node in ha.nodes if node not in {*rivals_nodes, *recovery_nodes, home}]
+    return recovery_nodes | {
+        node for node in others if not (obstacle(state, sid, home, node) or state.lacks(sid, node))
+    }
 
 
 def obstacle(state: FailoverState, sid: str, home: str, node: str) -> str:
@@ -172,15 +176,21 @@ def obstacle(state: FailoverState, sid: str, home: str, node: str) -> str:
 def _with_memory(
     state: FailoverState, gone: Collection[str], starting: Collection[GuestOutcome]
 ) -> dict[str, GuestOutcome]:
-    """Return the outcomes that a lack of memory changes."""
+    """Return new outcomes for the ``starting`` guests that overcommit their new node's memory, or don't fit at all."""
     memory = memory_of(state, gone)
-    coming = {guest.sid: guest.nodes for guest in starting if guest.sid in state.guests and memory.knows(guest.nodes)}
-    tight = memory.overcommitted(coming)
-    short = memory.short(coming, merged_on=gone) if tight else {}
-    changed = {guest.sid: replace(guest, overcommits=tight[guest.sid]) for guest in starting if guest.sid in tight}
+    nodes_by_guest = {
+        guest.sid: guest.nodes for guest in starting if guest.sid in state.guests and memory.knows(guest.nodes)
+    }
+    overcommitting = memory.overcommitted(nodes_by_guest)
+    unfit = memory.short(nodes_by_guest, merged_on=gone) if overcommitting else {}
+    changed = {
+        guest.sid: replace(guest, overcommits=overcommitting[guest.sid])
+        for guest in starting
+        if guest.sid in overcommitting
+    }
     for guest in starting:
-        if guest.sid in short and guest.fate != "cannot-start":
-            changed[guest.sid] = replace(guest, fate="no-memory", certain=True, why=short[guest.sid])
+        if guest.sid in unfit and guest.fate != "cannot-start":
+            changed[guest.sid] = replace(guest, fate="no-memory", certain=True, why=unfit[guest.sid])
     return changed
 
 

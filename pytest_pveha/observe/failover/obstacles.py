@@ -63,8 +63,8 @@ def obstacles(
             elif with_replica is not None and node not in with_replica:
                 yield MoveObstacle(f"{drive.key} has no replica on {node}", _REPLICATE)
         elif not (storage.shared or drive.made_anew):
-            lies = "holds an image" if drive.medium else "is"
-            yield MoveObstacle(f"{drive.key} {lies} on the local storage {storage.name}", remedy)
+            verb = "holds an image" if drive.medium else "is"
+            yield MoveObstacle(f"{drive.key} {verb} on the local storage {storage.name}", remedy)
         elif not storage.disabled and not storage.on(node):
             yield MoveObstacle(f"{drive.key} is on {storage.name}, which {node} doesn't have", remedy)
 
@@ -72,23 +72,24 @@ def obstacles(
 def left_behind(
     named: Sequence[ConfiguredVolume], defined: Mapping[str, Defined], *, has_replicas: bool
 ) -> Iterator[MoveObstacle]:
-    """Yield the volumes that only the guest's node has, except the attached ones, which are ``obstacles``."""
+    """Yield an obstacle for each volume that only the guest's node has. ``obstacles`` covers the attached volumes."""
     attached = {volume.id for volume in named if volume.attached}
     for volume in named:
         storage = defined.get(volume.storage)
         if volume.id == "cdrom":
-            yield MoveObstacle(f"{volume} is the CD drive of its node", _riddance(volume))
+            yield MoveObstacle(f"{volume} is the CD drive of its node", _remedy(volume))
         elif volume.id in attached:
             continue
         elif volume.id.startswith("/"):
-            yield MoveObstacle(f"{volume} is {volume.id}, a path of its node", _riddance(volume))
+            yield MoveObstacle(f"{volume} is {volume.id}, a path of its node", _remedy(volume))
         elif storage is None or storage.shared or (storage.replicable and has_replicas and not volume.medium):
             continue
         else:
-            yield MoveObstacle(f"{volume} is on {storage.name}, which is local to each node", _riddance(volume))
+            yield MoveObstacle(f"{volume} is on {storage.name}, which is local to each node", _remedy(volume))
 
 
-def _riddance(volume: ConfiguredVolume) -> str:
+def _remedy(volume: ConfiguredVolume) -> str:
+    """Return what the user can do so that this volume no longer ties its guest to the node."""
     if volume.pending:
         return "revert that change"
     if volume.section:

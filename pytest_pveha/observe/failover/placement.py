@@ -137,20 +137,21 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, RecoveryTarget]:
     if not sids:
         return {}
     recovery = _Recovery(ha, lost, ha.mode)
-    versions = (True, False) if ha.counts_others is None else (ha.counts_others,)
-    hit = sorted({ha.services[sid].node for sid in sids})
-    orders = list(_rounds(hit)) if len(hit) <= 3 else [[tuple(hit)]]
-    unknown = recovery.unknowable(sids) or (_ORDER if len(hit) > 3 else "")
-    found: dict[str, RecoveryTarget] = {}
-    for rounds in orders:
+    counting_modes = (True, False) if ha.counts_others is None else (ha.counts_others,)
+    to_fence = sorted({ha.services[sid].node for sid in sids})
+    # more than three nodes have too many orders, so only the rules narrow the result then
+    fence_orders = list(_rounds(to_fence)) if len(to_fence) <= 3 else [[tuple(to_fence)]]
+    unknown = recovery.unknowable(sids) or (_ORDER if len(to_fence) > 3 else "")
+    targets: dict[str, RecoveryTarget] = {}
+    for rounds in fence_orders:
         order = [sid for nodes in rounds for sid in ha.recovered_from(nodes)]
-        for counts_others in versions:
+        for counts_others in counting_modes:
             for sid, place in recovery.follow(order, counts_others=counts_others, unknown=unknown).items():
-                first = found.setdefault(sid, place)
-                if not place.nodes <= first.nodes:
-                    why = first.why_unsure or (_VERSION if rounds is orders[0] else _ORDER)
-                    found[sid] = RecoveryTarget(first.nodes | place.nodes, first.likely, why)
-    return found
+                so_far = targets.setdefault(sid, place)
+                if not place.nodes <= so_far.nodes:
+                    why = so_far.why_unsure or (_VERSION if rounds is fence_orders[0] else _ORDER)
+                    targets[sid] = RecoveryTarget(so_far.nodes | place.nodes, so_far.likely, why)
+    return targets
 
 
 def options(ha: HaState, lost: Collection[str]) -> dict[str, frozenset[str]]:
@@ -219,18 +220,22 @@ class _Recovery:
         return ""
 
     def follow(self, order: Sequence[str], *, counts_others: bool, unknown: str) -> dict[str, RecoveryTarget]:
-        """Return the places if HA takes the services in this order. The first course is the likely one."""
+        """Return each service's possible nodes if HA takes the services in this order.
+
+        A tie of the scheduler forks the course of the recovery, and the first course is the likely one. ``unknown``
+        says why the scheduler's choice can't be known; every node that the rules allow is possible then.
+        """
         courses = [_Course(self._loads(counts_others=counts_others), {})]
-        found: dict[str, RecoveryTarget] = {}
+        targets: dict[str, RecoveryTarget] = {}
         for sid in order:
             size = self._ha.sizes.get(sid, Size())
             steps = [(course, node) for course in courses for node in self._choices(sid, size, course)]
-            nodes = self._by_rules(sid, found) if unknown else frozenset(node for _, node in steps)
-            found[sid] = RecoveryTarget(nodes, steps[0][1], (unknown or _TIED) if len(nodes) > 1 else "")
+            nodes = self._by_rules(sid, targets) if unknown else frozenset(node for _, node in steps)
+            targets[sid] = RecoveryTarget(nodes, steps[0][1], (unknown or _TIED) if len(nodes) > 1 else "")
             if len(steps) > MOST_COURSES:
                 unknown = unknown or _TIED
             courses = [_after(course, sid, size, node) for course, node in (steps[:1] if unknown else steps)]
-        return found
+        return targets
 
     def _loads(self, *, counts_others: bool) -> dict[str, Load]:
         """Return each online node's load as the scheduler counts it. ``counts_others`` adds the guests without HA."""
@@ -240,7 +245,7 @@ class _Recovery:
         return {name: loads[name] for name in self._online}
 
     def _nodes_of(self, sid: str, placed: Mapping[str, str]) -> list[str]:
-        """Return the online node on which HA counts the service, if there is one."""
+        """Return the online node on which HA counts the service, in a list; empty if there is none."""
         service = self._ha.services.get(sid)
         node = placed.get(sid, NOWHERE if service is None or service.state in _WEIGHS_NOTHING else service.node)
         return [node] if node in self._online else []
@@ -248,13 +253,15 @@ class _Recovery:
     def _allowed(self, sid: str, placed: Mapping[str, str]) -> frozenset[str]:
         """Return the nodes that the rules leave to the scheduler."""
         ha = self._ha
-        taken = {node for rival in ha.rivals.get(sid, ()) for node in self._nodes_of(rival, placed)}
-        allowed = self._first_choice.get(sid, frozenset(self._online)) - taken
-        partners = Counter[str]()
+        rivals_nodes = {node for rival in ha.rivals.get(sid, ()) for node in self._nodes_of(rival, placed)}
+        allowed = self._first_choice.get(sid, frozenset(self._online)) - rivals_nodes
+        partners_per_node = Counter[str]()
         for partner in ha.partners.get(sid, ()):
-            partners.update(node for node in self._nodes_of(partner, placed) if node in allowed)
-        if partners:
-            return frozenset([min(partners, key=lambda node: (-partners[node], node))])
+            partners_per_node.update(node for node in self._nodes_of(partner, placed) if node in allowed)
+        if partners_per_node:
+            # HA takes the node with the most partners, and breaks a tie by name
+            return frozenset([min(partners_per_node, key=lambda node: (-partners_per_node[node], node))])
+        # a service that left a node for its maintenance goes back there
         home = ha.services[sid].returns_to
         return frozenset([home]) if home in allowed else allowed
 
@@ -263,25 +270,32 @@ class _Recovery:
         return best_nodes(self._mode, course.loads, size, allowed) if len(allowed) > 1 else [*allowed] or [NOWHERE]
 
     def _by_rules(self, sid: str, earlier: Mapping[str, RecoveryTarget]) -> frozenset[str]:
-        """Return every node that the service can get, whatever the scheduler prefers."""
+        """Return every node that the service can get, whatever the scheduler prefers.
+
+        ``earlier`` has the services that HA recovers before it. ``NOWHERE`` is included if rivals may take all its
+        nodes.
+        """
         ha = self._ha
         if sid in self._untold:
             return frozenset(self._online) or frozenset([NOWHERE])
-        company = ha.rivals.get(sid, frozenset()) | ha.partners.get(sid, frozenset())
-        if company and self._unsettled:  # its partners and rivals may be elsewhere by then
+        related = ha.rivals.get(sid, frozenset()) | ha.partners.get(sid, frozenset())
+        if related and self._unsettled:  # its partners and rivals may be elsewhere by then
             allowed = self._first_choice.get(sid, frozenset(self._online))
-            rivals = len(ha.rivals.get(sid, ()))
-        elif company and ha.rebalances:
+            rival_count = len(ha.rivals.get(sid, ()))
+        elif related and ha.rebalances:
+            # only the rivals that rebalancing can't move close a node for certain
             allowed = self._open_to(sid, self._immovable)
-            rivals = sum(self._may_take(rival, allowed) for rival in ha.rivals.get(sid, ()))
+            rival_count = sum(self._may_take(rival, allowed) for rival in ha.rivals.get(sid, ()))
         else:
-            sure = {other: earlier[other].likely for other in company & earlier.keys() if not earlier[other].why_unsure}
+            sure = {other: earlier[other].likely for other in related & earlier.keys() if not earlier[other].why_unsure}
             allowed = self._allowed(sid, sure)
-            unsure = company & earlier.keys() - sure.keys()
+            unsure = related & earlier.keys() - sure.keys()
             if unsure and ha.services[sid].returns_to in allowed:
                 allowed = self._first_choice.get(sid, frozenset(self._online))
-            rivals = sum(bool(earlier[other].nodes & allowed) for other in unsure & ha.rivals.get(sid, frozenset()))
-        return allowed | {NOWHERE} if rivals >= len(allowed) else allowed
+            rival_count = sum(
+                bool(earlier[other].nodes & allowed) for other in unsure & ha.rivals.get(sid, frozenset())
+            )
+        return allowed | {NOWHERE} if rival_count >= len(allowed) else allowed
 
     @cached_property
     def _immovable(self) -> dict[str, str]:

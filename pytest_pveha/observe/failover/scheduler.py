@@ -57,21 +57,21 @@ def best_nodes(mode: str, loads: Mapping[str, Load], guest: Size, allowed: Colle
 
 
 def _scores(loads: Mapping[str, Load], guest: Size) -> dict[str, float]:
-    """Score each node by TOPSIS: how near its outcome is to the best of all, and how far from the worst."""
-    now = {node: _shares(load) for node, load in loads.items()}
-    squares = [math.fsum(shares[part] ** 2 for shares in now.values()) for part in (0, 1)]
-    highest = [max(shares[part] for shares in now.values()) for part in (0, 1)]
+    """Score each node for the guest by TOPSIS: 1 if its outcome is the best in each criterion, 0 if it is the worst."""
+    shares_now = {node: _shares(load) for node, load in loads.items()}
+    squares = [math.fsum(shares[resource] ** 2 for shares in shares_now.values()) for resource in (0, 1)]
+    highest = [max(shares[resource] for shares in shares_now.values()) for resource in (0, 1)]
     outcomes = []
     for node, load in loads.items():
         outcome = []
-        for part, share in enumerate(_shares(load.with_guest(guest))):
-            average = math.sqrt((squares[part] + (share**2 - now[node][part] ** 2)) / len(loads))
-            outcome += [1 + average, 1 + max(highest[part], share)]
+        for resource, share in enumerate(_shares(load.with_guest(guest))):  # 0 is CPU, 1 is memory
+            average = math.sqrt((squares[resource] + (share**2 - shares_now[node][resource] ** 2)) / len(loads))
+            outcome += [1 + average, 1 + max(highest[resource], share)]
         outcomes.append(outcome)
     columns = list(zip(*outcomes, strict=True))
     scales = [weight / math.hypot(*column) for weight, column in zip(_WEIGHTS, columns, strict=True)]
     best, worst = ([end(column) * scale for column, scale in zip(columns, scales, strict=True)] for end in (min, max))
-    if math.dist(best, worst) < _TIE**1.5:
+    if math.dist(best, worst) < _TIE**1.5:  # all outcomes are equal, up to rounding
         return dict.fromkeys(loads, 0.0)
     scores = {}
     for node, outcome in zip(loads, outcomes, strict=True):

@@ -57,15 +57,15 @@ class Journals:
         """
         if not self._begun:
             return self._unmarked(node)
-        begun = self._begun[node.name]
-        if isinstance(begun, str):
-            raise ProtocolError(f"the journal of {node.name}: {begun}")
-        before, marker = begun
-        after, end = self._read(node, "the faults are over", marker)
+        first_reading = self._begun[node.name]
+        if isinstance(first_reading, str):
+            raise ProtocolError(f"the journal of {node.name}: {first_reading}")
+        lines_before, marker = first_reading
+        lines_after, end_marker = self._read(node, "the faults are over", marker)
         ahead = marker.ahead.offset
         since = self.since + ahead - marker.ahead.error  # by the node's clock
-        early = [JournalLine(line.at - ahead, line.unit, line.text) for line in before if line.at >= since]
-        return early + _dated(after, end.ahead, marker.at - ahead, self._now())
+        early = [JournalLine(line.at - ahead, line.unit, line.text) for line in lines_before if line.at >= since]
+        return early + _dated(lines_after, end_marker.ahead, marker.at - ahead, self._now())
 
     def _unmarked(self, node: Node) -> list[JournalLine]:
         """Return the node's lines since the test began, by their times. A test that only reads writes no marker."""
@@ -73,6 +73,7 @@ class Journals:
         offset = node.clock_offset()
         since = self.since + offset.offset - offset.error
         lines = whole_journal(node, since, clock.deadline(JOURNAL_TIMEOUT))
+        # ``since`` is the earliest possible beginning, and this is the latest
         if journal_begins(node, clock.deadline(JOURNAL_TIMEOUT)) > since + 2 * offset.error:
             raise ProtocolError(f"the journal of {node.name} no longer has the lines from when the test began")
         return [JournalLine(line.at - offset.offset, line.unit, line.text) for line in lines]
@@ -83,10 +84,10 @@ def _dated(lines: list[JournalLine], ahead: ClockOffset, begin: float, end: floa
 
     A node that boots may have a wrong clock for a while. What it logs meanwhile gets the time of the line before.
     """
-    last, dated = begin, []
+    last_plausible, dated = begin, []
     for line in lines:
         at = line.at - ahead.offset
         if begin <= at <= end + ahead.error:
-            last = at
-        dated.append(JournalLine(last, line.unit, line.text))
+            last_plausible = at
+        dated.append(JournalLine(last_plausible, line.unit, line.text))
     return dated

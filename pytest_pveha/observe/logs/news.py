@@ -416,7 +416,7 @@ class Expected:
     """A regular expression that its lines must contain."""
 
     def covers(self, headline: Headline, node: str, line: JournalLine, named: frozenset[str]) -> bool:
-        """Whether that line of that kind was expected on that node.
+        """Return whether this expectation covers that line of that kind in the node's journal, at whatever time.
 
         Args:
             named: the nodes that lines of this kind are about in any journal. A line that names none, such as one about
@@ -461,23 +461,23 @@ def scan(nodes: Nodes, read: Callable[[Node], list[JournalLine]], declared: Iter
         read: returns a node's lines of the test, with times of our clock. Raises SiteError if they aren't all there.
     """
     declared = list(declared)
-    trouble: list[Finding] = []
+    gaps: list[Finding] = []
     journals: dict[str, list[JournalLine]] = {}
     for node in nodes:
         try:
             journals[node.name] = without_standby_paths(node, read(node))
         except SiteError as error:
-            trouble.append(UNREAD(node.name, str(error)))
+            gaps.append(UNREAD(node.name, str(error)))
             continue
         for line in journals[node.name]:
             if line.unit == "systemd-journald" and _DROPPED.match(line.text):
-                trouble.append(UNREAD(node.name, f"journald dropped lines: {line.text}"))
-    total = sum(map(len, journals.values()))
+                gaps.append(UNREAD(node.name, f"journald dropped lines: {line.text}"))
+    line_count = sum(map(len, journals.values()))
     named = _named(line for journal in journals.values() for line in journal)
-    bad = [found for name, journal in journals.items() for found in unexpected(name, journal, declared, named)]
-    if bad or trouble:
-        return wrong(*bad, *trouble)
-    return yes(f"no unexpected bad news in {total} lines of {len(nodes)} journals")
+    bad = [finding for name, journal in journals.items() for finding in unexpected(name, journal, declared, named)]
+    if bad or gaps:
+        return wrong(*bad, *gaps)
+    return yes(f"no unexpected bad news in {line_count} lines of {len(nodes)} journals")
 
 
 def without_standby_paths(node: Node, lines: Sequence[JournalLine]) -> list[JournalLine]:
@@ -488,7 +488,7 @@ def without_standby_paths(node: Node, lines: Sequence[JournalLine]) -> list[Jour
     disks = [match[1] if line.unit == "kernel" and (match := _REFUSED.search(line.text)) else "" for line in lines]
     standby = set[str]()
     if any(disks):
-        with suppress(SiteError):  # then they count
+        with suppress(SiteError):  # if the paths can't be read, all errors are kept
             for lun in multipath.read(node).luns:
                 standby.update(path.device for path in lun.paths if path.standby)
     return [line for line, disk in zip(lines, disks, strict=True) if disk not in standby]
@@ -507,18 +507,18 @@ def unexpected(
     """
     declared, lines = list(declared), list(lines)
     named = _named(lines) if named is None else named
-    news = []
+    findings = []
     for headline in HEADLINES.values():
         if headline.early:
             continue
-        others = named.get(headline.name, frozenset())
-        matching = _unexplained(headline, node, lines, declared, others)
+        named_nodes = named.get(headline.name, frozenset())
+        matching = _unexplained(headline, node, lines, declared, named_nodes)
         if matching and len(matching) >= headline.at_least:
             line, why = matching[0]
             remarks = ", ".join(filter(None, [f"{len(matching)} such lines" if len(matching) > 1 else "", why]))
-            found = _CODES[headline.name](node, quoted(line), lines=len(matching))
-            news.append(found.noting(remarks) if remarks else found)
-    return news
+            finding = _CODES[headline.name](node, quoted(line), lines=len(matching))
+            findings.append(finding.noting(remarks) if remarks else finding)
+    return findings
 
 
 def quoted(line: JournalLine) -> str:
@@ -531,28 +531,28 @@ def quoted(line: JournalLine) -> str:
 def _unexplained(
     headline: Headline, node: str, lines: Iterable[JournalLine], declared: list[Expected], named: frozenset[str]
 ) -> list[tuple[JournalLine, str]]:
-    """Return the lines of that kind that nothing explains, each with what is wrong with it if its kind was expected."""
-    found = []
-    seen: Counter[tuple[Expected, str]] = Counter()
+    """Return the unexpected lines of that kind, each with a remark if only its time or its count is wrong."""
+    unexplained = []
+    repeats: Counter[tuple[Expected, str]] = Counter()
     for line in lines:
         if not headline.matches(line):
             continue
         covering = [expected for expected in declared if expected.covers(headline, node, line, named)]
         in_time = [expected for expected in covering if expected.is_in_time(line)]
-        text = _NUMBER.split(line.text, maxsplit=1)[0]
-        seen.update((expected, text) for expected in in_time)
-        if any(seen[expected, text] <= expected.most for expected in in_time):
+        text = _NUMBER.split(line.text, maxsplit=1)[0]  # lines that are equal up to their first number are repeats
+        repeats.update((expected, text) for expected in in_time)
+        if any(repeats[expected, text] <= expected.most for expected in in_time):
             continue
         why = "more often than the fault explains" if in_time else ""
         if covering and not in_time:
             late = all(expected.until < line.at for expected in covering)
             why = "still after the recovery" if late else "at a time when no fault explains it"
-        found.append((line, why))
-    return found
+        unexplained.append((line, why))
+    return unexplained
 
 
 def _named(lines: Iterable[JournalLine]) -> dict[str, frozenset[str]]:
-    """Return for each kind whose lines are about nodes which nodes these are."""
+    """Return a mapping from each kind of news whose lines name a node to the nodes that these lines name."""
     lines = list(lines)
     return {
         headline.name: frozenset(

@@ -15,9 +15,9 @@ READING: Final = 20.0
 """Seconds for reading the journal."""
 
 _WRITERS: Final = ("systemd-logind", "systemd-journald", "pve-ha-lrm", "watchdog-mux")
-_ASKED: Final = ("got shutdown request", "System is rebooting", "System is powering down")
+_SHUTDOWN_BEGINS: Final = ("got shutdown request", "System is rebooting", "System is powering down")
 """The LRM's line when its node shuts down (pve-ha-manager 5.2, LRM.pm), and those of systemd-logind."""
-_BITTEN: Final = ("watchdog expired", "exit watchdog-mux with active connections")
+_WATCHDOG_FIRED: Final = ("watchdog expired", "exit watchdog-mux with active connections")
 _LRM_ENDED: Final = "server stopped"
 _JOURNAL_ENDED: Final = "Journal stopped"
 """These four were recorded on PVE 9.2, with systemd 257."""
@@ -39,14 +39,14 @@ def ending(lines: Sequence[JournalLine]) -> tuple[str, str]:
     if not lines:
         return UNKNOWN, "its journal has no line of that boot"
     for line in lines:
-        if line.unit == "watchdog-mux" and any(words in line.text for words in _BITTEN):
+        if line.unit == "watchdog-mux" and any(words in line.text for words in _WATCHDOG_FIRED):
             return RESET, f"watchdog-mux: {line.text}"
     of_journald = [line.text for line in lines if line.unit == "systemd-journald"]
     if of_journald and of_journald[-1] == _JOURNAL_ENDED:
         return CLEAN, "it closed its journal"
-    asked = next((at for at, line in enumerate(lines) if line.text.startswith(_ASKED)), None)
-    if asked is None:
+    shutdown_index = next((index for index, line in enumerate(lines) if line.text.startswith(_SHUTDOWN_BEGINS)), None)
+    if shutdown_index is None:
         return RESET, "its journal ends without a shutdown"
-    if any((line.unit, line.text) == ("pve-ha-lrm", _LRM_ENDED) for line in lines[asked:]):
+    if any((line.unit, line.text) == ("pve-ha-lrm", _LRM_ENDED) for line in lines[shutdown_index:]):
         return CLEAN, "its LRM ended when the node shut down"
     return UNKNOWN, "its journal ends during the shutdown"

@@ -61,13 +61,13 @@ def _members(observer: Observer) -> list[str]:
 def _locked_for(observer: Observer, manager: Manager, node: str) -> float:
     """Return the most seconds until the node's lock has expired; 0 or less if it is free."""
     site, ids = observer.site, observer.site.cluster.node_ids()
-    judge = min(_members(observer), key=lambda name: ids.get(name, 0), default=node)
-    if (lock := read_agent_lock(site.nodes[judge], node)) is None:
+    deciding_node = min(_members(observer), key=lambda name: ids.get(name, 0), default=node)
+    if (lock := read_agent_lock(site.nodes[deciding_node], node)) is None:
         return 0.0
-    now, joined = site.clock.now(), observer.change(f"membership/{judge}")
+    now, joined = site.clock.now(), observer.change(f"membership/{deciding_node}")
     member_for = now.utc / SECOND - observer.opened
     if joined is not None:
         _, first_seen = joined
         member_for = (now.mono - first_seen) / SECOND
-    # the CRM wrote the lock, so its own clock tells the age
+    # The CRM wrote the lock, so its clock tells the age. The age restarts when the deciding node syncs its data.
     return ha_timers.LOCK - min(manager.timestamp - lock.renewed, min(member_for, lock.pmxcfs_age) - SYNCED)

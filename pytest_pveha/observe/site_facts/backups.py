@@ -49,31 +49,31 @@ def newest_backups(site: Site, sids: Iterable[str]) -> Listed:
     Args:
         sids: the guests for which the other storages are read, and whose backups are told from those of others.
     """
-    own, sids = site.backups, list(sids)
-    seen = Listed() if own is None else listed_on(site, own, sids)
-    oldest = site.clock.now().utc / SECOND - (0 if own is None else own.block.max_age)
-    settled = {sid for sid, backup in seen.newest.items() if backup.taken >= oldest}
-    if not (wanted := [sid for sid in sids if sid not in settled]):
-        return seen
+    configured, sids = site.backups, list(sids)
+    listed = Listed() if configured is None else listed_on(site, configured, sids)
+    oldest_recent = site.clock.now().utc / SECOND - (0 if configured is None else configured.block.max_age)
+    have_recent = {sid for sid, backup in listed.newest.items() if backup.taken >= oldest_recent}
+    if not (wanted := [sid for sid in sids if sid not in have_recent]):
+        return listed
     for name, storage in sorted(site.storages.defined().items()):
-        if not storage.takes_backups or (own is not None and name == own.block.storage):
+        if not storage.takes_backups or (configured is not None and name == configured.block.storage):
             continue
         try:
-            found = listed_on(site, site.storages.backups(name), wanted)
+            on_storage = listed_on(site, site.storages.backups(name), wanted)
         except SiteError as error:
-            seen.unread.append(f"storage {name} doesn't list its backups: {error}")
+            listed.unread.append(f"storage {name} doesn't list its backups: {error}")
             continue
         # every node has a folder for backups, which few sites use and few tokens may read
-        if own is None or storage.shared or any(job.storage == name for job in site.cluster.backup_jobs()):
-            seen.storages += found.storages
-        _take_newer(seen, found, settled)
-    if any(sid not in seen.newest for sid in wanted):
-        seen.unread += _out_of_sight(site)
-    return seen
+        if configured is None or storage.shared or any(job.storage == name for job in site.cluster.backup_jobs()):
+            listed.storages += on_storage.storages
+        _take_newer(listed, on_storage, have_recent)
+    if any(sid not in listed.newest for sid in wanted):
+        listed.unread += _out_of_sight(site)
+    return listed
 
 
 def _take_newer(seen: Listed, found: Listed, settled: set[str]) -> None:
-    """Add another storage's newer backups to ``seen``, with the doubts about them. ``settled`` guests keep theirs."""
+    """Update ``seen`` with the newer backups and the doubts of another storage, except for ``settled`` guests."""
     seen.foreign |= found.foreign
     for backup in found.newest.values():
         if backup.sid not in settled and backup.taken >= seen.newest.get(backup.sid, backup).taken:
@@ -83,7 +83,10 @@ def _take_newer(seen: Listed, found: Listed, settled: set[str]) -> None:
 
 
 def _out_of_sight(site: Site) -> list[str]:
-    """Say which storages of backup jobs give no list. A hook script may enable a NAS only while its job runs."""
+    """Return a sentence for each storage that a backup job writes to, but that we can't list.
+
+    A hook script may enable a NAS only while its job runs.
+    """
     listed = {name for name, storage in site.storages.defined().items() if storage.takes_backups}
     try:
         written = {job.storage for job in site.cluster.backup_jobs() if job.storage}
@@ -94,15 +97,16 @@ def _out_of_sight(site: Site) -> list[str]:
 
 
 def listed_on(site: Site, backups: Backups, sids: Collection[str]) -> Listed:
-    """Return these guests' backups on that storage alone."""
+    """Return the guests' newest backups on that storage alone. On a shared one, skip those of other guests."""
     name = backups.block.storage
     if (storage := site.storages.defined().get(name)) is None or storage.disabled:
         raise SiteError(
             f"the cluster lists no enabled storage {name}; is backup.storage right, and may our token see it?"
         )
     found = site.storages.backups_on(storage, site.nodes.names, sids)
-    seen = Listed({backup.sid: backup for backup in reversed(found)}, [backups])
-    if storage.shared and (saved := [sid for sid in sids if sid in seen.newest]):
+    # the backups are sorted newest first, so the newest of each guest remains
+    listed = Listed({backup.sid: backup for backup in reversed(found)}, [backups])
+    if storage.shared and (with_backup := [sid for sid in sids if sid in listed.newest]):
         rows = site.cluster.guests()
         numbered: dict[str, list[Backup]] = {}
         for backup in found:
@@ -110,16 +114,18 @@ def listed_on(site: Site, backups: Backups, sids: Collection[str]) -> Listed:
 
         def search(sid: str) -> None:
             node = next(filter(storage.on, (rows[sid].node, *site.nodes.names)))
-            find_own(site, seen, numbered[sid], node)
+            find_own(site, listed, numbered[sid], node)
 
-        in_parallel(filter(rows.__contains__, saved), search, at_once=2)  # each occupies one of pvedaemon's 3 workers
-    return seen
+        # each search occupies one of pvedaemon's 3 workers
+        in_parallel(filter(rows.__contains__, with_backup), search, at_once=2)
+    return listed
 
 
 def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) -> None:
-    """Note in ``seen`` the first of the backups with one guest's number that isn't another guest's.
+    """Set ``seen.newest`` to the newest of ``numbered`` that belongs to the present guest with that VMID.
 
     Args:
+        numbered: the backups with one VMID, newest first. Those of other guests go into ``seen.foreign``.
         node: a node that can read them.
     """
     sid, backups = numbered[0].sid, site.storages.backups(numbered[0].storage)
@@ -152,15 +158,15 @@ def backups_with(site: Site, sid: str) -> Backups:
 
 
 def stated_size(site: Site, sid: str) -> int | None:
-    """Return the bytes of data that the inventory states for the guest, if the storage for copies allocates no more.
+    """Return the inventory's ``data_size`` of the guest, if the storage for copies is thin; otherwise None.
 
     LVM allocates whole volumes. ZFS reserves them unless the storage is sparse, and a folder may preallocate its files
     (pve-storage 9.1.7: LVMPlugin.pm, ZFSPoolPlugin.pm, Plugin.pm).
     """
-    terms = site.backups.block.restore if site.backups is not None else None
-    if terms is None or not (size := terms.of(sid).data_size):
+    restore = site.backups.block.restore if site.backups is not None else None
+    if restore is None or not (size := restore.of(sid).data_size):
         return None
-    storage = site.storages.backups(terms.storage).storage()
+    storage = site.storages.backups(restore.storage).storage()
     match storage.get("type"):
         case "lvmthin" | "rbd":
             return size

@@ -160,34 +160,37 @@ class ClusterState:
 
     @cached_property
     def ha(self) -> HaState:
+        """What HA's choice of a node depends on: usable nodes, services, rules, guests' sizes and the scheduler."""
         manager, rules, crs = self.manager, self.site.cluster.ha_rules(), self._options.get("crs", {})
-        settings = crs if isinstance(crs, dict) else options_of(crs)
-        mode = settings.get("ha") or BASIC
-        others = {
+        crs_settings = crs if isinstance(crs, dict) else options_of(crs)
+        mode = crs_settings.get("ha") or BASIC
+        running_without_ha = {
             sid: row.node for sid, row in self.guests.items() if row.status == "running" and sid not in manager.services
         }
-        # rules came with pve-ha-manager 5.0, the counting of other guests with 5.1.2, and disarming with 5.1.3
+        # The scheduler counts guests without HA since pve-ha-manager 5.1.2. We infer the version from its features:
+        # without rules it is older than 5.0, and with disarming it is at least 5.1.3. In between we can't tell.
         counts_others: bool | None = None
         if rules.rules is None:
             counts_others = False
-        elif not others or self.site.cluster.can_disarm():
+        elif not running_without_ha or self.site.cluster.can_disarm():
             counts_others = True
         # only a container's configuration has its CPU limit, which the static scheduler counts
-        counted = [*others, *manager.services] if mode == STATIC else []
-        limits = self.read_hardware(sid for sid in counted if GuestId.of(sid).is_container)
+        counted = [*running_without_ha, *manager.services] if mode == STATIC else []
+        container_hardware = self.read_hardware(sid for sid in counted if GuestId.of(sid).is_container)
+        # the node that this run keeps in maintenance still counts as usable
         out_of_service = () if self._after_maintenance else manager.maintenance - {self.site.kept_out}
         return HaState(
             nodes={name: _load(self.loads.get(name)) for name in self.online if name not in out_of_service},
             services=manager.services,
             rules=rules,
             sizes={
-                sid: Size(limits[sid].cpu_limit if sid in limits else row.cpus, row.memory)
+                sid: Size(container_hardware[sid].cpu_limit if sid in container_hardware else row.cpus, row.memory)
                 for sid, row in self.guests.items()
             },
-            others=others,
+            others=running_without_ha,
             mode=mode,
             counts_others=counts_others,
-            rebalances=mode != BASIC and settings.get("ha-auto-rebalance", "0") != "0",
+            rebalances=mode != BASIC and crs_settings.get("ha-auto-rebalance", "0") != "0",
         )
 
     def read_hardware(self, sids: Iterable[str]) -> dict[str, Hardware]:
@@ -197,7 +200,7 @@ class ClusterState:
         return {sid: hardware for sid, hardware in found.items() if hardware is not None}
 
     def hardware(self, sid: str) -> Hardware | None:
-        """Return the guest's disks and devices; None if they can't be read."""
+        """Return the guest's disks and devices; None if they can't be read. A failed read isn't repeated."""
         row = self.guests.get(sid)
         if sid not in self._hardware and row and row.node in self.online and not {sid, row.node} & self._unread:
             try:
@@ -223,7 +226,7 @@ class ClusterState:
 
     @cached_property
     def jobs(self) -> dict[int, list[Job]] | None:
-        """VMID → its replication jobs that are switched on."""
+        """VMID → its replication jobs that are switched on; None if the jobs can't be read."""
         jobs = self.optional(self.site.replication.jobs, "The replication jobs couldn't be read.")
         if jobs is None:
             return None
@@ -255,6 +258,7 @@ class ClusterState:
         return self._reserves.get(node)
 
     def _lacks(self, sid: str, node: str) -> str | None:
+        """Return the first thing besides disks that the guest would miss on that node; None if none is known."""
         needs, hardware = self._needs, self.hardware(sid)
         if needs is None or hardware is None:
             return None
@@ -269,6 +273,7 @@ class ClusterState:
 
     @cached_property
     def votes(self) -> VoteCount:
+        """The votes of the online nodes and of a connected quorum device, and how many are needed for quorum."""
         configured = self.site.cluster.votes()
         total, device = sum(configured.values()), self.device
         of_device = 0 if device is None else corosync.device_votes(device.algorithm, total)
@@ -281,7 +286,7 @@ class ClusterState:
         return VoteCount(online, of_device if device is not None and device.connected else 0, needed)
 
     def over_ssh(self, ask: Callable[..., T], without: str) -> T | None:
-        """Return what one online node answers over SSH. If none does, return None and note that sentence."""
+        """Try ``ask`` on up to two online nodes, and return the first answer. If none comes, note ``without``."""
         for node in [node for node in self.site.nodes if node.name in self.online][:2]:
             try:
                 return ask(node)

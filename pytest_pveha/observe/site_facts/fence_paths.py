@@ -71,11 +71,12 @@ class BmcTurns:
         return bool(self._left[peer])
 
     def take(self, peer: str) -> str | None:
-        """Return the BMC that this node asks now; None if all that are left are busy."""
+        """Reserve and return the BMC that this node asks next; None if all that it has left are busy."""
         with self._lock:
             for target in self._left[peer]:
-                room = 1 if target in self._answered else 1 + self._waited[target]
-                if self._busy[target] < room:
+                # a silent BMC holds no session, so each timeout lets one more node ask it
+                most_at_once = 1 if target in self._answered else 1 + self._waited[target]
+                if self._busy[target] < most_at_once:
                     self._busy[target] += 1
                     self._left[peer].remove(target)
                     return target
@@ -131,12 +132,12 @@ class _Survey:
         self.asked: list[_Asked] = []
 
     def run(self) -> None:
-        """Ask every BMC, and then every path, in a task for each node."""
+        """Read each BMC ourselves, then let every node query the others' BMCs. Fills ``known`` and ``asked``."""
         nodes, during_fault = self._site.nodes, self._observer.incident.in_force
         if during_fault:
-            ask_beside(self._observer, nodes.names, lambda name: self._learn(nodes[name]), every=LOOK)
+            ask_beside(self._observer, nodes.names, lambda name: self._read_bmc_and_board(nodes[name]), every=LOOK)
         else:
-            for task in self._side_by_side("learn", self._learn):
+            for task in self._side_by_side("learn", self._read_bmc_and_board):
                 task.join()
         tasks = self._side_by_side("path", self._ask_all)
         try:
@@ -169,7 +170,8 @@ class _Survey:
     def _side_by_side(self, name: str, work: Callable[[Node], None]) -> list[Task]:
         return [self._clock.spawn(f"{name}-{node.name}", partial(work, node)) for node in self._site.nodes]
 
-    def _learn(self, node: Node) -> None:
+    def _read_bmc_and_board(self, node: Node) -> None:
+        """Fill the node's entry in ``known``: its board, the commands for its BMC, and our rights or the error."""
         known = self.known[node.name]
         if node.bmc is None:
             known.trouble = f"node {node.name} has no BMC in the inventory; add nodes.{node.name}.bmc"
@@ -178,7 +180,7 @@ class _Survey:
         try:
             known.commands = node.bmc.from_a_node(STDIN, self._clock.deadline(BMC))
             known.access = node.bmc.access(self._clock.deadline(BMC))
-            if isinstance(node.bmc, PowerOnly):  # its device wasn't asked yet
+            if isinstance(node.bmc, PowerOnly):  # the calls above sent nothing to such a device
                 node.bmc.power_state(self._clock.deadline(BMC))
         except LoginRefused as error:
             known.commands, known.trouble, known.denied = None, str(error), True
@@ -223,7 +225,7 @@ class _Survey:
 
 
 def survey(observer: Observer, within: float) -> Unprovable:
-    """Try every fence path, and write each answer in a ``path`` line. Return what fence agents leave open.
+    """Try every fence path, and write each answer in a ``path`` line. Return which claims can't be proven here.
 
     Args:
         within: seconds in which a BMC is to answer. The nodes wait for a second longer.
@@ -247,7 +249,7 @@ def is_network_closed(observer: Observer) -> bool:
 
 
 def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable:
-    """Return what stays open only because nodes lack a fence agent, or because agents tell nothing but the power."""
+    """Return why rights, time or identity can't be proven, where only a missing or limited fence agent is the cause."""
     nodes = observer.site.nodes
     agents: dict[str, str] = {}
     for node in nodes:
@@ -256,6 +258,7 @@ def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable
     lacking = [asked for asked in paths.asked if asked.target in agents and asked.reply and asked.reply.missing]
     tried = [asked for asked in paths.asked if asked not in lacking]
     replies = [asked.reply for asked in tried if asked.reply is not None and asked.reply.power]
+    # a path that failed is a real finding, so nothing is excused then
     if not agents or len(replies) < len(tried):
         return Unprovable()
     programs = ", ".join(sorted(set(agents.values())))
@@ -264,8 +267,8 @@ def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable
         f"{programs} is not installed on {peers}; there, type: apt-get install {FENCE_PACKAGE}" if lacking else ""
     )
     bmcs = [(asked, paths.known[asked.target]) for asked in tried if asked.target not in agents]
-    bmcs_may_switch = all(_may(known, asked).verdict == "yes" for asked, known in bmcs)
-    bmcs_are_right = all(_own(nodes[asked.target], known, asked).verdict == "yes" for asked, known in bmcs)
+    bmcs_may_switch = all(_may_switch_power(known, asked).verdict == "yes" for asked, known in bmcs)
+    bmcs_are_right = all(_is_own_bmc(nodes[asked.target], known, asked).verdict == "yes" for asked, known in bmcs)
     return Unprovable(
         rights=(not_installed or f"{programs} can't tell whether its user may switch power") if bmcs_may_switch else "",
         time=not_installed if all(reply.least <= within for reply in replies) else "",
@@ -276,8 +279,9 @@ def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable
 
 
 def _write(observer: Observer, known: _Known, asked: _Asked, begin: Instant) -> None:
-    answer = _answer(known, asked)
-    own, may = _own(observer.site.nodes[asked.target], known, asked), _may(known, asked)
+    """Write one fence path into the journal: whether the BMC responded, is the right one, and lets us switch power."""
+    answer = _responded(known, asked)
+    is_own, may_switch = _is_own_bmc(observer.site.nodes[asked.target], known, asked), _may_switch_power(known, asked)
     reply = asked.reply
     PathLine(
         peer=asked.peer,
@@ -287,14 +291,15 @@ def _write(observer: Observer, known: _Known, asked: _Asked, begin: Instant) -> 
         before=(reply.asked_at if reply else begin).mono,
         after=(reply.answered_at if reply else begin).mono,
         least=reply.least if reply else 0.0,
-        own=own.verdict,
-        own_saw=own.saw,
-        may=may.verdict,
-        may_saw=may.saw,
+        own=is_own.verdict,
+        own_saw=is_own.saw,
+        may=may_switch.verdict,
+        may_saw=may_switch.saw,
     ).write_to(observer.write)
 
 
-def _answer(known: _Known, asked: _Asked) -> Answer:
+def _responded(known: _Known, asked: _Asked) -> Answer:
+    """Say whether the BMC told the peer its power state. An untried path is "no" only after a refused login."""
     if asked.reply is None:
         return no(known.trouble) if known.denied else cant_tell(asked.trouble or known.trouble)
     if asked.reply.missing:
@@ -307,7 +312,7 @@ def _answer(known: _Known, asked: _Asked) -> Answer:
     return yes(f"chassis {asked.reply.power}")
 
 
-def _own(node: Node, known: _Known, asked: _Asked) -> Answer:
+def _is_own_bmc(node: Node, known: _Known, asked: _Asked) -> Answer:
     if asked.reply is None or not asked.reply.power:
         return cant_tell("it did not respond")
     if isinstance(node.bmc, PowerOnly):
@@ -315,7 +320,7 @@ def _own(node: Node, known: _Known, asked: _Asked) -> Answer:
     return compared(node, asked.told, known.board)
 
 
-def _may(known: _Known, asked: _Asked) -> Answer:
+def _may_switch_power(known: _Known, asked: _Asked) -> Answer:
     """Say whether our user may switch power, by the session's privilege and by the user's: the lower one counts."""
     if asked.reply is None or not asked.reply.power:
         return cant_tell("it did not respond")

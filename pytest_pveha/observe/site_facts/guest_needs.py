@@ -31,7 +31,7 @@ class Needs:
         self._answers: dict[Hashable, object] = {}
 
     def once(self, ask: Callable[..., T], *args: Any) -> T:
-        """Return the first answer to that question."""
+        """Return ``ask(*args)``. Only the first call asks; later ones repeat its answer or its SiteError."""
         answer = self._answers.get((ask, args), _NOT_ASKED)
         if answer is _NOT_ASKED:
             try:
@@ -78,10 +78,10 @@ class Needs:
             processors, _ = once(cluster.processor, node)
             if hardware.processors > processors:
                 yield f"{hardware.processors} processors"
-        if hardware.features:  # without those that its present node lacks, too: the guest started there
-            _, here = once(cluster.processor, home)
-            _, there = once(cluster.processor, node)
-            if absent := hardware.features & here - there:
+        if hardware.features:  # a feature that its present node lacks too doesn't count: the guest started there
+            _, home_features = once(cluster.processor, home)
+            _, node_features = once(cluster.processor, node)
+            if absent := hardware.features & home_features - node_features:
                 yield f"a processor of type {hardware.processor} ({', '.join(sorted(absent))})"
         if hardware.machine and hardware.machine in once(cluster.machines, home) - once(cluster.machines, node):
             yield f"machine type {hardware.machine}"
@@ -99,6 +99,7 @@ class Needs:
             if volume not in once(self._volumes, node, volume.partition(":")[0]):
                 yield f"{purpose} {volume}"
         for needed in self._used(hardware, home):
+            # a hook script may create the path, and ``troubles`` reports data on the home's own disk
             if needed.by_hook or (needed.data and self._at(home, guest_paths.on_own_disk, needed.path)):
                 continue
             if not self._at(node, guest_paths.exists, needed.path):

@@ -39,7 +39,7 @@ _IN_BAND = {
 }
 """How a node reads each part of its board's identity."""
 _UUID, _SERIAL = "system UUID", "serial number"
-_SUPPORT = frozenset({_UUID, _SERIAL})
+_WEAK_KINDS = frozenset({_UUID, _SERIAL})
 """A board and its BMC may differ in these. Then another match decides."""
 _UNNUMBERED = re.compile(
     r"to be filled.*|default string|system serial number|not (specified|available|applicable)|none|n/?a|unknown|"
@@ -59,19 +59,21 @@ def own_bmc(observer: Observer, node: Node) -> Answer:
         return no(f"the inventory gives {node.name} and {other.name} one and the same BMC, by two names; one is wrong")
     if isinstance(node.bmc, PowerOnly):
         return _shown_by_the_cut(node, node.bmc)
-    bmc = node.bmc.identity(observer.site.clock.deadline(BMC))
-    texts, refusal = _matches(node, bmc, _reached(observer, node, bmc, in_band(observer, node)))
+    of_bmc = node.bmc.identity(observer.site.clock.deadline(BMC))
+    matches, refusal = _matches(
+        node, of_bmc, _with_mac_of_reached_port(observer, node, of_bmc, in_band(observer, node))
+    )
     if refusal is not None:
         return refusal
-    shared = _shared(observer, node, bmc, texts)
-    if own := [text for what, text in texts.items() if what not in shared]:
-        return yes(f"{node.name}'s own BMC: {own[0]}")
+    shared = _also_matching_others(observer, node, of_bmc, matches)
+    if unique := [text for kind, text in matches.items() if kind not in shared]:
+        return yes(f"{node.name}'s own BMC: {unique[0]}")
     if confirmed := node.bmc_identity.confirmed_by:
         return yes(f"{node.name}'s own BMC: confirmed by {confirmed}")
     if shared:
-        who = "; ".join(f"{what}: {name} has the same" for what, name in shared.items())
+        sharers = "; ".join(f"{kind}: {name} has the same" for kind, name in shared.items())
         return cant_tell(
-            f"the BMC of {node.name} shares all that identifies it ({who}), so it may be either's; compare them by "
+            f"the BMC of {node.name} shares all that identifies it ({sharers}), so it may be either's; compare them by "
             f"hand and write nodes.{node.name}.bmc.identity.confirmed_by"
         )
     return _incomparable(node)
@@ -114,7 +116,8 @@ def _matches(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> tup
     compared = _compared(bmc, node.bmc_identity, seen)
     matches = {pair.kind: pair.in_words(node.name) for pair in compared if pair.same}
     contradictions = [pair for pair in compared if not pair.same]
-    hard = [pair for pair in contradictions if pair.kind not in _SUPPORT]
+    hard = [pair for pair in contradictions if pair.kind not in _WEAK_KINDS]
+    # a differing UUID or serial number refuses only if nothing else matches
     if hard or (contradictions and not matches):
         reasons = "; ".join(pair.in_words(node.name) for pair in hard or contradictions)
         return matches, no(f"the BMC reached is not {node.name}'s own: {reasons}")
@@ -129,43 +132,47 @@ def _incomparable(node: Node) -> Answer:
 
 
 def _compared(bmc: Mapping[str, str], declared: BmcIdentity, seen: Mapping[str, str]) -> list[_Comparison]:
-    """Compare each identifier that both the BMC and the board have. ``declared`` values override ``seen`` ones."""
+    """Compare each identifier that both the BMC and the node's board have, unless one side has only a placeholder.
+
+    The inventory's ``declared`` values override those ``seen`` on the node. A BMC may report several GUIDs; if one of
+    them equals the declared GUID, that one is compared.
+    """
     pairs = []
-    for what, theirs, ours in (
+    for kind, of_bmc, of_board in (
         ("MAC address", bmc.get("mac"), declared.mac or seen.get("mac")),
-        ("GUID", _guid_told(bmc, declared.guid), declared.guid or seen.get("guid")),
+        ("GUID", _bmc_guid(bmc, declared.guid), declared.guid or seen.get("guid")),
         (_UUID, bmc.get("uuid") or bmc.get("guid"), seen.get("uuid")),
         (_SERIAL, bmc.get("serial"), seen.get("serial")),
     ):
-        if theirs is None or ours is None or not _usable(theirs) or not _usable(ours):
+        if of_bmc is None or of_board is None or not _usable(of_bmc) or not _usable(of_board):
             continue
-        same = _plain(theirs) == _plain(ours) if what in ("MAC address", _SERIAL) else _same_uuid(theirs, ours)
-        if not same and what == _UUID and "uuid" not in bmc:
+        same = _plain(of_bmc) == _plain(of_board) if kind in ("MAC address", _SERIAL) else _same_uuid(of_bmc, of_board)
+        if not same and kind == _UUID and "uuid" not in bmc:
             continue  # IPMI's GUID of the system may be the board's UUID, and may be another number
-        pairs.append(_Comparison(what, theirs, ours, same))
+        pairs.append(_Comparison(kind, of_bmc, of_board, same))
     return pairs
 
 
-def _guid_told(bmc: Mapping[str, str], declared: str | None) -> str | None:
-    """Return the BMC's GUID for the system, which `ipmitool mc guid` shows on the node; or another that matches
-    ``declared``."""
+def _bmc_guid(bmc: Mapping[str, str], declared: str | None) -> str | None:
+    """Return the BMC's GUID that equals ``declared``; otherwise its system GUID, which `ipmitool mc guid` shows."""
     if declared is None:
         return bmc.get("guid")
     guids = [bmc[key] for key in ("guid", "device_guid", "uuid") if key in bmc]
     return next((guid for guid in guids if _same_uuid(guid, declared)), guids[0] if guids else None)
 
 
-def _shared(observer: Observer, node: Node, bmc: Mapping[str, str], matches: Iterable[str]) -> dict[str, str]:
-    """Return the kinds that another node matches as well, with its name: cloned boards, or one board under two
-    names."""
+def _also_matching_others(
+    observer: Observer, node: Node, bmc: Mapping[str, str], matches: Iterable[str]
+) -> dict[str, str]:
+    """Return kind → node for each of ``matches`` that also fits another node, as with cloned boards."""
     shared: dict[str, str] = {}
     others = observer.site.nodes - {node} if matches else Nodes(())
     dead = {other.name for other in others if _is_dead(observer, other)}
     boards = others.each(lambda other: {} if other.name in dead else in_band(observer, other))
     for other in others:
-        for what, _, _, same in _compared(bmc, other.bmc_identity, boards[other.name]):
-            if same and what in matches:
-                shared.setdefault(what, other.name)
+        for kind, _, _, same in _compared(bmc, other.bmc_identity, boards[other.name]):
+            if same and kind in matches:
+                shared.setdefault(kind, other.name)
     return shared
 
 
@@ -203,20 +210,26 @@ def in_band(observer: Observer, node: Node) -> dict[str, str]:
     }
 
 
-def _reached(observer: Observer, node: Node, bmc: Mapping[str, str], seen: dict[str, str]) -> dict[str, str]:
-    """Return the board's identity, with the MAC address of that port of the BMC at which we reached it.
+def _with_mac_of_reached_port(
+    observer: Observer, node: Node, bmc: Mapping[str, str], seen: dict[str, str]
+) -> dict[str, str]:
+    """Return the board's identity ``seen``, with the BMC's reported MAC address if another LAN channel has it.
 
     A BMC may have a port that it shares with the system, and another one. ipmitool shows the first one unless it is
     given a channel (ipmitool(1), lan print; IPMI 2.0 §6.3, channel numbers).
     """
-    theirs = bmc.get("mac", "")
-    if node.bmc_identity.mac or not _usable(theirs) or _plain(seen.get("mac", theirs)) == _plain(theirs):
+    reported_mac = bmc.get("mac", "")
+    if (
+        node.bmc_identity.mac
+        or not _usable(reported_mac)
+        or _plain(seen.get("mac", reported_mac)) == _plain(reported_mac)
+    ):
         return seen
     for channel in LAN_CHANNELS:
         with suppress(SiteError):
             text = node.command(observer.site.clock.deadline(READ), "ipmitool", "lan", "print", str(channel))
-            if (port := _MAC.search(text)) and _plain(port[1]) == _plain(theirs):
-                return {**seen, "mac": theirs}
+            if (port := _MAC.search(text)) and _plain(port[1]) == _plain(reported_mac):
+                return {**seen, "mac": reported_mac}
     return seen
 
 

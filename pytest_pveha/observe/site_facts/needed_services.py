@@ -61,8 +61,8 @@ def served_by(site: Site, homes: Mapping[str, str]) -> dict[str, str]:
     if not homes:
         return {}
     owners = {address: sid for sid, node in homes.items() for address in _addresses(site, sid, node)}
-    asked = site.nodes.each(lambda node: [*_routers(node), *_names_and_files(node)])
-    needed = [service for some in asked.values() for service in some]
+    per_node = site.nodes.each(lambda node: [*_routers(node), *_names_and_files(node)])
+    needed = [service for of_node in per_node.values() for service in of_node]
     needed += [*quorum_device(site), *storage_servers(site, backups=True)]
     roles: dict[str, str] = {}
     for service in dict.fromkeys(needed):
@@ -97,8 +97,8 @@ def _owner(site: Site, address: str, owners: Mapping[str, str]) -> str:
     """Return the guest that has this IP address, or the MAC address behind it; empty if none of them does."""
     if address in owners:
         return owners[address]
-    heard = site.nodes.each(lambda node: services.neighbours(node, address))
-    for macs in heard.values():
+    macs_by_node = site.nodes.each(lambda node: services.neighbours(node, address))
+    for macs in macs_by_node.values():
         if known := owners.keys() & macs:
             return owners[min(known)]
     return ""

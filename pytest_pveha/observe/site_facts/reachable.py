@@ -14,7 +14,7 @@ from pytest_pveha.handles.node import Node
 
 Place = tuple[str, int]
 
-_SPOKEN = (0, errno.ECONNREFUSED, errno.ECONNRESET)
+_FROM_THE_PEER = (0, errno.ECONNREFUSED, errno.ECONNRESET)
 """Results of a connect that come from the other machine. All others come from the network, or from this machine."""
 
 _LOGIN = 5.0
@@ -60,24 +60,24 @@ def answering(clock: Clock, places: Sequence[Place], patience: float = 1.0) -> l
     Raises:
         Unreachable: a name cannot be resolved, so that no answer would prove nothing.
     """
-    begun: dict[int, tuple[socket.socket, Place]] = {}
+    connecting: dict[int, tuple[socket.socket, Place]] = {}
     answered = []
     for host, port in places:
-        if why := learn(host, port):
+        if why := learn(host, port):  # resolves the name
             raise Unreachable(f"whether anything responds at {host}:{port} cannot be told: {why}")
-        if (knocked := knock(clock, host, port)) is None:
+        if (attempt := knock(clock, host, port)) is None:
             continue
-        sock, code = knocked
+        sock, code = attempt
         if code == errno.EINPROGRESS:
-            begun[sock.fileno()] = (sock, (host, port))
+            connecting[sock.fileno()] = (sock, (host, port))
             continue
         sock.close()
-        if code in _SPOKEN:
+        if code in _FROM_THE_PEER:
             answered.append((host, port))
-    ports = {fd: port for fd, (_, (_, port)) in begun.items()}
+    ports = {fd: port for fd, (_, (_, port)) in connecting.items()}
     decided = clock.connected(ports, clock.now().mono + round(patience * SECOND)) if ports else set()
-    for fd, (sock, place) in begun.items():
-        if fd in decided and sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) in _SPOKEN:
+    for fd, (sock, place) in connecting.items():
+        if fd in decided and sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) in _FROM_THE_PEER:
             answered.append(place)
         sock.close()
     return [place for place in places if place in answered]

@@ -73,6 +73,7 @@ def _now(site: Site) -> datetime:
 
 
 def _expiries(site: Site) -> dict[str, datetime]:
+    """Return when the API token and its user expire; nothing if that can't be read."""
     if not site.cluster.proxmox:
         return {}
     try:
@@ -87,6 +88,7 @@ def _called(account: str) -> str:
 
 
 def _token(site: Site, now: datetime) -> Iterator[str]:
+    """Yield a warning for the API token and for its user, if that expires within ``NOTICE``."""
     for account, expiry in _expiries(site).items():
         if expiry > now + NOTICE:
             continue
@@ -99,6 +101,7 @@ def _token(site: Site, now: datetime) -> Iterator[str]:
 
 
 def _consent(inventory: InventoryFile, now: datetime) -> Iterator[str]:
+    """Yield a warning if the standing consent has expired, or expires within ``NOTICE``."""
     consent = inventory.model.consent
     if consent is None or consent.window is None or consent.not_after > now + NOTICE:
         return

@@ -56,19 +56,21 @@ class _Survey:
     stop: threading.Event = field(default_factory=threading.Event)
 
     def run(self, ways: Iterable[tuple[str, str]]) -> None:
-        """Measure every way, in a task for each node."""
+        """Ping along each (source, target) pair, in one task per source node, and collect the results in ``asked``."""
         clock = self.observer.site.clock
         targets: dict[str, list[str]] = {}
         for source, target in ways:
             targets.setdefault(source, []).append(target)
-        wanted = sum(len(self.addresses.get(target, ())) or 1 for names in targets.values() for target in names)
+        expected_results = sum(
+            len(self.addresses.get(target, ())) or 1 for names in targets.values() for target in names
+        )
         tasks = []
         for source, names in targets.items():
             node = self.observer.site.nodes[source]
             tasks.append(clock.spawn(f"echo-{source}", partial(self._ask_all, node, names)))
         try:
-            while len(self.asked) < wanted:
-                self.observer.tell("measuring the ways between the rooms", f"{len(self.asked)} of {wanted}")
+            while len(self.asked) < expected_results:
+                self.observer.tell("measuring the ways between the rooms", f"{len(self.asked)} of {expected_results}")
                 clock.sleep(LOOK)
         except BaseException:
             self.stop.set()  # each task ends after its present address
@@ -79,6 +81,7 @@ class _Survey:
         self.asked.sort(key=lambda way: (way.source, way.target, way.host))
 
     def _ask_all(self, node: Node, targets: list[str]) -> None:
+        """Record the node's corosync figures, and then ping each address of each target from that node."""
         deadline = self.observer.site.clock.deadline
         try:
             self.ring[node.name] = latencies(node)
@@ -112,27 +115,31 @@ def measure(observer: Observer, ways: RoomConnections) -> None:
     survey = _Survey(observer, addresses)
     survey.run([*ways.between, *ways.to_device])
     for asked in survey.asked:
-        own = survey.ring.get(asked.source, {}).get(ids.get(asked.target, 0))
-        numbers = [number for number, ends in links.items() if asked.target in ends]
-        link = dict(zip(addresses.get(asked.target, ()), numbers, strict=False)).get(asked.host)
+        corosync_latency = survey.ring.get(asked.source, {}).get(ids.get(asked.target, 0))
+        link_numbers = [number for number, ends in links.items() if asked.target in ends]
+        # a node's addresses are in the order of its links
+        link = dict(zip(addresses.get(asked.target, ()), link_numbers, strict=False)).get(asked.host)
         is_down = (ids.get(asked.target), link) in survey.down.get(asked.source, ())
-        _write(observer, asked, own, begin, link_down=is_down)
+        _write(observer, asked, corosync_latency, begin, link_down=is_down)
 
 
-def _write(observer: Observer, asked: _Asked, own: LinkLatency | None, begin: Instant, *, link_down: bool) -> None:
+def _write(
+    observer: Observer, asked: _Asked, corosync_latency: LinkLatency | None, begin: Instant, *, link_down: bool
+) -> None:
+    """Write one address's ping times as an ``echo`` line, with corosync's own latency for that peer."""
     layout, result = observer.site.layout, asked.echoes
-    there = layout.device_room if asked.target == DEVICE else layout.room_of(asked.target)
+    target_room = layout.device_room if asked.target == DEVICE else layout.room_of(asked.target)
     Echo(
         source=asked.source,
         target=asked.target,
         address=asked.host,
-        rooms=[layout.room_of(asked.source), there],
+        rooms=[layout.room_of(asked.source), target_room],
         sent=result.sent if result else 0,
         times=list(result.times) if result else [],
         before=(result.asked_at if result else begin).mono,
         after=(result.answered_at if result else begin).mono,
-        ring_average=own.average if own else None,
-        ring_longest=own.longest if own else None,
+        ring_average=corosync_latency.average if corosync_latency else None,
+        ring_longest=corosync_latency.longest if corosync_latency else None,
         link_down=link_down,
         saw=asked.trouble,
     ).write_to(observer.write)

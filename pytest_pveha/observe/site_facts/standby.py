@@ -115,6 +115,7 @@ class Takeover:
         return self._once(self._gaps, sid)
 
     def _gaps(self, sid: str) -> tuple[float | None, float]:
+        """Compute ``gaps``. If the standby has a guest with the same VMID, only backups from the first site count."""
         saved = self.saved(sid)
         backups = list(saved.usable)
         if not saved.obstacle and sid in self._once(self.site.cluster.guests):
@@ -154,8 +155,8 @@ class Takeover:
         """Return the most bytes that the guest's restore takes. On a thin storage, a container takes only its data."""
         saved = self.saved(sid)
         backup = saved.usable[0]
-        if stated := stated_size(self.site, sid):
-            return stated
+        if data_size := stated_size(self.site, sid):
+            return data_size
         takes_whole_volumes = self.storage(self.terms.storage).type == LVM
         if GuestId.of(sid).is_container and not (takes_whole_volumes or backup.is_file):
             return backup.size
@@ -228,12 +229,12 @@ class Takeover:
         storage = self.source(sid)
         backups, node = self.site.storages.backups(storage.name), self.readers(storage)[0]
         listed = [backup for backup in backups.of(sid, node) if self.age(backup) > -AHEAD]
-        sound = tuple(backup for backup in listed if backup.verification != "failed")
-        for place, backup in enumerate(sound[:SEARCHED]):
+        undamaged = tuple(backup for backup in listed if backup.verification != "failed")
+        for index, backup in enumerate(undamaged[:SEARCHED]):
             damaged = tuple(newer for newer in listed if newer.verification == "failed" and newer.taken > backup.taken)
-            found = Saved(sound[place:], damaged, Contents({}))
+            saved = Saved(undamaged[index:], damaged, Contents({}))
             if backup.key and not backups.key_on(self.site.nodes[node]):
-                return replace(found, obstacle=NO_KEY(sid, "the storage has no key", storage=storage.name))
+                return replace(saved, obstacle=NO_KEY(sid, "the storage has no key", storage=storage.name))
             try:
                 contents = self._contents(backup)
             except ProtocolError as error:
@@ -242,13 +243,13 @@ class Takeover:
                 if WRONG_KEY not in str(error) and NOT_OWNER not in str(error):
                     return _unknown(sid, f"the backup of {sid} can't be opened: {error}", "Verify that backup")
                 code = NO_KEY if WRONG_KEY in str(error) else NOT_READABLE
-                return replace(found, obstacle=code(sid, str(error), storage=storage.name))
+                return replace(saved, obstacle=code(sid, str(error), storage=storage.name))
             if self._is_local(backup, contents):
                 continue
             if contents.is_template:
                 return _unknown(sid, f"{sid} is a template, which never starts", "Move it to `standby.left_out`")
-            return replace(found, contents=contents)
-        if sound:
+            return replace(saved, contents=contents)
+        if undamaged:
             return _unknown(
                 sid,
                 f"the backups of {sid} on storage {storage.name} may be those of the standby's own {sid}",
@@ -258,7 +259,7 @@ class Takeover:
         return Saved((), (), Contents({}), NO_BACKUP(sid, why, storage=storage.name))
 
     def _contents(self, backup: Backup) -> Contents:
-        """Return what the backup says, as soon as no sync holds its lock."""
+        """Read the backup's contents. While a sync holds its lock, try again, up to ``LOCK_TRIES`` times."""
         backups, node = self.site.storages.backups(backup.storage), self.readers(self.source(backup.sid))[0]
         for _ in range(LOCK_TRIES - 1):
             try:

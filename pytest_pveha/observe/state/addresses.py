@@ -57,24 +57,25 @@ class Addresses:
             SiteError: the guest or its configuration can't be read.
         """
         site, sid = self._observer.site, guest.sid
-        now = site.cluster.cards(sid, node)
-        asked = {host: address_of(guest.moved.get(host, host)) for host in _hosts(guest)}
-        found = {old: new for old in asked.values() if (new := successor(old, self._cards[sid], now))}
-        if not found:
+        cards = site.cluster.cards(sid, node)
+        probed = {host: address_of(guest.moved.get(host, host)) for host in _hosts(guest)}
+        replacements = {old: new for old in probed.values() if (new := successor(old, self._cards[sid], cards))}
+        if not replacements:
             return {}
         taken = {address_of(other.moved.get(host, host)) for other in site.guests for host in _hosts(other)}
-        if taken.intersection(found.values()):  # another guest would answer there
+        if taken.intersection(replacements.values()):  # another guest would answer there
             return {}
+        # its configuration names an IP address, so that is static: stop following it
         if not all(map(is_mac, site.cluster.guest_addresses(sid, node))):
             del self._cards[sid]
             return {}
-        self._cards[sid] = now
-        guest.moved.update({host: found[old] for host, old in asked.items() if old in found})
+        self._cards[sid] = cards
+        guest.moved.update({host: replacements[old] for host, old in probed.items() if old in replacements})
         self.changes += [
             f"guest {sid} got a new address, {old} → {new}, and was probed there; correct its probes in the inventory"
-            for old, new in found.items()
+            for old, new in replacements.items()
         ]
-        return found
+        return replacements
 
 
 def _hosts(guest: Guest) -> list[str]:

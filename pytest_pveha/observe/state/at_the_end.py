@@ -56,29 +56,31 @@ def compare(
         hit: the nodes whose losses are put down to their reboot; by default all that have rebooted.
     """
     found, left = _without(found, ours), _without(left, ours)
-    meant = as_people_left_it(observer, found, left).site
-    meant = replace(meant, settings=settings_as_left(observer, found, left.settings))
-    meant = replace(meant, storages=without_unused(observer.site, found.storages, left.storages))
+    expected = as_people_left_it(observer, found, left).site
+    expected = replace(expected, settings=settings_as_left(observer, found, left.settings))
+    expected = replace(expected, storages=without_unused(observer.site, found.storages, left.storages))
     rebooted = {node for node, boot_id in left.boot_ids.items() if found.boot_ids.get(node) != boot_id}
     if hit is not None:
         rebooted.intersection_update(hit)
-    configured = configuration.compare(observer, found.configuration, found.configured_at, left.configuration, rebooted)
+    config_changes = configuration.compare(
+        observer, found.configuration, found.configured_at, left.configuration, rebooted
+    )
     onboot = {sid: left.guests[sid] for sid in left_running(observer, as_before_faults(observer, found), left)}
-    untraced = without_trace(replace(found, guests=found.guests | onboot), left, observer.requested)
-    traced = [f"guest {row}" for row in moved(found, meant)]
-    unhealed = snapshot.differences(meant, left, observer.requested)
+    only_by_people = without_trace(replace(found, guests=found.guests | onboot), left, observer.requested)
+    moved_by_people = [f"guest {row}" for row in moved(found, expected)]
+    unhealed = snapshot.differences(expected, left, observer.requested)
     return WhatDiffers(
         unhealed=unhealed,
         left_running=[f"guest {sid} started with its node (onboot), and didn't shut down when asked" for sid in onboot],
-        lost=configured.lost,
+        lost=config_changes.lost,
         unused_storages=[row for row in snapshot.lost_storages(found.storages, left.storages) if row not in unhealed],
         by_others=[
-            *untraced,
-            *(row for row in traced if row not in untraced),
-            *settings.changed(found.settings, meant.settings),
-            *configured.theirs,
+            *only_by_people,
+            *(row for row in moved_by_people if row not in only_by_people),
+            *settings.changed(found.settings, expected.settings),
+            *config_changes.theirs,
         ],
-        unexplained=[*surroundings(found, left), *configured.unexplained],
+        unexplained=[*surroundings(found, left), *config_changes.unexplained],
     )
 
 

@@ -77,20 +77,23 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Hea
     before = as_before_faults(observer, found)
     running_again = {sid: found.guests[sid] for sid in started_again(found, before, now)}
     found = replace(before, guests=before.guests | running_again)
-    changes = list(_at_rest(found, now))
+    changes = list(_settled_changes(found, now))
     unclear, why = set(), ""
     try:
-        _explain(observer, found, now, changes)
+        _explain(observer, found, now, changes)  # fills observer.explained
+        # if a person has since asked HA to stop a guest, that stop is no longer ours to undo
         observer.requested -= {sid for sid in _maybe_retired(observer, found, now) if is_retired(observer, sid)}
     except SiteError as error:
         observer.tolerate(_UNCLEAR, error)
         unclear = {change.subject for change in changes if change not in observer.explained}
         unclear.update(_maybe_retired(observer, found, now))
         why = f"{_UNCLEAR}: {error}" if unclear else ""
-    theirs = observer.left_to_others | {change.subject for change in changes if change in observer.explained}
-    left = {sid: now.guests[sid] for sid in theirs if sid in found.guests and sid in now.guests}
-    services = {sid: now.services[sid] for sid in left if sid in now.services}
-    return HealTarget(replace(found, guests=found.guests | left, services=found.services | services), unclear, why)
+    changed_by_people = observer.left_to_others | {change.subject for change in changes if change in observer.explained}
+    kept_places = {sid: now.guests[sid] for sid in changed_by_people if sid in found.guests and sid in now.guests}
+    services = {sid: now.services[sid] for sid in kept_places if sid in now.services}
+    return HealTarget(
+        replace(found, guests=found.guests | kept_places, services=found.services | services), unclear, why
+    )
 
 
 def is_retired(observer: Observer, sid: str) -> bool:
@@ -147,14 +150,17 @@ def _maybe_retired(observer: Observer, found: Snapshot, now: Snapshot) -> list[s
 
 
 def _explain(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequence[Change]) -> None:
-    """Find the changes that healing must keep, and note why. Raises SiteError if tasks or rules can't be read."""
+    """Update ``observer.explained`` with the authors of those changes that healing must keep.
+
+    Raises SiteError if tasks or rules can't be read.
+    """
     site, run = observer.site, observer.healed_run
     recent = twice(partial(read_tasks, site, observer.opened))
-    ruled = cache(partial(_ruled_anew, observer, found))
+    with_changed_rules = cache(partial(_services_with_changed_rules, observer, found))
     for change in changes:
         earlier = read_history(site, run, _nodes_that_know(change, now)) if run else []
         cause = _cause(observer, change, [*earlier, *recent])
-        if cause is None and change.what == ChangeKind.MOVED and change.subject in ruled():
+        if cause is None and change.what == ChangeKind.MOVED and change.subject in with_changed_rules():
             cause = ChangeAuthor("colleague")
         if cause is None:
             observer.explained.pop(change, None)
@@ -169,7 +175,7 @@ def _nodes_that_know(change: Change, now: Snapshot) -> list[str]:
     return [Placement.of(change.after).node]
 
 
-def _at_rest(found: Snapshot, now: Snapshot) -> Iterator[Change]:
+def _settled_changes(found: Snapshot, now: Snapshot) -> Iterator[Change]:
     """Yield the guests that are paused, that HA has started elsewhere, or that have no HA and are stopped."""
     for sid, was in found.guests.items():
         if (is_ := now.guests.get(sid, was)) == was:
@@ -184,30 +190,34 @@ def _at_rest(found: Snapshot, now: Snapshot) -> Iterator[Change]:
 
 
 def _cause(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> ChangeAuthor | None:
-    """Return why the change stays; None if healing undoes it. Guests of the inventory mustn't stay powered off."""
+    """Return the author of a change that healing must keep; None if healing undoes the change.
+
+    A guest that has powered itself off stays off, unless the inventory lists it.
+    """
     run = observer.healed_run
     since = run.found_at if run else observer.opened
+    # a migration from before our faults doesn't explain where the guest is now
     if change.what == ChangeKind.MOVED:
         since = observer.undisturbed_until.get((change.subject, change.before or ""), since)
         since = max(since, run.faults_began) if run else since
 
-    def staying(*more: PveTask) -> ChangeAuthor | None:
+    def author_to_respect(*more: PveTask) -> ChangeAuthor | None:
         recent = [task for task in (*tasks, *more) if task.end >= since * SECOND - SLACK]
         return next((cause for cause in who_did(change, ChangeClues(recent)) if cause.by in STAYS), None)
 
     known = observer.explained.get(change)
-    if known is not None and (known.task is None or staying(known.task)):
+    if known is not None and (known.task is None or author_to_respect(known.task)):
         return known
     site, sid, node = observer.site, change.subject, Placement.of(change.after).node
-    if cause := staying():
+    if cause := author_to_respect():
         return cause
     if change.what != ChangeKind.STOPPED or sid in site.guests.sids or node not in site.nodes.names:
         return None
     asking = [task for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
-    return staying(*read_power_offs(site, site.nodes[node], [sid], since, asking, observer.tolerate))
+    return author_to_respect(*read_power_offs(site, site.nodes[node], [sid], since, asking, observer.tolerate))
 
 
-def _ruled_anew(observer: Observer, found: Snapshot) -> set[str]:
+def _services_with_changed_rules(observer: Observer, found: Snapshot) -> set[str]:
     """Return the HA services whose rules or group people have changed. HA would take them back if we moved them."""
     if found.settings.get(settings.RULES, settings.UNKNOWN) == settings.UNKNOWN:
         return set()
@@ -225,7 +235,7 @@ def settings_as_left(observer: Observer, found: Snapshot, now: Mapping[str, str]
 
 
 def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -> dict[Change, ChangeAuthor]:
-    """Return the rules, groups, options and flags that people changed. What was explained once is remembered."""
+    """Return the rules, groups, options and flags that people changed, with the authors. Adds to ``explained``."""
     changes = [
         change
         for change in (settings.changes(found.settings, now) if found.settings else ())
@@ -233,8 +243,8 @@ def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -
     ]
     known = observer.explained
     if new := [change for change in changes if change not in known]:
-        traces = ChangeClues(
+        clues = ChangeClues(
             requests=read_requests(observer.site, found.configured_at)[0] if found.configured_at else ()
         )
-        known |= {change: cause for change in new if (cause := who_did(change, traces)[0]).by in STAYS}
+        known |= {change: cause for change in new if (cause := who_did(change, clues)[0]).by in STAYS}
     return {change: known[change] for change in changes if change in known}

@@ -31,12 +31,15 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
     Raises:
         SiteError: the site can't be seen.
     """
-    present = observer.site.clock.now().utc / SECOND
+    read_at = observer.site.clock.now().utc / SECOND
     before = as_before_faults(observer, found)
     places = {sid: str(Placement(row.status, row.node)) for sid, row in guests.items() if sid in before.guests}
     unchanged = before.guests.items() & places.items()
-    for in_place in unchanged:
-        observer.undisturbed_until[in_place] = max(present - QUEUED, observer.undisturbed_until.get(in_place, 0.0))
+    # older tasks can't explain a later move of these, except a request that HA still has queued
+    for guest_and_place in unchanged:
+        observer.undisturbed_until[guest_and_place] = max(
+            read_at - QUEUED, observer.undisturbed_until.get(guest_and_place, 0.0)
+        )
     production = {sid: row for sid, row in guests.items() if not _is_ours(row)}
     if len(unchanged) == len(places) and all(_is_known(before, row) for row in production.values()):
         return
@@ -46,9 +49,9 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
     at_rest = {row.sid for row in changed if _is_at_rest(observer, before, now, row)}
     sids = at_rest | _shown_by_tasks(observer, found, before, now)
     if placed := {sid: now.guests[sid] for sid in sorted(sids & now.guests.keys())}:
-        of_ha = [change for change in changes if change.what == ChangeKind.HA_STATE]
-        wanted = {change.subject: change.after or "" for change in of_ha if change.subject in at_rest}
-        _remember(observer, placed, wanted, present)
+        ha_changes = [change for change in changes if change.what == ChangeKind.HA_STATE]
+        wanted = {change.subject: change.after or "" for change in ha_changes if change.subject in at_rest}
+        _remember(observer, placed, wanted, read_at)
 
 
 def remember_migrations(observer: Observer, found: Snapshot, now: Snapshot) -> None:
@@ -58,15 +61,16 @@ def remember_migrations(observer: Observer, found: Snapshot, now: Snapshot) -> N
     """
     placed = {}
     for sid, place in as_before_faults(observer, found).guests.items():
-        was = Placement.of(place)
-        if was.state != "running" or not _runs_where_ha_wants(now, sid) or now.guests[sid] == place:
+        old = Placement.of(place)
+        if old.state != "running" or not _runs_where_ha_wants(now, sid) or now.guests[sid] == place:
             continue
         if sid in observer.requested:  # the test has moved it itself, or HA has at a start that we asked for
             continue
         tasks = read_tasks(observer.site, observer.undisturbed_until.get((sid, place), observer.opened))
-        own = [task for task in tasks if (task.id, task.node) == (GuestId.of(sid).number, was.node)]
-        was_relocated = any(task.type in STARTS and task.failed for task in own)  # our fault may have caused that
-        if not was_relocated and any(task.type in MIGRATIONS and not task.failed for task in own):
+        on_old_node = [task for task in tasks if (task.id, task.node) == (GuestId.of(sid).number, old.node)]
+        # HA relocates a guest after a failed start, which our fault may have caused
+        was_relocated = any(task.type in STARTS and task.failed for task in on_old_node)
+        if not was_relocated and any(task.type in MIGRATIONS and not task.failed for task in on_old_node):
             placed[sid] = now.guests[sid]
     if placed:
         _remember(observer, placed, {}, observer.site.clock.now().utc / SECOND)
@@ -97,9 +101,10 @@ def _ha_state(site: Snapshot, sid: str) -> str:
 
 
 def _is_at_rest(observer: Observer, before: Snapshot, now: Snapshot, row: GuestRow) -> bool:
-    """Return whether people have finished with a guest that is new, has another HA state, or has migrated without HA.
+    """Return whether a guest that people have created or changed is in a settled state, which healing can restore.
 
-    One with a lock may be half created, or only count as running during its backup. HA keeps its stopped guests off.
+    A locked guest may be half created, or only count as running during its backup. An HA guest counts only while it
+    runs, because HA itself keeps its stopped guests off.
     """
     status, node = Placement.of(now.guests.get(row.sid))
     if row.lock or now.nodes.get(node, "offline") == "offline":
@@ -116,15 +121,15 @@ def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: 
 
     HA keeps a guest where its new rule wants it, and no guest is paused after a reboot, so neither is among them.
     """
-    left = as_people_left_it(observer, found, now).site
+    kept = as_people_left_it(observer, found, now).site  # also updates observer.explained
     sids = set(started_again(found, before, now))
     if sids:
-        sids -= set(left_running(observer, before, now))
+        sids -= set(left_running(observer, before, now))  # their node's boot has started these
     sids.update(started_by_people(observer, before, now))
     for change, cause in observer.explained.items():
         sid = change.subject
-        is_present = (change.before, change.after) == (before.guests.get(sid), now.guests.get(sid))
-        if cause.task is None or not is_present or left.guests.get(sid) != change.after or sid in observer.requested:
+        is_current = (change.before, change.after) == (before.guests.get(sid), now.guests.get(sid))
+        if cause.task is None or not is_current or kept.guests.get(sid) != change.after or sid in observer.requested:
             continue
         has_arrived = change.what == ChangeKind.MOVED and _runs_where_ha_wants(now, sid)
         if has_arrived or change.what == ChangeKind.STOPPED:

@@ -91,10 +91,12 @@ def is_loss(change: Change) -> bool:
         return False
     if change.subject.startswith(NODE) and change.item.endswith(OPTIONS):  # the snapshot says which storages are active
         return before == USUAL and after is not None
+    # on a node, any change of an existing item is a loss, except these two
     if change.subject.startswith(NODE):
         return before is not None and after != SAME and (before, after) != (ENABLED, RUNS)
     if before is None or after is None:
         return after is None
+    # on a pool, another CRUSH rule or a lower size or min_size is a loss
     return change.item == _RULE or int(after) < int(before)
 
 
@@ -115,13 +117,13 @@ def in_words(change: Change) -> str:
 
 
 def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
-    """Read what is configured, by one request to each of these nodes, and a few about HA and Ceph's pools.
+    """Return the configuration of these nodes, of the cluster's files, of HA and of Ceph's pools, by part.
 
     What can't be read is missing.
     """
     site, proxmox = observer.site, observer.site.cluster.proxmox
     nodes = site.nodes.named(names)
-    found: dict[str, dict[str, str]] = {}
+    parts: dict[str, dict[str, str]] = {}
 
     def ask(node: Node, *, files: bool) -> tuple[dict[str, str] | None, dict[str, dict[str, str]] | None]:
         return configuration.read(node, site.clock.deadline(READING), proxmox=proxmox, files=files)
@@ -129,24 +131,24 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
     answers = nodes.each(lambda node: ask(node, files=proxmox and node.name == nodes.names[0]))
     for node in nodes:
         state, files = answers[node.name]
-        if proxmox and _FILES not in found and node.name != nodes.names[0]:  # the first node didn't give them
+        if proxmox and _FILES not in parts and node.name != nodes.names[0]:  # the first node didn't give them
             state, files = ask(node, files=True)
         if state is not None:
-            found[f"{NODE}{node.name}"] = state
+            parts[f"{NODE}{node.name}"] = state
         if files is not None:
-            found |= files | {_FILES: {}}
+            parts |= files | {_FILES: {}}
     if site.cluster.proxmox:
         with suppress(SiteError):
             resources = site.cluster.ha_rules().resources
-            found[RESOURCES] = {sid: _resource(row) for sid, row in resources.items()}
+            parts[RESOURCES] = {sid: _resource(row) for sid, row in resources.items()}
     if site.has_ceph:
         with suppress(SiteError):
             osd_map = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
-            found[_RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
+            parts[_RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
             for pool in osd_map.pools.values():
                 values = {"size": pool.size, "min_size": pool.min_size, _RULE: pool.rule}
-                found[f"{POOL}{pool.name}"] = {key: str(value) for key, value in values.items()}
-    return found
+                parts[f"{POOL}{pool.name}"] = {key: str(value) for key, value in values.items()}
+    return parts
 
 
 def _resource(row: Mapping[str, str]) -> str:
@@ -167,11 +169,13 @@ def changes(found: Configured, now: Configured) -> list[Change]:
     parts = found.keys() & now.keys()
     differing = []
     if _FILES in parts:
+        # the files were read both times, so a file that only one side has is new or gone
         no_files = (NODE, POOL, RESOURCES, _RATIOS, *GUESTS)
         parts |= {part for part in found.keys() ^ now.keys() if not part.startswith(no_files)}
         for part in sorted(found.keys() - now.keys()):
             if part.startswith(GUESTS):
                 differing.append(Change(ChangeKind.CONFIGURED, part, "", "there", None))
+    # the pools could be read, so a missing one is gone
     if any(part.startswith(POOL) for part in now):
         parts |= {part for part in found if part.startswith(POOL)}
     for part in sorted(parts):
@@ -218,7 +222,7 @@ def unread(found: Configured, now: Configured) -> list[str]:
 
 
 def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tuple[dict[Change, str], list[str]]:
-    """Return who made these changes, as far as an access log or a task says so; and what couldn't be read for that.
+    """Return the authors that access logs and tasks name for these changes, and the sources that can't be read.
 
     Asks only if there are changes. What was explained once is remembered, because the cluster soon forgets its tasks.
 
@@ -233,8 +237,8 @@ def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tu
         tasks = read_tasks(site, since - SLACK / SECOND)
     except SiteError:
         tasks, unread = [], [*unread, "the cluster's tasks"]
-    traces, known = ChangeClues(tasks, requests, observer.requested), observer.explained
-    known |= {change: causes[0] for change in differing if (causes := who_did(change, traces))}
+    clues, known = ChangeClues(tasks, requests, observer.requested), observer.explained
+    known |= {change: causes[0] for change in differing if (causes := who_did(change, clues))}
     return {change: known[change].name for change in differing if change in known}, unread
 
 
@@ -262,12 +266,14 @@ def compare(
         hit: the nodes that our faults took down meanwhile.
     """
     differing = changes(found, now)
-    makers, unread = by_whom(observer, since, differing)
-    rest = [change for change in differing if change not in makers]
-    on_others = {change.item for change in rest if change.subject.startswith(NODE) and _name(change) not in hit}
+    authors, unread = by_whom(observer, since, differing)
+    without_author = [change for change in differing if change not in authors]
+    on_others = {
+        change.item for change in without_author if change.subject.startswith(NODE) and _name(change) not in hit
+    }
     findings = {
         change: _finding(change, _code(change, hit, on_others), unread)
-        for change in rest
+        for change in without_author
         if is_loss(change) or is_of_file(change)
     }
     lost = [change for change, finding in findings.items() if finding.counts and not is_of_file(change)]
@@ -276,8 +282,8 @@ def compare(
         {in_words(change): findings[change] for change in lost},
         tuple(in_words(change) for change in findings if change not in lost),
         (
-            *(f"{in_words(change)} ({who})" for change, who in makers.items()),
-            *(in_words(change) for change in rest if change not in findings),
+            *(f"{in_words(change)} ({who})" for change, who in authors.items()),
+            *(in_words(change) for change in without_author if change not in findings),
         ),
     )
 

@@ -114,35 +114,36 @@ def was_replaced(site: Site, sid: str, since: float, nodes: Collection[str], ide
 
 
 def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks]:
-    """Read the marks of these guests."""
+    """Return what identifies each guest. Each page is fetched ``LOOKS`` times, and only its stable texts are kept."""
     site = observer.site
     texts: dict[str, frozenset[str]] = {}
-    issued: dict[str, str] = {}
-    for look in range(LOOKS if any(guest.pages for guest in guests) else 0):
-        if look:
+    certificates: dict[str, str] = {}
+    for attempt in range(LOOKS if any(guest.pages for guest in guests) else 0):
+        if attempt:
             site.clock.sleep(APART)
         for page in (page for guest in guests for page in guest.pages):
-            text, issued[page.url] = _shown(observer, page) or (frozenset(), "")
+            text, certificates[page.url] = _fetch_page(observer, page) or (frozenset(), "")
             texts[page.url] = texts.get(page.url, text) & text
     places: dict[str, str] = {}
     with suppress(SiteError):
         places = {sid: row.node for sid, row in site.cluster.guests().items()}
-    return {guest.sid: _marks(observer, guest, places.get(guest.sid, ""), texts, issued) for guest in guests}
+    return {guest.sid: _marks(observer, guest, places.get(guest.sid, ""), texts, certificates) for guest in guests}
 
 
 def _marks(
-    observer: Observer, guest: Guest, node: str, texts: Mapping[str, frozenset[str]], issued: Mapping[str, str]
+    observer: Observer, guest: Guest, node: str, texts: Mapping[str, frozenset[str]], certificates: Mapping[str, str]
 ) -> Marks:
-    name, ahead = _inside(observer, guest, node)
+    """Return the guest's marks: its share of these pages' texts and certificates, and its host name and clock now."""
+    name, ahead = _name_and_clock_offset(observer, guest, node)
     return Marks(
         {page.url: texts[page.url] for page in guest.pages if texts.get(page.url)},
-        {page.url: issued[page.url] for page in guest.pages if issued.get(page.url)},
+        {page.url: certificates[page.url] for page in guest.pages if certificates.get(page.url)},
         name,
         ahead is not None and abs(ahead) <= CLOCK,
     )
 
 
-def _shown(observer: Observer, page: Page) -> tuple[frozenset[str], str] | None:
+def _fetch_page(observer: Observer, page: Page) -> tuple[frozenset[str], str] | None:
     """Return the page's texts and whose certificate its server has; None if it doesn't answer as it should."""
     clock = observer.site.clock
     try:
@@ -161,7 +162,7 @@ def texts_of(page: str) -> frozenset[str]:
 
 
 def issued_to(certificate: bytes, now: float = 0.0) -> str:
-    """Return what a renewal doesn't change: a certificate's names, the organisation that issued it, and its validity.
+    """Describe a certificate by what a renewal doesn't change: its names, its issuer, and whether it has expired.
 
     Args:
         now: the moment at which it must not have expired (epoch s).
@@ -169,19 +170,19 @@ def issued_to(certificate: bytes, now: float = 0.0) -> str:
     if not certificate:
         return ""
     try:
-        read = x509.load_der_x509_certificate(certificate)
-        issuer = read.issuer.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-        subject = read.subject.rfc4514_string()
+        parsed = x509.load_der_x509_certificate(certificate)
+        issuer = parsed.issuer.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+        subject = parsed.subject.rfc4514_string()
         with suppress(x509.ExtensionNotFound):
-            names = read.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+            names = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
             subject = ", ".join(sorted(str(name.value) for name in names))
     except ValueError:
         return ""
-    expired = EXPIRED if read.not_valid_after_utc.timestamp() < now else ""
-    return f"{subject}, issued by {(issuer[0] if issuer else read.issuer).rfc4514_string()}{expired}"
+    expired = EXPIRED if parsed.not_valid_after_utc.timestamp() < now else ""
+    return f"{subject}, issued by {(issuer[0] if issuer else parsed.issuer).rfc4514_string()}{expired}"
 
 
-def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, float | None]:
+def _name_and_clock_offset(observer: Observer, guest: Guest, node: str) -> tuple[str | None, float | None]:
     """Return a VM's host name, and the seconds by which its clock is ahead of ours; None for what it doesn't say."""
     site = observer.site
     agent = site.inside(guest.sid, node) if node and site.cluster.proxmox else None
@@ -192,36 +193,36 @@ def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, fl
         return agent.host_name(site.clock.deadline(GUEST_TIMEOUT)), agent.time(site.clock.deadline(GUEST_TIMEOUT))
 
     try:
-        name, (told, asked, answered) = despite_freeze(site, guest.sid, node, ask)
+        name, (guest_time, asked, answered) = despite_freeze(site, guest.sid, node, ask)
     except SiteError:
         return None, None
-    return name, (told - (asked.utc + answered.utc) / 2) / SECOND
+    return name, (guest_time - (asked.utc + answered.utc) / 2) / SECOND
 
 
 def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[Finding]:
-    """Return how the guest, which runs on that node, differs from its marks. What it had not is not asked for."""
-    sid, wrong, silent = guest.sid, list[Finding](), list[str]()
+    """Return how the guest on that node differs from its earlier marks. Only marks in ``before`` are compared."""
+    sid, findings, silent = guest.sid, list[Finding](), list[str]()
     for page in guest.pages:
         if page.url not in before.pages:
             continue
-        if (shown := _shown(observer, page)) is None:
+        if (shown := _fetch_page(observer, page)) is None:
             silent.append(f"{page} doesn't respond")
             continue
         texts, certificate = shown
         if how := _differs(before.pages[page.url], texts):
-            wrong.append(OTHER_PAGE(sid, f"{page} {how}", node=node, page=str(page)))
+            findings.append(OTHER_PAGE(sid, f"{page} {how}", node=node, page=str(page)))
         if (was := before.certificates.get(page.url)) and certificate not in (was, was.removesuffix(EXPIRED)):
-            wrong.append(OTHER_CERTIFICATE(sid, f"{was} → {certificate or 'none'}", node=node, page=str(page)))
+            findings.append(OTHER_CERTIFICATE(sid, f"{was} → {certificate or 'none'}", node=node, page=str(page)))
     if before.name is not None:
-        name, ahead = _inside(observer, guest, node)
+        name, ahead = _name_and_clock_offset(observer, guest, node)
         if name is None:
             silent.append("its agent responded before the fault, and doesn't now")
         elif name != before.name:
-            wrong.append(OTHER_NAME(sid, node=node, name=name, before=before.name))
+            findings.append(OTHER_NAME(sid, node=node, name=name, before=before.name))
         if before.clock and ahead is not None and abs(ahead) > CLOCK:
             direction = "ahead" if ahead > 0 else "behind"
-            wrong.append(WRONG_CLOCK(sid, node=node, seconds=round(abs(ahead)), direction=direction))
-    return [*wrong, AGENT_OR_PAGE_SILENT(sid, "; ".join(silent), node=node)] if silent else wrong
+            findings.append(WRONG_CLOCK(sid, node=node, seconds=round(abs(ahead)), direction=direction))
+    return [*findings, AGENT_OR_PAGE_SILENT(sid, "; ".join(silent), node=node)] if silent else findings
 
 
 def _differs(stable: frozenset[str], shown: frozenset[str]) -> str:

@@ -81,7 +81,7 @@ def _osds(observer: Observer) -> str:
 
 
 def on_the_nodes(observer: Observer, names: Iterable[str]) -> tuple[dict[str, str], dict[str, str]]:
-    """Read from these nodes what has our tag, and firewall settings that a reboot may change without us."""
+    """Read these nodes, and return two sets of settings: what has our tag, and the firewall's tables and policies."""
     ours: dict[str, str] = {}
     others: dict[str, str] = {}
     site = observer.site
@@ -150,7 +150,7 @@ def with_present_rules(observer: Observer, found: Mapping[str, str]) -> dict[str
 
 
 def placed_otherwise(found: Mapping[str, str], meant: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
-    """Return the HA services whose rule or group people have changed, or that are now in another group."""
+    """Return the HA services whose rule or group differs between ``found`` and ``meant``, or that changed group."""
     changed = {key for key in {*found, *meant} if not same_setting(key, found.get(key), meant.get(key))}
     sids: set[str] = set()
     for key in changed:
@@ -201,32 +201,35 @@ def _of_osds(text: str) -> dict[str, str]:
 
 
 def _differing(found: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
-    unread = UNKNOWN in (found.get(RULES), now.get(RULES))
+    """Return the keys whose values differ. Skip those unread at first, and HA's rules if either side lacks them."""
+    rules_unread = UNKNOWN in (found.get(RULES), now.get(RULES))
     return {
         key
         for key in {*found, *now}
         if not same_setting(key, found.get(key), now.get(key))
-        if found.get(key) != UNKNOWN and not (unread and key.startswith(_OF_RULES))
+        if found.get(key) != UNKNOWN and not (rules_unread and key.startswith(_OF_RULES))
     }
 
 
 def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str]) -> set[str]:
     """Return the keys of the HA resources that other people have changed, and of the rules that only follow them."""
     differing = _differing(found, now)
-    traces = ChangeClues(requested=requested)
+    clues = ChangeClues(requested=requested)
     theirs = {
         key
         for key in differing
         if key.startswith(RESOURCE)
-        and all(done_by(who_did(change, traces), STAYS) for change in _of_resource(key, found, now))
+        and all(done_by(who_did(change, clues), STAYS) for change in _of_resource(key, found, now))
     }
     # a resource that is removed also leaves its rules, and a new one may have a new rule
-    moved = {key.removeprefix(RESOURCE) for key in theirs if key not in found or key not in now}
+    added_or_removed = {key.removeprefix(RESOURCE) for key in theirs if key not in found or key not in now}
     return theirs | {
         key
         for key in differing
         if key.startswith(RULE)
-        if same_setting(key, _rule_without(moved, found.get(key)), _rule_without(moved, now.get(key)))
+        if same_setting(
+            key, _rule_without(added_or_removed, found.get(key)), _rule_without(added_or_removed, now.get(key))
+        )
     }
 
 

@@ -94,21 +94,20 @@ def take_with_retries(observer: Observer, *, settings_too: bool = False) -> Snap
 
 
 def outline(observer: Observer) -> Snapshot:
-    """Take a snapshot by three questions to the cluster, without boot ids, and without asking whether watchdog-mux
-    runs."""
+    """Take a quick snapshot from the cluster's API. ``closer`` adds boot ids, and whether watchdog-mux runs."""
     site = observer.site
     view = observer.look()
     if view.membership is None or not view.whole:
         raise SiteError(f"the site cannot be seen: {view.trouble}")
     manager = view.manager or NOBODY
     guests = site.cluster.guests()
-    managed = bool(manager.nodes) and not manager.idle  # an idle CRM's word is old, or it has never spoken
+    has_working_crm = bool(manager.nodes) and not manager.idle  # an idle CRM's word is old, or it has never spoken
     nodes = {}
     for name, online in sorted(view.membership.online.items()):
         if not online:
             nodes[name] = "offline"
         else:
-            nodes[name] = manager.nodes.get(name, "unknown") if managed else "online"
+            nodes[name] = manager.nodes.get(name, "unknown") if has_working_crm else "online"
     stale = [name for name in manager.lrms if nodes.get(name) == "online" and not manager.fresh(name)]
     return Snapshot(
         cluster=view.membership.cluster,
@@ -125,16 +124,20 @@ def outline(observer: Observer) -> Snapshot:
 
 
 def closer(observer: Observer, seen: Snapshot) -> Snapshot:
-    """Complete a snapshot by questions to the nodes: their boot ids, whether watchdog-mux runs, and which guests HA has
-    just started. The cluster learns of those with the node's next broadcast, up to 10 s later (pvestatd)."""
-    there = observer.site.nodes.named(name for name, state in seen.nodes.items() if state != "offline")
+    """Return the snapshot with the nodes' boot ids, whether watchdog-mux runs, and the guests that HA has just started.
+
+    The cluster learns of a start only with the node's next broadcast, up to 10 s later (pvestatd).
+    """
+    online = observer.site.nodes.named(name for name, state in seen.nodes.items() if state != "offline")
     boot_ids, guarded = {}, dict(seen.guarded)
-    for name, (boot_id, watched, asked, answered) in there.each(partial(_boot_id_and_watchdog, observer, seen)).items():
+    for name, (boot_id, watchdog_runs, asked, answered) in online.each(
+        partial(_boot_id_and_watchdog, observer, seen)
+    ).items():
         observer.note(f"boot_id/{name}", boot_id, asked, answered, "ssh")
         boot_ids[name] = boot_id
         if guarded.get(name):
-            guarded[name] = watched
-    guests = {sid: _as_it_is(observer, sid, shown, seen) for sid, shown in seen.guests.items()}
+            guarded[name] = watchdog_runs
+    guests = {sid: _confirmed_placement(observer, sid, shown, seen) for sid, shown in seen.guests.items()}
     return replace(seen, boot_ids=boot_ids, guarded=guarded, guests=guests)
 
 
@@ -152,7 +155,8 @@ def with_settings(observer: Observer, seen: Snapshot) -> Snapshot:
     )
 
 
-def _as_it_is(observer: Observer, sid: str, shown: str, seen: Snapshot) -> str:
+def _confirmed_placement(observer: Observer, sid: str, shown: str, seen: Snapshot) -> str:
+    """Return the guest's ``status@node``. If HA calls it started but it isn't listed as running, ask its node."""
     status, node = Placement.of(shown)
     if status == "running" or seen.services.get(sid) != str(Placement("started", node)):
         return shown
@@ -190,14 +194,14 @@ def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -
         return []  # no operator removes them all: the cluster has lost its configuration
     changes = []
     for sid in sorted({*found.guests, *now.guests}):
-        was, is_ = found.guests.get(sid), now.guests.get(sid)
+        old, new = found.guests.get(sid), now.guests.get(sid)
         managed = any(wanted.get(sid, "ignored") != "ignored" for wanted in (found.wanted, now.wanted))
-        changes += [Change(_what(was, is_), sid, "", was, is_, managed)] if was != is_ else []
+        changes += [Change(_what(old, new), sid, "", old, new, managed)] if old != new else []
     for sid in sorted({*found.wanted, *now.wanted}):
-        was, is_ = found.wanted.get(sid), now.wanted.get(sid)
-        changes += [Change(ChangeKind.HA_STATE, sid, "", was, is_)] if was != is_ else []
-    traces = ChangeClues(requested=requested)
-    return [change for change in changes if done_by(who_did(change, traces), STAYS)]
+        old, new = found.wanted.get(sid), now.wanted.get(sid)
+        changes += [Change(ChangeKind.HA_STATE, sid, "", old, new)] if old != new else []
+    clues = ChangeClues(requested=requested)
+    return [change for change in changes if done_by(who_did(change, clues), STAYS)]
 
 
 def _all_gone(found: Mapping[str, str], now: Mapping[str, str]) -> bool:
@@ -222,18 +226,20 @@ def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ())
     the lock for two more minutes, and until then the node has no watchdog.
     """
     rows = [] if now.quorate == found.quorate else [f"quorate: {found.quorate} → {now.quorate}"]
-    theirs = {change.subject for change in by_others(found, now, requested)}
+    changed_by_others = {change.subject for change in by_others(found, now, requested)}
     for what, before, after in (
         ("node", found.nodes, now.nodes),
         ("service", found.services, now.services),
         ("guest", found.guests, now.guests),
     ):
         for key in sorted({*before, *after}):
-            if before.get(key) != after.get(key) and key not in theirs:
+            if before.get(key) != after.get(key) and key not in changed_by_others:
                 rows.append(f"{what} {key}: {before.get(key, 'absent')} → {after.get(key, 'absent')}")
-    busy = {Placement.of(row).node for row in now.services.values() if Placement.of(row).state != "stopped"}
+    nodes_with_services = {
+        Placement.of(row).node for row in now.services.values() if Placement.of(row).state != "stopped"
+    }
     for node, was in sorted(found.guarded.items()):
-        if was and node in busy and now.nodes.get(node) == "online" and not now.guarded.get(node):
+        if was and node in nodes_with_services and now.nodes.get(node) == "online" and not now.guarded.get(node):
             row = now.clocks.get(node) or f"the LRM of {node}: active → not active, or without its watchdog-mux"
             if row not in rows:
                 rows.append(row)

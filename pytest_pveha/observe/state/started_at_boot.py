@@ -30,18 +30,18 @@ def without_ha(found: Snapshot) -> dict[str, Placement]:
 
 
 def shutdowns_after_boot(observer: Observer, found: Snapshot, sid: str, node: str) -> list[RecentTask] | None:
-    """Return the failed and running shutdowns of a guest that only its node's boot has started; else None.
+    """If only its node's boot has started the guest, return its failed and running shutdowns since; else None.
 
-    A start by anybody else counts, also one before the boot, unless the guest was stopped on purpose after it.
+    A start by anybody else gives None, also one before the boot, unless the guest was stopped on purpose after it.
 
     Raises:
         SiteError: the node's tasks or journal can't be read.
     """
-    tasks, of_the_node = _since_it_was_stopped(observer, found, sid, node)
+    tasks, begun_by_node = _since_it_was_stopped(observer, found, sid, node)
     starts = list(filter(_is_start, tasks))
-    if not starts or any(task.upid not in of_the_node for task in starts):
+    if not starts or any(task.upid not in begun_by_node for task in starts):
         return None
-    return [task for task in tasks if _is_shutdown(task, of_the_node) and task.began >= starts[0].began]
+    return [task for task in tasks if _is_shutdown(task, begun_by_node) and task.began >= starts[0].began]
 
 
 def started_by_people(observer: Observer, found: Snapshot, now: Snapshot) -> list[str]:
@@ -68,15 +68,15 @@ def _has_a_persons_start(observer: Observer, found: Snapshot, sid: str, node: st
 def _since_it_was_stopped(
     observer: Observer, found: Snapshot, sid: str, node: str
 ) -> tuple[list[RecentTask], Collection[str]]:
-    """Return the guest's tasks since it was last stopped on purpose, and the ids of those that its node has begun."""
+    """Return the guest's tasks since its last deliberate stop, newest first, and the ids of the node's own tasks."""
     _, seen_stopped = observer.placed_by_people.get(sid, ("", 0.0))
     site, since = observer.site, (max(found.configured_at, seen_stopped) or observer.opened) - SLACK / SECOND
-    of_the_node = start_all.tasks_since(site.nodes[node], since)
+    begun_by_node = start_all.tasks_since(site.nodes[node], since)
 
-    def is_open(task: RecentTask) -> bool:
-        return not _is_shutdown(task, of_the_node) or task.took is None or bool(task.error)
+    def is_no_completed_stop(task: RecentTask) -> bool:
+        return not _is_shutdown(task, begun_by_node) or task.took is None or bool(task.error)
 
-    return list(takewhile(is_open, site.cluster.guest_tasks(sid, node, since))), of_the_node
+    return list(takewhile(is_no_completed_stop, site.cluster.guest_tasks(sid, node, since))), begun_by_node
 
 
 def _is_start(task: RecentTask) -> bool:

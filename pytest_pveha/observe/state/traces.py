@@ -63,11 +63,13 @@ def read_power_offs(
     tasks: Sequence[PveTask],
     tolerate: Tolerate = unrecorded,
 ) -> list[PveTask]:
-    """Return when these guests are known to have powered themselves off on the node, unasked by these tasks."""
+    """Return a pseudo task for each time that one of these guests powered itself off, which no task asked for."""
     outcome = f"we can't tell whether guests have powered themselves off on {node.name}"
     offs = with_second_try(lambda: power_offs(node, since), tolerate, outcome) or []
-    named = {GuestId.of(sid).number: sid for sid in sids}
-    return own_power_offs([(named[number], at * SECOND) for number, at in offs if number in named], node.name, tasks)
+    sid_by_vmid = {GuestId.of(sid).number: sid for sid in sids}
+    return own_power_offs(
+        [(sid_by_vmid[number], at * SECOND) for number, at in offs if number in sid_by_vmid], node.name, tasks
+    )
 
 
 def read_requests(site: Site, since: float) -> tuple[list[ChangeRequest], list[str]]:

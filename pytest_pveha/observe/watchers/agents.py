@@ -49,8 +49,7 @@ class _ByItsNode(ABC):
         """Return what is wrong with the guest on that node; empty if nothing is."""
 
     def ask(self) -> tuple[str, str]:
-        """Return ``bad`` if the guest did not answer, or the cluster has lost its node; ``unknown`` if it was not
-        asked."""
+        """Return ``good``, ``bad`` or ``unknown``, and what was seen. A guest on a lost node is ``bad``."""
         node = ""
         try:
             node = self._node or self._observer.site.cluster.guests()[self.subject].node
@@ -114,6 +113,7 @@ class AgentProbe(_ByItsNode):
         return answer, saw
 
     def _trouble(self, node: str) -> str:
+        """Ping the agent, and return "". Its silence raises AgentAway, or ProtocolError while a freeze explains it."""
         site = self._observer.site
         if node not in self._inside:
             self._inside[node] = site.inside(self.subject, node)
@@ -162,19 +162,23 @@ def locate(site: Site, probes: Iterable[object]) -> None:
 
 
 def by_process_without_agent(site: Site) -> Site:
-    """Return the site with a probe of the process for each VM that has only an agent probe, and no agent configured."""
-    alone = [guest.sid for guest in (*site.guests, *site.without_ha) if guest.agent and not guest.on_network]
-    lacking = set[str]()
-    if vms := {sid for sid in alone if GuestId.of(sid).is_vm}:
+    """Return the site with a process probe in place of each agent probe that is a VM's only one and has no agent."""
+    agent_only = [guest.sid for guest in (*site.guests, *site.without_ha) if guest.agent and not guest.on_network]
+    without_agent = set[str]()
+    if vms := {sid for sid in agent_only if GuestId.of(sid).is_vm}:
         with suppress(SiteError):  # the readiness checks say why
             for sid, row in site.cluster.guests().items():
                 if sid in vms and row.status == "running" and not site.cluster.guest_state(sid, row.node).agent:
-                    lacking.add(sid)
+                    without_agent.add(sid)
 
     def probed(guests: Iterable[Guest]) -> Guests:
-        return Guests(replace(guest, agent=False, process=True) if guest.sid in lacking else guest for guest in guests)
+        return Guests(
+            replace(guest, agent=False, process=True) if guest.sid in without_agent else guest for guest in guests
+        )
 
-    return replace(site, guests=probed(site.guests), without_ha=tuple(probed(site.without_ha))) if lacking else site
+    return (
+        replace(site, guests=probed(site.guests), without_ha=tuple(probed(site.without_ha))) if without_agent else site
+    )
 
 
 def lacks_agent(site: Site, sid: str, node: str) -> bool:

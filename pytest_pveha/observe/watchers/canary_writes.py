@@ -89,9 +89,9 @@ class CanaryWrites:
         self._pace.on = frozenset(known.intersection(on))
 
     def catch_up(self) -> bool:
-        """Wait until the close readings have begun, for an older one can't tell what a fault loses.
+        """Wait until the canaries that must be read every second have had their first such reading.
 
-        Returns whether that took any time. An agent may need seconds for a reading.
+        An older reading can't tell what a fault loses. Returns whether we had to wait.
         """
         clock, waited = self._observer.site.clock, False
         until = clock.deadline(AGAIN + 2 * CANARY_TIMEOUT)
@@ -123,7 +123,7 @@ class CanaryWrites:
         site = self._observer.site
         answers: dict[str, Answer] = {}
 
-        def write(observer: Observer) -> Answer:
+        def all_write(observer: Observer) -> Answer:
             rows = site.cluster.guests()
             for guest in site.guests:
                 row = rows.get(guest.sid)
@@ -135,7 +135,7 @@ class CanaryWrites:
             return together(answers, f"{len(answers)} canaries write to their disks")
 
         try:
-            return yes(wait_until(Condition("canaries write", write), RECOVERS, self._observer, every=AGAIN).saw)
+            return yes(wait_until(Condition("canaries write", all_write), RECOVERS, self._observer, every=AGAIN).saw)
         except (NotMet, CantTell) as error:
             findings = [
                 CANNOT_WRITE(sid, answer.saw)
@@ -157,12 +157,12 @@ class CanaryWrites:
         Yields a mapping that afterwards has for each canary that answered how long its writes took before the first
         fault, and in the block: hundredths of a second → number of writes. No writes go into the journal.
         """
-        sizes, timed = {}, dict[str, tuple[Counter[int], Counter[int]]]()
+        ledger_offsets, timed = {}, dict[str, tuple[Counter[int], Counter[int]]]()
         for sid in sorted(places.keys() & self._readers.keys()):
             with suppress(SiteError):  # ``write_again`` says why
-                sizes[sid] = self._readers[sid].size(places[sid])
+                ledger_offsets[sid] = self._readers[sid].size(places[sid])
         yield timed
-        for sid, size in sizes.items():
+        for sid, size in ledger_offsets.items():
             with suppress(SiteError):
                 timed[sid] = self._readers[sid].usual, self._readers[sid].took(places[sid], size)
 
@@ -223,14 +223,14 @@ class Reader:
     def loop(self) -> None:
         """Read the canary at the given pace until the test is over."""
         self._clock.sleep(FIRST)
-        looked = self._clock.now().mono - CALM * SECOND
+        last_read = self._clock.now().mono - CALM * SECOND  # so the first reading is due at once
         while not self._pace.over:
             now = self._clock.now().mono
-            if now >= looked + self._every() * SECOND:
+            if now >= last_read + self._every() * SECOND:
                 self.look()
-                looked = now
+                last_read = now
             every = self._every()  # the pace may have changed during the reading
-            self._is_close = every == CLOSE and looked == now
+            self._is_close = every == CLOSE and last_read == now
             self._clock.sleep(min(every, AGAIN))
 
     @property
@@ -247,26 +247,30 @@ class Reader:
             return CLOSE
         if self._pace.steady:
             return BUSY
-        began = self._observer.began(REBUILDING)
-        if began is None or self._observer.change(REBUILDING) is None or now >= began + CALM * SECOND:
+        rebuild_changed = self._observer.began(REBUILDING)
+        if (
+            rebuild_changed is None
+            or self._observer.change(REBUILDING) is None
+            or now >= rebuild_changed + CALM * SECOND
+        ):
             return CALM
         return BUSY
 
     def last_look(self, patience: float) -> None:
-        """Read the canary a last time, and look for all durable writes. Its agent may need so many seconds to start.
+        """Read the canary a last time, and verify all durable writes. Give a silent agent ``patience`` seconds.
 
         Waits for the end of a stall, whose length would otherwise be unknown.
         """
-        until, stalls = self._clock.deadline(patience), self._clock.deadline(RECOVERS)
+        silence_limit, stall_limit = self._clock.deadline(patience), self._clock.deadline(RECOVERS)
         self._node = ""  # the guest may have moved since the last reading
         self.look(finally_=True)
         with self._observer.waiting():
-            while (self._silent or self._stalled) and not (until if self._silent else stalls).expired():
+            while (self._silent or self._stalled) and not (silence_limit if self._silent else stall_limit).expired():
                 self._clock.sleep(AGAIN)
                 self.look(finally_=True)
 
     def look(self, *, finally_: bool = False) -> None:
-        """Read what is new, and start the program again if it does not run."""
+        """Record the canary's new writes or its silence, and restart its writer. ``finally_`` verifies instead."""
         asked = self._clock.now()
         try:
             self._look(finally_=finally_)
@@ -280,14 +284,16 @@ class Reader:
             self._silent = False
 
     def _look(self, *, finally_: bool) -> None:
+        """Read the ledger's new part, and restart the writer if needed. Raises SiteError if the guest is silent."""
         canary = self._canary()
         state, text = canary.tail(self._deadline(), self._writes.size)
         restarted = state.incarnation != self._incarnation
+        # writes may be lost if the guest has restarted or its ledger has shrunk
         if (restarted and self._incarnation) or state.size < self._writes.size or finally_:
             self._check(canary)
             state, text = canary.tail(self._deadline(), self._writes.size)
         self._add(state, text)
-        while len(text) >= PART and state.size > self._writes.size:
+        while len(text) >= PART and state.size > self._writes.size:  # one answer holds at most PART bytes
             state, text = canary.tail(self._deadline(), self._writes.size)
             self._add(state, text)
         if (restarted or state.word != "writing") and not finally_:
@@ -302,35 +308,35 @@ class Reader:
                 self.usual.update(dict(summary.took))
 
     def _check(self, canary: Canary) -> None:
-        """Look for all durable writes. If any is gone, go on with those that are left."""
+        """Record how many durable writes the ledger still has. If it has changed, continue from its present content."""
         state = canary.digest(self._deadline(), self._writes.size)
         if state.word == self._writes.digest:
             self._write_about("check", state, self._writes.left_in(self._writes))
             return
-        there = DurableWrites.of(self._read_all(canary))
-        self._write_about("check", state, self._writes.left_in(there))
-        self._writes = there
+        remaining = DurableWrites.of(self._read_all(canary))
+        self._write_about("check", state, self._writes.left_in(remaining))
+        self._writes = remaining
 
     def write_again(self, node: str) -> Answer:
         """Say whether writes reach the guest's disk now; the guest runs on that node.
 
         If it wasn't seen writing earlier, a failure may be older than the fault.
         """
-        fails = no if self._writes else cant_tell
+        failure = no if self._writes else cant_tell
         canary = self._on(node)
         try:
-            if _fresh(*canary.tail(self._deadline(), self._writes.size)):
+            if _has_fresh_write(*canary.tail(self._deadline(), self._writes.size)):
                 return yes("a write has reached its disk")
             size, until = canary.start(self._deadline()).size, self._clock.deadline(WRITES)
             while not until.expired():
                 self._clock.sleep(CLOSE)
-                if _fresh(*canary.tail(self._deadline(), size)):
+                if _has_fresh_write(*canary.tail(self._deadline(), size)):
                     return yes("a write has reached its disk")
         except ProgramFailed as error:
-            return fails(f"on {node}: {error}")
+            return failure(f"on {node}: {error}")
         except SiteError as error:
             return cant_tell(str(error))
-        return fails(f"on {node}: no write reached its disk within {WRITES} s")
+        return failure(f"on {node}: no write reached its disk within {WRITES} s")
 
     def size(self, node: str) -> int:
         """Return the bytes of the ledger now; the guest runs on that node."""
@@ -342,13 +348,13 @@ class Reader:
         return sum((Counter(dict(summary.took)) for summary in DurableWrites().add(text, state)), Counter[int]())
 
     def compare(self, copy: str, node: str) -> None:
-        """See ``CanaryWrites.look_into``."""
+        """Record how many of the durable writes are in the guest's copy. Raises SiteError if that has no ledger."""
         canary = Canary(self._site.inside(copy, node), self._guest.canary_folder, self._run)
         state = canary.digest(self._deadline(), self._writes.size)
-        there = DurableWrites.of(self._read_all(canary))
-        if not there:
+        in_copy = DurableWrites.of(self._read_all(canary))
+        if not in_copy:
             raise ProtocolError(f"{copy}: there is no ledger of {self._guest.sid} in it")
-        self._write_about("copy", state, replace(self._writes.left_in(there), copy=copy))
+        self._write_about("copy", state, replace(self._writes.left_in(in_copy), copy=copy))
 
     def clear(self) -> str:
         """Remove our program and its files. Return why that failed; empty if it did not."""
@@ -391,6 +397,7 @@ class Reader:
         return self._clock.deadline(CANARY_TIMEOUT)
 
     def _write_about(self, event: str, state: WriterStatus, answer: LedgerAnswer) -> None:
+        """Write ``answer`` into the journal, with the guest, the event, and the times of the reading ``state``."""
         replace(
             answer,
             guest=self._guest.sid,
@@ -402,7 +409,7 @@ class Reader:
         ).write_to(self._observer.write)
 
 
-def _fresh(state: WriterStatus, text: str) -> bool:
+def _has_fresh_write(state: WriterStatus, text: str) -> bool:
     """Return whether the guest acknowledged one of these writes a moment ago, in its present life."""
     acknowledged = [write.before for write in parse(text) if write.before and write.incarnation == state.incarnation]
     return bool(acknowledged) and state.uptime - max(acknowledged) <= FRESH * SECOND

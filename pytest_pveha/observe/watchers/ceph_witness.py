@@ -64,6 +64,7 @@ class CephWitness:
             self._asking = False
 
     def _read(self) -> None:
+        """Record Ceph's status, or that it didn't answer, and set the next turn. Read the OSDs less often."""
         asked = self._clock.now()
         try:
             as_of, status = dated(self._observer, lambda node: shell.status(node, self._clock.deadline(ASK)))
@@ -90,6 +91,7 @@ class CephWitness:
         self._streaks.stop()
 
     def _note(self, status: CephStatus, asked: Instant, answered: Instant) -> None:
+        """Record Ceph's health, mons and OSD counts, and the placement groups' states if it reports all of them."""
         lost = sum(count for state, count in status.pgs.items() if LOST & set(state.split("+")))
         full = [check for check in FULL if check in status.checks]
         for what, value in (
@@ -133,6 +135,7 @@ class CephWitness:
         except SiteError:
             groups = ()
         inactive = NOT_LISTED
+        # an incomplete list names nothing
         if len(groups) == sum(status.pgs.values()):
             inactive = " ".join(sorted(group.id for group in groups if not serves(group.state)))
         self._observer.note(INACTIVE_GROUPS, inactive, asked, self._clock.now(), "ceph")

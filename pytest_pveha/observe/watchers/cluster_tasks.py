@@ -61,17 +61,21 @@ class ClusterTasks:
             site = self._observer.site
             seen = [self._tasks[key] for key in sorted(self._tasks)]
             tasks = [task for _, task in seen if not task.refused]
-            offs = []
+            power_offs = []
             for node, sids in ended:
-                offs += read_power_offs(site, node, sids, self._since, tasks, self._observer.tolerate)
-            shift = now.mono - now.utc
+                power_offs += read_power_offs(site, node, sids, self._since, tasks, self._observer.tolerate)
+            utc_to_mono = now.mono - now.utc
 
             def record(task: PveTask, earlier: int) -> TaskRecord:
-                return TaskRecord(task.type, task.id, task.node, task.begin - earlier + shift, task.end + SLACK + shift)
+                return TaskRecord(
+                    task.type, task.id, task.node, task.begin - earlier + utc_to_mono, task.end + SLACK + utc_to_mono
+                )
 
-            rows = [record(task, SLACK) for task in tasks] + [record(task, SHUTS_DOWN) for task in offs]
+            rows = [record(task, SLACK) for task in tasks] + [record(task, SHUTS_DOWN) for task in power_offs]
             took = sorted(
-                (told.type, told.id, told.took) for told, task in seen if told.took is not None and not task.refused
+                (listed.type, listed.id, listed.took)
+                for listed, task in seen
+                if listed.took is not None and not task.refused
             )
             aborted = []
             if self.in_update:
@@ -81,10 +85,10 @@ class ClusterTasks:
     def _failed(self) -> list[str]:
         """Describe the first failed tasks, one per error. Ignore consoles, which often end with an error."""
         tasks = sorted((task for task, _ in self._tasks.values() if task.error), key=lambda task: task.began)
-        first = {task.error: task for task in reversed(tasks) if not task_type(task.type).console}
+        first_by_error = {task.error: task for task in reversed(tasks) if not task_type(task.type).console}
         return [
             f"{f'{task.type} {task.id}'.strip()} on {task.node}: {_why(self._observer, task)}"
-            for task in sorted(first.values(), key=lambda task: task.began)[:SHOWN]
+            for task in sorted(first_by_error.values(), key=lambda task: task.began)[:SHOWN]
         ]
 
     def _read(self) -> None:

@@ -75,8 +75,11 @@ class DurableWrites:
 
     def left_in(self, other: DurableWrites) -> LedgerCheck:
         """Say how many of these writes the other state of the ledger still has."""
-        there = other._acknowledged
-        lost = sorted(number for number, write in self._acknowledged.items() if there.get(number, ("",))[0] != write[0])
+        remaining = other._acknowledged
+        # a write is lost if its number is missing, or has another hash
+        lost = sorted(
+            number for number, write in self._acknowledged.items() if remaining.get(number, ("",))[0] != write[0]
+        )
         gone = set(lost)
         kept = max((number for number in self._acknowledged if number not in gone), default=0)
         _, kept_of, kept_ack = self._acknowledged.get(kept, ("", None, None))
@@ -93,6 +96,7 @@ class DurableWrites:
         )
 
     def _add(self, text: str, pairs: Sequence[tuple[Write, int | None]]) -> None:
+        """Extend the durable part by these writes from ``text``, each with its acknowledgement's time or None."""
         if not pairs:
             return
         last = pairs[-1][0]
@@ -113,16 +117,16 @@ class DurableWrites:
         failed = sum(acknowledged is None for _, acknowledged in (pairs if mine else pairs[:-1]))
         gaps: Counter[int] = Counter()
         took: Counter[int] = Counter()
-        long = []
-        last = self._last_ack.get(incarnation)
-        acknowledgements = [(write, moment) for write, moment in pairs if moment is not None]
-        for write, moment in acknowledgements:
-            took[(moment - write.begun) // CENTI] += 1
-            if last is not None:
-                gaps[(moment - last) // CENTI] += 1
-                if moment - last >= LONG:
-                    long.append((last, moment))
-            last = moment
+        long_gaps = []
+        last_ack = self._last_ack.get(incarnation)
+        acknowledgements = [(write, acked_at) for write, acked_at in pairs if acked_at is not None]
+        for write, acked_at in acknowledgements:
+            took[(acked_at - write.begun) // CENTI] += 1
+            if last_ack is not None:
+                gaps[(acked_at - last_ack) // CENTI] += 1
+                if acked_at - last_ack >= LONG:
+                    long_gaps.append((last_ack, acked_at))
+            last_ack = acked_at
         return LedgerRead(
             of=incarnation,
             mine=mine,
@@ -134,10 +138,10 @@ class DurableWrites:
             head=pairs[-1][0].hash,
             begun=pairs[0][0].begun,
             first_ack=acknowledgements[0][1] if acknowledgements else None,
-            last_ack=last,
+            last_ack=last_ack,
             gaps=sorted(gaps.items()),
             took=sorted(took.items()),
-            long=long,
+            long=long_gaps,
         )
 
     def _nothing_new(self, state: WriterStatus) -> LedgerRead:

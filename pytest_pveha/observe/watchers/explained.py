@@ -74,12 +74,12 @@ class Explained:
         if view.membership is None:
             return
         now = self._now()
-        awaited = view.manager is not None and {"unknown", "fence"} & {*view.manager.nodes.values()}
-        whole = view.membership.quorate and all(view.membership.online.values()) and not awaited
+        fence_due = view.manager is not None and {"unknown", "fence"} & {*view.manager.nodes.values()}
+        whole = view.membership.quorate and all(view.membership.online.values()) and not fence_due
         for cause in self._causes:
             if whole and cause.healed < now < cause.whole:
                 cause.whole = now
-            elif not whole and now < cause.healed + cause.resets:  # it was reset only now
+            elif not whole and now < cause.healed + cause.resets:  # a watchdog has reset the victim after the healing
                 cause.whole = inf
 
     def _now(self) -> float:

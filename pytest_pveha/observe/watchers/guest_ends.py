@@ -23,14 +23,14 @@ LATE = 5 * SECOND
 
 
 def note_guest_ends(scene: Scene) -> None:
-    """Write each end. A journal that can't be read is left to the audit ``bad_news``."""
+    """Record each end of a guest's process that a node logged. The audit ``bad_news`` reports unreadable journals."""
     observer = scene.observer
     now = observer.site.clock.now()
     for node in observer.site.nodes:
         with suppress(SiteError):
             for line in scene.journal(node):
-                kind, words = _ENDS.get(line.unit, ("", None))
-                if words is not None and (match := words.fullmatch(line.text)):
-                    at = now.mono + round(line.at * SECOND) - now.utc
+                kind, pattern = _ENDS.get(line.unit, ("", None))
+                if pattern is not None and (match := pattern.fullmatch(line.text)):
+                    logged_at = now.mono + round(line.at * SECOND) - now.utc
                     what = seen_name("ended", str(GuestId(kind, match[1])), node.name)
-                    Seen(what, None, "ended", at - LATE, at, "journal").write_to(observer.write)
+                    Seen(what, None, "ended", logged_at - LATE, logged_at, "journal").write_to(observer.write)

@@ -104,8 +104,10 @@ class GuestProcesses:
                 due[node] = now + (EVERY if now < self._changed + CALM else CALMLY)
 
     def _ask(self, node: Node) -> None:
+        """Read the node's process table, and record its changes or the node's silence."""
         asked = self._clock.now().mono
         try:
+            # a connect finds a dead node sooner than SSH does
             if node.name in self._silent and node.addresses and not responding(self._clock, node):
                 raise Unreachable(f"{node.name} is still silent")
             processes = node.processes(self._clock.deadline(PROCESSES_TIMEOUT))
@@ -120,34 +122,37 @@ class GuestProcesses:
         self._streaks.add(node.name, "good", processes.asked_at.mono, processes.answered_at.mono)
 
     def _note(self, node: str, processes: Processes) -> None:
-        """Write what has changed since the node's last answer. At the first one that is every guest that runs there."""
+        """Record the guest processes that began or ended since the node's last answer, and a new boot of the node.
+
+        At the node's first answer, every guest there is recorded as running.
+        """
         asked, answered = processes.asked_at.mono, processes.answered_at.mono
-        since, before = self._last.get(node, (None, {}))
-        now = {sid: begun(processes, sid) for sid in processes.ages}
-        first = self._first.setdefault(node, set(now))
-        if since is None:
+        last_asked, old_starts = self._last.get(node, (None, {}))
+        new_starts = {sid: begun(processes, sid) for sid in processes.ages}
+        at_first_answer = self._first.setdefault(node, set(new_starts))
+        if last_asked is None:
             self._observer.unwatched_ends.compare(node, processes)
         self._observer.unwatched_ends.watched(node, processes)
-        for sid in sorted({*before, *now}):
-            low, high = now.get(sid, (asked, answered))
-            if sid in before and sid in now and low <= before[sid] + ANEW:
+        for sid in sorted({*old_starts, *new_starts}):
+            earliest, latest = new_starts.get(sid, (asked, answered))
+            if sid in old_starts and sid in new_starts and earliest <= old_starts[sid] + ANEW:
                 continue  # the same process
-            if since is None:
+            if last_asked is None:
                 self._write(sid, node, None, "running", asked, answered)
                 continue
-            if sid in before:
-                self._write(sid, node, "running", "gone", since, min(answered, max(since, high)))
-                if self._boots[node].id == processes.boot_id and (GuestId.of(sid).is_vm or sid in first):
+            if sid in old_starts:
+                self._write(sid, node, "running", "gone", last_asked, min(answered, max(last_asked, latest)))
+                if self._boots[node].id == processes.boot_id and (GuestId.of(sid).is_vm or sid in at_first_answer):
                     self.ended.setdefault(node, set()).add(sid)
-            if sid in now:
-                low = max(since, low)
-                self._write(sid, node, "gone", "running", low, max(low, high))
-        if (last := self._boots.get(node)) is not None and last.id != processes.boot_id:
+            if sid in new_starts:
+                earliest = max(last_asked, earliest)
+                self._write(sid, node, "gone", "running", earliest, max(earliest, latest))
+        if (last_boot := self._boots.get(node)) is not None and last_boot.id != processes.boot_id:
             self._changed = self._booted[node] = answered
-            boot = Seen(f"boots/{node}", last.id, processes.boot_id, last.asked, answered, "process table")
+            boot = Seen(f"boots/{node}", last_boot.id, processes.boot_id, last_boot.asked, answered, "process table")
             boot.write_to(self._observer.write)
         self._boots[node] = _SeenBoot(asked, processes.boot_id)
-        self._last[node] = asked, {sid: high for sid, (_, high) in now.items()}
+        self._last[node] = asked, {sid: latest for sid, (_, latest) in new_starts.items()}
 
     def _write(self, sid: str, node: str, old: str | None, new: str, low: int, high: int) -> None:
         self._changed = high

@@ -56,12 +56,15 @@ class LoadWrites:
         except SiteError:
             return self.seconds
         self._lines += len(logged.windows) + len(logged.errors)
-        ahead = self._ahead = logged.ahead if self._ahead is None else min(self._ahead, logged.ahead)
+        # each reading's offset includes its delay, so the least one is the best
+        clock_offset = self._ahead = logged.ahead if self._ahead is None else min(self._ahead, logged.ahead)
         for window in logged.windows:
             took: Counter[int] = Counter()
             for steps, count in window.took:
                 took[latency.step(steps * latency.STEP)] += count
-            line = LoadWindow(window.since + ahead, window.until + ahead, latency.counts(took), window.hung)
+            line = LoadWindow(
+                window.since + clock_offset, window.until + clock_offset, latency.counts(took), window.hung
+            )
             line.write_to(self._observer.write)
             self.seconds += (window.until - window.since) / SECOND
         if logged.errors and not self.error:

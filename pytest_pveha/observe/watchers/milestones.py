@@ -28,7 +28,7 @@ def note_fences(observer: Observer, victims: Collection[str]) -> None:
         except SiteError:
             continue
         now = clock.now()
-        error = round((offset.error + 0.001) * SECOND)
+        error = round((offset.error + 0.001) * SECOND)  # the clock's error, and a millisecond for rounding
         for victim in victims:
             text = ACKNOWLEDGED.format(node=victim)
             for line in lines:

@@ -70,8 +70,8 @@ class NewAddresses:
                 self._clock.sleep_until(self._clock.now().mono + EVERY)
 
     def check(self) -> None:
-        """Ask those of the silent guests whose time has come."""
-        last, self._checked = self._checked, self._clock.now().mono
+        """Ask each guest that runs but stays silent for new addresses, at doubling intervals after its boot."""
+        previous_check, self._checked = self._checked, self._clock.now().mono
         lives = cache(self._lives)
         for guest in self._addresses.guests:
             sid, now = guest.sid, self._clock.now().mono
@@ -81,10 +81,10 @@ class NewAddresses:
             node, begun = self._processes.place(sid)
             service = self._observer.last(f"service/{sid}")
             if not node or (service and Placement.of(service) not in (("started", node), ("freeze", node))):
-                self._silences[sid] = None
+                self._silences[sid] = None  # it is down, which explains its silence
             elif sid not in self._silences:
-                self._silences[sid] = _Silence(last, now + EVERY)
-            elif (silence := self._silences[sid]) is None:
+                self._silences[sid] = _Silence(previous_check, now + EVERY)
+            elif (silence := self._silences[sid]) is None:  # it was down, and runs again
                 booted = max(now, begun + BOOTS)
                 self._silences[sid] = _Silence(booted, booted)
             elif now >= silence.due and not self._over:

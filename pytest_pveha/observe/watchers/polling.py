@@ -74,6 +74,7 @@ class NodePoller:
                 self._clock.sleep_until(max(self._taken + OVERDUE, self._clock.now().mono + EVERY))
 
     def _round(self) -> None:
+        """Ask each node that is due, record whether it answered, and set its next turn."""
         for node in self._nodes:
             asked = self._clock.now().mono
             if asked < self._due[node.name]:

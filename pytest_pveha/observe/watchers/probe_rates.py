@@ -34,10 +34,10 @@ def rates(ports: Mapping[str, int], affected: Collection[str], fast: int) -> dic
     """
     if fast * sum(ports.values()) <= BUDGET:
         return {}
-    left, found = BUDGET, dict[str, int]()
+    budget_left, rate_by_guest = BUDGET, dict[str, int]()
     for group in (ports.keys() & affected, ports.keys() - affected):
-        count = sum(ports[sid] for sid in group)
-        more = min(fast - 1, left // count) if count else 0
-        left -= more * count
-        found |= dict.fromkeys(group, 1 + more)
-    return {sid: found[sid] for sid in ports}
+        port_count = sum(ports[sid] for sid in group)
+        extra_rate = min(fast - 1, budget_left // port_count) if port_count else 0
+        budget_left -= extra_rate * port_count
+        rate_by_guest |= dict.fromkeys(group, 1 + extra_rate)
+    return {sid: rate_by_guest[sid] for sid in ports}

@@ -130,10 +130,10 @@ class Sampler:
         with self._lock:
             if not self._probes:
                 self._since = self._clock.now().mono
-            known = {probe.name: at for at, probe in enumerate(self._probes)}
+            index_by_name = {probe.name: index for index, probe in enumerate(self._probes)}
             for probe in probes:
-                if (at := known.get(probe.name)) is not None:
-                    self._probes[at] = replace(probe, slow=probe.slow and self._probes[at].slow)
+                if (index := index_by_name.get(probe.name)) is not None:
+                    self._probes[index] = replace(probe, slow=probe.slow and self._probes[index].slow)
                     continue
                 WatchLine(
                     probe=probe.name,
@@ -206,6 +206,7 @@ class Sampler:
         self._task = None
 
     def _loop(self) -> None:
+        """Send the probes at each tick and collect their answers, until ``stop``. Then write what is left."""
         due = self._clock.now().mono
         tick = 0
         while not self._stopping:
@@ -213,12 +214,12 @@ class Sampler:
                 period, probes = self._turn(tick)
             self._send(probes, due)
             end = due + period * 9 // 10  # the rest is for writing it down
-            for listened, until in enumerate((*range(due + self._fast, end, self._fast), end)):
-                # a silent probe doesn't hold up a faster pace, but no question is given up unheard
-                if (soon := min(period, self._period)) < period and listened:
+            for waits_done, until in enumerate((*range(due + self._fast, end, self._fast), end)):
+                # wait in short slices, so that a faster pace can begin at once; but always wait once
+                if (next_period := min(period, self._period)) < period and waits_done:
                     break
                 self._listen(due, until)
-            self._settle(self._clock.now().mono + soon)
+            self._settle(self._clock.now().mono + next_period)
             tick += 1
             due = self._next_turn(due, period)
         if self._questions:
@@ -237,6 +238,7 @@ class Sampler:
         """
         if self._rates:
             rates = enumerate(map(self._rate, self._probes))
+            # this picks a probe at ``rate`` of each second's ticks, evenly spaced and shifted by its index
             return FAST, [self._probes[at] for at, rate in rates if (tick + at) * rate % TICKS < rate]
         period = self._period
         everyone = period == SLOW or tick % (SLOW // period) == 0
@@ -246,7 +248,7 @@ class Sampler:
         return 1 if probe.slow or self._period == SLOW else self._rates.get(probe.subject, 1)
 
     def _next_turn(self, last: int, period: int) -> int:
-        """Sleep until the next questions are due, and return that moment. The last ones were asked at that pace."""
+        """Sleep until the tick after ``last``, and return its moment (mono ns). A faster pace shortens the sleep."""
         due, now = last + period, self._clock.now().mono
         if now > due:  # we were delayed: keep to the schedule, and let the journal show the gap
             return due + (now - due) // period * period
@@ -272,25 +274,26 @@ class Sampler:
         return min(PROBE_TIMEOUT, max(room, self._period))
 
     def _send(self, probes: list[PortTarget], due: int) -> None:
+        """Start a non-blocking connect for each probe, and queue it. ``due`` is its scheduled moment (mono ns)."""
         for probe in probes:
             question = _Question(probe, due, self._clock.now().mono)
             self._questions.setdefault(probe.name, deque()).append(question)
             try:
-                knocked = knock(self._clock, probe.host, probe.port)
+                attempt = knock(self._clock, probe.host, probe.port)
             except OSError as error:
-                self._answered(question, "unknown", f"this machine: {error.strerror}", question.sent)
+                self._finish(question, "unknown", f"this machine: {error.strerror}", question.sent)
                 continue
-            if knocked is None:
-                self._answered(question, "unknown", f"this machine: no address of {probe.host} yet", question.sent)
+            if attempt is None:
+                self._finish(question, "unknown", f"this machine: no address of {probe.host} yet", question.sent)
                 continue
-            question.sock, code = knocked
+            question.sock, code = attempt
             question.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
             question.out = self._clock.now().mono
             if code != errno.EINPROGRESS:
-                self._decide(question, code, question.out)
+                self._finish_by_errno(question, code, question.out)
 
     def _listen(self, due: int, until: int) -> None:
-        """Take the answers that come until then, or a bit later if the questions were sent late."""
+        """Collect the results of open connects up to ``until`` (mono ns), or a bit longer if they were sent late."""
         questions = [question for queue in self._questions.values() for question in queue]
         waiting = {question.sock.fileno(): question for question in questions if question.sock is not None}
         if not waiting:
@@ -301,17 +304,17 @@ class Sampler:
         decided = self._clock.connected(ports, until, known)
         for descriptor, question in waiting.items():
             question.known = True
-            if (how := decided.get(descriptor)) is not None and question.sock is not None:
+            if (outcome := decided.get(descriptor)) is not None and question.sock is not None:
                 # a connection that was reset since then had been made
                 code = question.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) or errno.ECONNRESET
-                self._decide(question, 0 if how.connected else code, how.mono)
+                self._finish_by_errno(question, 0 if outcome.connected else code, outcome.mono)
 
     def _settle(self, following: int | None = None) -> None:
-        """Count each answer for which all earlier questions are answered, or given up.
+        """Move finished connects into their probes' streaks, in order. One that is open for too long counts as bad.
 
         Args:
-            following: when this is called next: a question that will have waited too long by then is given up now.
-                None: it is not called again.
+            following: the moment of the next call (mono ns). A connect that times out before it is given up now.
+                None gives up all open connects.
         """
         now, patience = self._clock.now().mono, self._patience
         for name, queue in list(self._questions.items()):
@@ -320,17 +323,17 @@ class Sampler:
                 if question.sock is not None:
                     if following is not None and following <= question.sent + patience:
                         break
-                    self._answered(question, "bad", "no answer", now)
-                    self._heard(question, question.out)
+                    self._finish(question, "bad", "no answer", now)
+                    self._add_to_streak(question, question.out)
                 else:
-                    self._heard(question)
+                    self._add_to_streak(question)
                 queue.popleft()
             if not queue:
                 del self._questions[name]
-            self._doubt(name, now - queue[0].sent if queue else 0)
+            self._update_overdue(name, now - queue[0].sent if queue else 0)
 
-    def _doubt(self, name: str, open_for: int) -> None:
-        """Do not call a probe good while its next answer is overdue."""
+    def _update_overdue(self, name: str, open_for: int) -> None:
+        """Report a good probe as ``late`` while its oldest connect (``open_for`` ns) is overdue, then as good."""
         with self._lock:
             streak = self._streaks.get(name)
             overdue = streak is not None and streak.answer == "good" and open_for > 2 * streak.longest + OVERDUE
@@ -344,22 +347,23 @@ class Sampler:
             if probe is not None and streak is not None and streak.answer == "good":
                 self._changed(probe, "late" if overdue else "good", streak.first)
 
-    def _decide(self, question: _Question, code: int, end: int) -> None:
+    def _finish_by_errno(self, question: _Question, code: int, end: int) -> None:
         if code == 0:
-            self._answered(question, "good", "connected", end)
+            self._finish(question, "good", "connected", end)
         elif code in OURS:
-            self._answered(question, "unknown", f"this machine: {errno.errorcode[code]}", end)
+            self._finish(question, "unknown", f"this machine: {errno.errorcode[code]}", end)
         else:
-            self._answered(question, "bad", errno.errorcode.get(code, str(code)), end)
+            self._finish(question, "bad", errno.errorcode.get(code, str(code)), end)
 
     @staticmethod
-    def _answered(question: _Question, answer: str, saw: str, end: int) -> None:
+    def _finish(question: _Question, answer: str, saw: str, end: int) -> None:
         if question.sock is not None:
             question.sock.close()
             question.sock = None
         question.answer, question.saw, question.end = answer, saw, end
 
-    def _heard(self, question: _Question, out: int | None = None) -> None:
+    def _add_to_streak(self, question: _Question, timed_out_sent_by: int | None = None) -> None:
+        """Add the answer to its probe's streak. A different answer writes that streak, and reports a new one."""
         probe, answer, saw, sent, end = question.probe, question.answer, question.saw, question.sent, question.end
         with self._lock:
             streak = self._streaks.get(probe.name)
@@ -371,7 +375,9 @@ class Sampler:
                 return
             self._flush(probe)
             longest = end - sent
-            self._streaks[probe.name] = Streak(answer, saw, sent, end, sent, end, out, worst_late=late, longest=longest)
+            self._streaks[probe.name] = Streak(
+                answer, saw, sent, end, sent, end, timed_out_sent_by, worst_late=late, longest=longest
+            )
             self._changed(probe, answer, sent)
 
     def _mark(self) -> None:

@@ -124,7 +124,7 @@ class SamplerProcess:
             return [self._answers.get(name) for name in self._names.get(subject, ()) if self.alive]
 
     def stop(self) -> None:
-        """Ask no more, and write the last answers."""
+        """Close the child's input so that it writes its last answers, and kill it after ``GOODBYE`` at the latest."""
         process, self._stopping = self._process, True
         if process is None:
             return
@@ -161,6 +161,7 @@ class SamplerProcess:
             self._process.stdin.flush()
 
     def _read(self) -> None:
+        """Copy the child's journal lines into the journal, and remember each probe's last answer, until it ends."""
         assert self._process is not None
         assert self._process.stdout is not None
         for line in self._process.stdout:
@@ -178,35 +179,35 @@ class SamplerProcess:
 
 
 def main() -> int:
-    """Run the child: ask until the input ends."""
+    """Run the child: obey the JSON commands on standard input until it ends, and report on standard output."""
     with contextlib.suppress(OSError):  # if we may, a busy controller delays no probe
         os.setpriority(os.PRIO_PROCESS, 0, FIRST)
     lines: queue.SimpleQueue[str] = queue.SimpleQueue()
-    telling = threading.Thread(target=_tell, args=(lines,), name="telling", daemon=True)
-    telling.start()
+    writer = threading.Thread(target=_tell, args=(lines,), name="telling", daemon=True)
+    writer.start()
 
-    def tell(message: dict[str, Any]) -> None:
+    def send(message: dict[str, Any]) -> None:
         lines.put(json.dumps(message) + "\n")
 
-    asking = Sampler(
+    prober = Sampler(
         LiveClock(),
-        lambda kind, data: tell({"kind": kind, "data": data}),
-        lambda probe, answer, first: tell({"probe": probe.name, "answer": answer, "first": first}),
+        lambda kind, data: send({"kind": kind, "data": data}),
+        lambda probe, answer, first: send({"probe": probe.name, "answer": answer, "first": first}),
     )
     with contextlib.suppress(BrokenPipeError):
         for line in sys.stdin:
             command = json.loads(line)
             if "watch" in command:
-                asking.watch([PortTarget(**probe) for probe in command["watch"]])
+                prober.watch([PortTarget(**probe) for probe in command["watch"]])
             elif "rates" in command:
-                asking.ration(command["rates"])
+                prober.ration(command["rates"])
             elif "mark" in command:
-                asking.mark()
+                prober.mark()
             else:
-                asking.pace(command["pace"])
-        asking.stop()
-    lines.put("")
-    telling.join()
+                prober.pace(command["pace"])
+        prober.stop()
+    lines.put("")  # ends the writer
+    writer.join()
     return 0
 
 

@@ -123,6 +123,7 @@ class SlowProbes:
         self._names.clear()
 
     def _loop(self, probe: SlowProbe, streaks: Streaks) -> None:
+        """Ask the probe on its schedule until ``stop``, and keep its streaks and its latest state up to date."""
         clock = self._observer.site.clock
         due = clock.now().mono
         while not self._over:

@@ -24,41 +24,45 @@ ENDS = 60.0
 
 @contextmanager
 def timed(observer: Observer, storage: Served, nodes: Iterable[Node]) -> Iterator[None]:
-    """While open, these nodes read from the storage. At the end, write what they saw since the last fault began."""
+    """Let these nodes read from the storage during the block. Then record each one's longest stall and failed reads."""
     clock, trouble = observer.site.clock, dict[str, str]()
-    having = [node for node in nodes if node.name in storage.luns or node.name in storage.images]
+    readers = [node for node in nodes if node.name in storage.luns or node.name in storage.images]
     try:
-        for node in having:
+        for node in readers:
             try:
                 timed_reads.start(node, *_files(node, storage), LONGEST, clock.deadline(READ))
             except SiteError as error:
                 trouble[node.name] = str(error)
         yield
         patience = clock.deadline(ENDS)
-        for node in having:
+        for node in readers:
             try:
                 if node.name in trouble:
                     raise SiteError(trouble[node.name])
+                # a read still hangs
                 while math.isinf((stall := timed_reads.stall(node, observer.incident.broken_at)).high):
                     if patience.expired():
                         break
                     observer.look()
                     clock.sleep(2)
-                said = f"{stall.low:.2f} to {stall.high:.2f}", str(stall.failed)
+                values = f"{stall.low:.2f} to {stall.high:.2f}", str(stall.failed)
                 span, source = stall.span, f"{stall.reads} direct reads"
             except SiteError as error:
-                said, span, source = ("unknown", "unknown"), (clock.now().mono,) * 2, str(error)
-            for what, value in zip(("storage_stall", "failed_reads"), said, strict=True):
+                values, span, source = ("unknown", "unknown"), (clock.now().mono,) * 2, str(error)
+            for what, value in zip(("storage_stall", "failed_reads"), values, strict=True):
                 Seen(f"{what}/{storage.name}@{node.name}", None, value, *span, source).write_to(observer.write)
     finally:
         with clock.shielded():
-            for node in having:
+            for node in readers:
                 with suppress(SiteError):
                     timed_reads.stop(node, clock.deadline(READ))
 
 
 def _files(node: Node, storage: Served) -> tuple[list[str], list[str]]:
-    """Return the devices that guests use, and one disk for each path in use. A standby path may refuse reads."""
+    """Return two lists of files to read: the devices that guests use, and one disk for each multipath path in use.
+
+    Standby paths are left out, because they may refuse reads.
+    """
     if node.name in storage.images:
         return [storage.images[node.name]], []
     known = {lun.wwid for lun in storage.luns[node.name]}

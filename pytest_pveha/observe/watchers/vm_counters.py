@@ -120,7 +120,7 @@ class VmCounters:
             if (failed := counts.failed - qemu.failed_before) > 0:
                 self._failed[sid] = REQUESTS_FAILED(sid, count=failed, node=node)
         if counts.page_faults is not None:
-            if counts.page_faults < qemu.page_faults:
+            if counts.page_faults < qemu.page_faults:  # the guest's kernel counts from 0 after a reboot
                 self._write(f"reboots/{sid}", "rebooted", qemu.read_at, now, "balloon driver")
             qemu.page_faults = counts.page_faults
         if counts.state in HALTED and counts.state != qemu.halted:

@@ -59,16 +59,17 @@ class Witness:
         self._streaks.stop()
 
     def _ask(self, node: Node) -> None:
+        """Record the node's processes and votes. After ``STARVING`` without quorum, also follow its watchdog's log."""
         answers = node.ask_all(self._clock.deadline(WITNESS_TIMEOUT), PROCESSES, corosync.QUORUM)
         processes = answers.of(PROCESSES)
         self._observer.note_processes(node, processes)
         # without an answer of corosync it is not known whether the node is quorate
         with suppress(SiteError):
             self._note_votes(node, answers.of(corosync.QUORUM), processes)
-        lost = self._observer.began(seen_name("quorate", node=node.name))
-        starving = lost is not None and self._clock.now().mono - lost >= STARVING
+        state_since = self._observer.began(seen_name("quorate", node=node.name))
+        is_lasting = state_since is not None and self._clock.now().mono - state_since >= STARVING
         if (
-            starving
+            is_lasting
             and node.name not in self._logs
             and self._observer.last(seen_name("quorate", node=node.name)) == "no"
         ):
