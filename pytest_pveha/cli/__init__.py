@@ -91,6 +91,7 @@ exit codes:
 
 
 def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
+    """Build the parser of all commands. Its help lists only the main ones, unless ``lists_all`` is set."""
     root = argparse.ArgumentParser(
         prog="pveha",
         usage="pveha [-h] [--version] COMMAND ...",
@@ -105,7 +106,7 @@ def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
         by_task += ["", f"{task}:"]
         for module in modules:
             module.add(commands)
-            command = commands._choices_actions[-1]
+            command = commands._choices_actions[-1]  # argparse's entry for the command that was just added
             commands.choices[command.dest].add_argument(_TRANSCRIPT, metavar="FILE", type=Path, help=_TRANSCRIPT_HELP)
             commands.choices[command.dest].set_defaults(command_name=command.dest)
             rows[command.dest] = f"  {command.dest:<12}{command.help}"
@@ -130,13 +131,13 @@ def parsed(argv: Sequence[str] | None) -> argparse.Namespace:
         if not options.command:
             root.error("no command follows --")
         return options
-    options, rest = root.parse_known_args(words)
-    end = rest.index("--") if "--" in rest else len(rest)
-    if rest and (not hasattr(options, "tests") or any(word.startswith("-") for word in rest[:end])):
+    options, unparsed = root.parse_known_args(words)
+    separator_at = unparsed.index("--") if "--" in unparsed else len(unparsed)
+    if unparsed and (not hasattr(options, "tests") or any(word.startswith("-") for word in unparsed[:separator_at])):
         hint = "; type -- before the command" if takes_command else ""
-        root.error(f"unrecognized arguments: {' '.join(rest)}{hint}")
-    if rest:
-        options.tests = [*options.tests, *rest[:end], *rest[end + 1 :]]
+        root.error(f"unrecognized arguments: {' '.join(unparsed)}{hint}")
+    if unparsed:
+        options.tests = [*options.tests, *unparsed[:separator_at], *unparsed[separator_at + 1 :]]
     return options
 
 
@@ -153,7 +154,7 @@ def _transcript_first(words: list[str]) -> list[str]:
 
 
 def _tell_crashes(options: argparse.Namespace) -> None:
-    """Say first if a site that the command names needs ``pveha heal``. That changes no exit code."""
+    """Print a warning if a crashed run has left a site of this command unhealed. That changes no exit code."""
     paths = inventories_of(options)
     if not paths or options.command_name in _TELL_CRASHES_THEMSELVES:
         return
@@ -171,7 +172,7 @@ def _tell_crashes(options: argparse.Namespace) -> None:
 
 
 def _run(options: argparse.Namespace) -> int:
-    """Run the command, with a transcript if the user asked for one."""
+    """Warn of crashed runs, then run the command, with a transcript if asked for. Return its exit code."""
     from pytest_pveha.handles import transcript
 
     _tell_crashes(options)

@@ -31,6 +31,7 @@ class Answers:
             say()
             prose(offer.obstacle)
             excluded = _excluded(offer)
+            # None is a no, an empty list is a yes, and any other list has the guests that must keep running
             if excluded is None:
                 if offer.option == MAY_SHUT_DOWN:
                     self._untested.add(offer.node)

@@ -63,28 +63,32 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
         observer = Observer(site, lambda kind, data: None)  # a check keeps no journal
         with each_node_asked(observer) as logins:
             replies = {endpoint: _membership(site, endpoint) for endpoint in site.cluster.endpoints}
-            views = [reply for reply in replies.values() if isinstance(reply, Membership)]
+            memberships = [reply for reply in replies.values() if isinstance(reply, Membership)]
             refusals = token_refusals(replies)
             powers = _power_states(observer)
-            down = nodes_down(logins, views, powers)
-            silence = cut_off(replies, logins, down)
-            causes = Causes(down, is_cut_off=silence is not None)
-            yield from filter(None, [*down.values(), silence, ssh_blocked(logins, views)])
+            down = nodes_down(logins, memberships, powers)
+            all_silent = cut_off(replies, logins, down)
+            causes = Causes(down, is_cut_off=all_silent is not None)
+            yield from filter(None, [*down.values(), all_silent, ssh_blocked(logins, memberships)])
             if refusals:
                 yield PreflightAnswer("no", "The API accepts our token", str(next(iter(refusals.values()))))
-            others = {name: reply for name, reply in replies.items() if name not in refusals}
-            yield from starmap(causes.way_in, _ways_in(observer, others, logins, powers))
-            yield from (causes.folded(answer) if views else replace(answer, follows=True) for answer in about_guests)
+            not_refused = {name: reply for name, reply in replies.items() if name not in refusals}
+            yield from starmap(causes.way_in, _ways_in(observer, not_refused, logins, powers))
+            yield from (
+                causes.folded(answer) if memberships else replace(answer, follows=True) for answer in about_guests
+            )
             yield causes.folded(ask_others(inventory, site))
-            if views:
+            if memberships:
                 unusable = [name for name, power in powers.items() if isinstance(power, SiteError) or name in down]
-                ready = list(_readiness(inventory, observer))
-                yield from causes.storages_offline(ready)
-                yield from map(causes.folded, _ask_cluster(inventory, observer, views[0], ready, unusable))
+                gate_answers = list(_readiness(inventory, observer))
+                yield from causes.storages_offline(gate_answers)
+                yield from map(causes.folded, _ask_cluster(inventory, observer, memberships[0], gate_answers, unusable))
             else:
                 why = "the API refuses our token" if refusals else "no API endpoint can be used"
                 title = f"The {len(checks_about('site'))} readiness checks"
-                yield PreflightAnswer("cant_tell", title, f"not run, because {why}", follows=bool(refusals or silence))
+                yield PreflightAnswer(
+                    "cant_tell", title, f"not run, because {why}", follows=bool(refusals or all_silent)
+                )
         if not refusals:
             with one_pass(site.clock):
                 yield from ask_backups(observer)
@@ -158,6 +162,7 @@ def _ways_in(
     has_view = any(isinstance(reply, Membership) for reply in replies.values())
     for endpoint, reply in replies.items():
         answer = answer_to(f"{who} {endpoint}", partial(_member, reply))
+        # an unknown certificate only warns while another endpoint works
         others_serve = has_view and endpoint in site.cluster.distrusted
         yield endpoint, replace(answer, blocks=False, warns=True) if others_serve else answer
     for node in site.nodes:
@@ -170,8 +175,9 @@ def _ways_in(
 
 
 def _left_unhealed(inventory: InventoryFile) -> PreflightAnswer:
-    left = open_runs(inventory.key, os.environ).list()
-    if not left:
+    """Say whether earlier runs have left a fault unhealed, and whether a process is at work on that now."""
+    unhealed = open_runs(inventory.key, os.environ).list()
+    if not unhealed:
         return PreflightAnswer("yes", "Earlier runs", "no fault is left unhealed")
     holder = Lease(inventory.key).holder()
     if (healer := waited_for(holder, open_runs(inventory.key, os.environ))) is not None:
@@ -180,12 +186,12 @@ def _left_unhealed(inventory: InventoryFile) -> PreflightAnswer:
         return PreflightAnswer(
             "no",
             "Earlier runs",
-            f"one uses the cluster now (process {holder}: {left[0]}); check again when it has ended",
+            f"one uses the cluster now (process {holder}: {unhealed[0]}); check again when it has ended",
         )
     return PreflightAnswer(
         "no",
         "Earlier runs",
-        f"{left[0]} left a fault unhealed; type: pveha heal --inventory {shell_word(inventory.path)}",
+        f"{unhealed[0]} left a fault unhealed; type: pveha heal --inventory {shell_word(inventory.path)}",
     )
 
 
@@ -219,8 +225,8 @@ def _power_states(observer: Observer) -> dict[str, PowerReading | SiteError]:
         except SiteError as error:
             states[name] = error
 
-    here = {node.name: node.bmc for node in observer.site.nodes if node.bmc is not None}
-    for task in [clock.spawn(f"bmc-{name}", partial(ask, name, bmc)) for name, bmc in here.items()]:
+    bmcs = {node.name: node.bmc for node in observer.site.nodes if node.bmc is not None}
+    for task in [clock.spawn(f"bmc-{name}", partial(ask, name, bmc)) for name, bmc in bmcs.items()]:
         task.join()
     return states
 
@@ -255,12 +261,12 @@ def _names(inventory: InventoryFile, view: Membership) -> Iterator[PreflightAnsw
         )
     if inventory.simulated:
         return
-    given = inventory.model.consent
-    if given is None or not given.destructive:
+    consent = inventory.model.consent
+    if consent is None or not consent.destructive:
         return
     refusal = consent_refusal(
         inventory,
-        now=given.next_use(LiveClock().utc()),
+        now=consent.next_use(LiveClock().utc()),
         cluster_name=view.cluster,
         node_names=sorted(view.online),
         fault=None,
@@ -269,7 +275,7 @@ def _names(inventory: InventoryFile, view: Membership) -> Iterator[PreflightAnsw
     yield (
         PreflightAnswer("no", "Consent", refusal)
         if refusal
-        else PreflightAnswer("yes", "Consent", f"valid, ticket {given.ticket}")
+        else PreflightAnswer("yes", "Consent", f"valid, ticket {consent.ticket}")
     )
 
 
@@ -277,7 +283,7 @@ def _readiness(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
     """Yield the gate's answers: one for each finding, and one for each check that has none."""
     for result in blocking_checks(observer):
         title, answer, gate = result.check.title, result.answer, Gate.of([result], inventory)
-        if gate == Gate():
+        if gate == Gate():  # the check has no finding
             yield PreflightAnswer(answer.verdict, title, answer.saw)
         for finding in (*gate.shut, *gate.warnings, *gate.narrow):
             only = (finding.subject,) if finding in gate.narrow else ()

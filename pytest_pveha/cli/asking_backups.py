@@ -33,7 +33,7 @@ def ask_backups(observer: Observer) -> Iterator[PreflightAnswer]:
         return
     yield _asked(f"Datastore {pbs.datastore}", partial(_usage, observer, pbs))
     yield _asked(f"Our token on datastore {pbs.datastore}", partial(_rights, observer, pbs))
-    yield _asked(f"Storage {backups.block.storage} of the cluster", partial(_same, observer, backups, pbs))
+    yield _asked(f"Storage {backups.block.storage} of the cluster", partial(_storage_matches, observer, backups, pbs))
 
 
 def _asked(what: str, ask: Callable[[], Answer]) -> PreflightAnswer:
@@ -46,6 +46,7 @@ def _version(observer: Observer, pbs: Pbs) -> Answer:
 
 
 def _usage(observer: Observer, pbs: Pbs) -> Answer:
+    """Say whether the datastore exists, and is less than ``FULL``."""
     try:
         total, used = pbs.usage()
     except ProtocolError as error:
@@ -66,6 +67,7 @@ def _usage(observer: Observer, pbs: Pbs) -> Answer:
 
 
 def _rights(observer: Observer, pbs: Pbs) -> Answer:
+    """Say whether our token may see all backups on the datastore, and mention rights that could destroy them."""
     held = pbs.rights()
     if AUDIT not in held:
         names = ", ".join(sorted(held)) or "nothing"
@@ -74,27 +76,27 @@ def _rights(observer: Observer, pbs: Pbs) -> Answer:
             f"acl update /datastore/{pbs.datastore} DatastoreAudit --auth-id TOKEN, with backup.pbs.token_id for "
             f"TOKEN, and the same for its user: a token has only what both have"
         )
-    if more := sorted(held.intersection(MAY_DESTROY)):
-        return yes(f"{AUDIT}; and {', '.join(more)}, which nothing here needs: the role DatastoreAudit is enough")
+    if needless := sorted(held.intersection(MAY_DESTROY)):
+        return yes(f"{AUDIT}; and {', '.join(needless)}, which nothing here needs: the role DatastoreAudit is enough")
     return yes(AUDIT)
 
 
-def _same(observer: Observer, backups: Backups, pbs: Pbs) -> Answer:
+def _storage_matches(observer: Observer, backups: Backups, pbs: Pbs) -> Answer:
     """Check that the cluster writes its backups where the inventory expects them."""
     configured = backups.storage()
     if configured.get("type") != "pbs":
         return no(f"it is of type {configured.get('type', 'unknown')}, not pbs; correct backup.storage")
     declared = {"datastore": pbs.datastore, "namespace": pbs.namespace}
-    other = [
+    mismatches = [
         f"{key} {configured.get(key) or 'none'} in the cluster, {value or 'none'} in the inventory"
         for key, value in declared.items()
         if configured.get(key, "") != value
     ]
     theirs, ours = (_plain(text) for text in (configured.get("fingerprint", ""), pbs.fingerprint))
     if theirs and ours and theirs != ours:
-        other.append("the fingerprints differ, so one of them is old (`proxmox-backup-manager cert info` there)")
-    if other:
-        return no(f"{'; '.join(other)}. Correct backup.pbs, or the storage with pvesm set")
+        mismatches.append("the fingerprints differ, so one of them is old (`proxmox-backup-manager cert info` there)")
+    if mismatches:
+        return no(f"{'; '.join(mismatches)}. Correct backup.pbs, or the storage with pvesm set")
     where = f"datastore {pbs.datastore}" + (f", namespace {pbs.namespace}" if pbs.namespace else "")
     server, user = configured.get("server", "an unknown server"), configured.get("username", "an unknown user")
     return yes(f"backs up to {where} of {server}, as {user}")

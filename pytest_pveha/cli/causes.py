@@ -63,7 +63,7 @@ def token_refusals(replies: Mapping[str, Membership | SiteError]) -> dict[str, A
 def cut_off(
     replies: Mapping[str, Membership | SiteError], logins: Mapping[str, str | SiteError], down: Collection[str]
 ) -> PreflightAnswer | None:
-    """Return the answer that no node responds in any way, unless their BMCs have explained that."""
+    """Return the answer that no node responds by API or SSH; None if one does, or all are known to be ``down``."""
     errors = [*logins.values(), *replies.values()]
     if logins.keys() <= set(down) or not all(isinstance(error, Unreachable) for error in errors):
         return None
@@ -84,7 +84,7 @@ class Causes:
         self._of_every_node = {check.title for check in checks if check.needs_every_node}
 
     def way_in(self, node: str, answer: PreflightAnswer) -> PreflightAnswer:
-        """Remember the answer about a way to that node, and return it."""
+        """Remember a failed connection to the node. Return the answer, with ``follows`` set if its cause is known."""
         if answer.verdict == "yes":
             return answer
         self._errors[answer.saw] = answer
@@ -111,7 +111,10 @@ class Causes:
         ]
 
     def folded(self, answer: PreflightAnswer) -> PreflightAnswer:
-        """Return a later answer, with a reference in place of an error that is known already."""
+        """Return the answer, with ``follows`` set if a reported cause explains it. Known errors become references.
+
+        The error of a new answer that can't tell is remembered as a cause for later ones.
+        """
         if answer.verdict in ("yes", "not_there"):
             return answer
         if self._lacks_storage(answer):
@@ -119,10 +122,10 @@ class Causes:
         is_unanswered = answer.verdict == "cant_tell"
         for error, cause in self._errors.items():
             if error and error in answer.saw:
-                same = f"the same as for “{cause.what}”"
+                reference = f"the same as for “{cause.what}”"
                 if is_unanswered or (answer.finding is not None and answer.finding.details == error):
-                    return replace(answer, saw=same, follows=answer.warns or not cause.warns)
-                answer = replace(answer, saw=answer.saw.replace(error, same))
+                    return replace(answer, saw=reference, follows=answer.warns or not cause.warns)
+                answer = replace(answer, saw=answer.saw.replace(error, reference))
         if is_unanswered and not answer.warns and answer.finding is not None:
             self._errors[answer.finding.details] = answer
         is_consequence = is_unanswered or answer.what == INTERLOCK or answer.what in self._of_every_node

@@ -69,7 +69,7 @@ def kept_running(inventory: InventoryFile) -> Iterator[None]:
 
 @contextmanager
 def _running(cluster: Path, inventory: Path) -> Iterator[Embedded]:
-    """Play the cluster in real time. The new inventory's path keeps it apart from the demos of other folders."""
+    """Run the simulated cluster in real time. The new inventory's path keeps it apart from other folders' demos."""
     played = load(inventory, cluster.read_bytes())
     lease = Lease(played.key)
     lease.take()

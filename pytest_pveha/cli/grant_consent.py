@@ -111,7 +111,7 @@ def _split_comment(line: str) -> tuple[str, str]:
 
 
 def _lines_of_consent(lines: list[str]) -> tuple[int, int]:
-    """Return where the present consent begins and ends; without one, the end of the document twice."""
+    """Return the slice bounds of the present consent; without one, an empty slice at the end of the document."""
     for first, line in enumerate(lines):
         if _END_OF_DOCUMENT.match(line):
             return first, first
@@ -121,6 +121,7 @@ def _lines_of_consent(lines: list[str]) -> tuple[int, int]:
 
 
 def _end_of_block(lines: list[str], first: int) -> int:
+    """Return the index after the last line of the YAML block that begins at ``first``, without trailing comments."""
     end = first + 1
     for number in range(first + 1, len(lines)):
         line = lines[number]

@@ -30,12 +30,12 @@ class MissingPackages:
         self._has_bmcs = False
 
     def announce(self, source: Source) -> None:
-        """Print the command. If it installs ipmitool, wait for the user, because the BMCs are found with that."""
+        """Print the command that installs the missing packages. If BMCs need ipmitool, wait for it and look again."""
         self._read(source)
         instructions(self._lines([IPMITOOL] if self._has_bmcs else []))
         if self._has_bmcs and self._asks:
             ask("ipmitool finds the nodes' BMCs. Press Enter when it is installed, or to go on without it")
-            forget()
+            forget()  # the cached answers are old now
             self._read(source)
 
     def remaining(self, draft: Draft) -> list[str]:
@@ -53,6 +53,7 @@ class MissingPackages:
                 missing += disk_image.means(node).programs
 
     def _lines(self, for_bmcs: Iterable[Program]) -> list[str]:
+        """Return the lines that install the missing programs which a fault needs, or which are in ``for_bmcs``."""
         declared = {program for fault in FAULTS.values() for program in fault.prerequisites.programs}
         unneeded = set(PROGRAMS) - declared - set(for_bmcs)
         packages = {}

@@ -29,22 +29,24 @@ def update(path: Path, options: argparse.Namespace) -> int:
     from pytest_pveha.inventory import load
 
     inventory = load(path)
-    written, found = by_id(data_of(path)), recorded(path)
-    forwards = options.forwards or (Path(found["forwards"]) if found and "forwards" in found else None)
-    way_in = _way_in(inventory, forwards, options, found["inventory"] if found else written)
+    written, old_record = by_id(data_of(path)), recorded(path)
+    forwards = options.forwards or (Path(old_record["forwards"]) if old_record and "forwards" in old_record else None)
+    way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else written)
     now = describe(way_in, lambda draft: None, lambda what: None, any_size=True)
-    if found is None:
+    if old_record is None:
         say(f"{record_of(path)} is missing, so the site is compared with the inventory itself")
-        before, copy = _common(written, now.draft.data), now.simulator
+        old_inventory, old_simulator = _common(written, now.draft.data), now.simulator
     else:
-        before, copy = found["inventory"], found["simulator"]
+        old_inventory, old_simulator = old_record["inventory"], old_record["simulator"]
     for name in now.draft.without_bmc:
-        if value_at(before, ("nodes", name, "bmc")):  # ipmitool may only have been removed
+        if value_at(old_inventory, ("nodes", name, "bmc")):  # ipmitool may only have been removed
             now.draft.unread.setdefault(("nodes", name, "bmc"), "the node shows no BMC any more")
-    changed = list(changes(before, now.draft))
-    elsewhere = list(changes(_settled(copy), Draft(_settled(now.simulator))))
-    _print_changes(changed, elsewhere, now.draft)
-    if options.write and (changed or copy != now.simulator or found is None):
+    changed = list(changes(old_inventory, now.draft))
+    simulator_changes = list(
+        changes(_without_daily_changes(old_simulator), Draft(_without_daily_changes(now.simulator)))
+    )
+    _print_changes(changed, simulator_changes, now.draft)
+    if options.write and (changed or old_simulator != now.simulator or old_record is None):
         if inventory.model.find_guests is not None or inventory.model.standby is not None:
             wanted, overruled = apply(only_listed(changed, written), written)
         else:
@@ -53,11 +55,11 @@ def update(path: Path, options: argparse.Namespace) -> int:
             say(f"kept as it is in {path}: {'.'.join(change.where)}")
         if wanted:
             replace(path, updated(path, wanted, now.draft))
-        record: dict[str, Any] = {"inventory": _with(before, now.draft), "simulator": now.simulator}
+        record: dict[str, Any] = {"inventory": _new_record(old_inventory, now.draft), "simulator": now.simulator}
         replace(record_of(path), record_text({**({"forwards": str(forwards)} if forwards else {}), **record}))
         say(f"written: {path} ({len(wanted)} changes), {record_of(path)}")
         return WRITTEN
-    if changed or elsewhere:
+    if changed or simulator_changes:
         return CHANGED
     if now.draft.unread:
         return CANT_TELL
@@ -137,7 +139,7 @@ def _common(written: Any, found: Any) -> Any:
     return written
 
 
-def _with(before: Mapping[str, Any], now: Any) -> dict[str, Any]:
+def _new_record(before: Mapping[str, Any], now: Any) -> dict[str, Any]:
     """Return the new record: what was found now, and of what couldn't be read, what was found before."""
     from pytest_pveha.cli.describe.draft import value_at
 
@@ -148,7 +150,7 @@ def _with(before: Mapping[str, Any], now: Any) -> dict[str, Any]:
     return data
 
 
-def _settled(copy: Mapping[str, Any]) -> dict[str, Any]:
+def _without_daily_changes(copy: Mapping[str, Any]) -> dict[str, Any]:
     """Return the simulated copy without what changes every day: where guests run, their tags and pools."""
     left_out = ("id", "node", "tags", "pool")
     guests = {

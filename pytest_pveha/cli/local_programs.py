@@ -52,7 +52,7 @@ def _is_installed(program: str, folder: Path) -> bool:
 
 
 def _needs(inventory: InventoryFile) -> Iterator[_Need]:
-    """Yield all but fence agents, ssh-keygen and the command for alerts, which other questions try."""
+    """Yield each program that a run may start here, but not fence agents, ssh-keygen and the command for alerts."""
     model = inventory.model
     probed = {guest.id: guest.probes for guest in model.guests}
     probed |= {name: service.probes for name, service in model.services.items()}

@@ -34,13 +34,13 @@ def load_sites(paths: Sequence[Path]) -> tuple[list[InventoryFile], bool]:
     from pytest_pveha.inventory import load
 
     sites: dict[str, InventoryFile] = {}
-    whole = True
+    all_read = True
     for path in _files(paths):
         try:
             site = load(path)
         except InventoryError as error:
             complain(str(error), prefix="")
-            whole = False
+            all_read = False
             continue
         if site.name in sites:
             raise UsageError(
@@ -48,7 +48,7 @@ def load_sites(paths: Sequence[Path]) -> tuple[list[InventoryFile], bool]:
                 f"mixed up: give one of them another site.name"
             )
         sites[site.name] = site
-    return list(sites.values()), whole
+    return list(sites.values()), all_read
 
 
 def inventories_of(options: argparse.Namespace) -> list[Path]:

@@ -98,7 +98,7 @@ class Assessment:
 
     @property
     def verdict(self) -> Verdict:
-        """A forecast is an inference, so it can only warn. A check that lacks its access changes nothing."""
+        """The overall result. A forecast can only warn, and a check that lacks its access changes nothing."""
         if self.problems("fail"):
             return "fail"
         if self.checked.may_hide_failure or self.forecast is None:
@@ -138,6 +138,7 @@ def assess_cluster(way: WayIn, tell: Tell) -> Assessment:
 
 
 def _of_cluster(way: WayIn, access: Access, tell: Tell) -> Assessment:
+    """Run the checks and the forecast on a cluster that describes itself, and suggest the next commands."""
     tell(f"reading the guests and storages of {way.cluster}")
     with self_described(way) as subject:
         checked = check_all(subject, tell)
@@ -158,15 +159,15 @@ def _of_cluster(way: WayIn, access: Access, tell: Tell) -> Assessment:
 
 def assess_inventory(inventory: InventoryFile, reports: Path, tell: Tell) -> Assessment:
     """Assess the site of an inventory, with its objectives and with what its runs in ``reports`` have measured."""
-    unfound: SiteError | None = None
+    guests_error: SiteError | None = None
     try:
         inventory = with_found_guests(inventory)
     except SiteError as error:  # an outage is described without them
-        unfound = error
+        guests_error = error
 
     def assess() -> Assessment:
-        if unfound is not None:
-            raise unfound
+        if guests_error is not None:
+            raise guests_error
         return _of_inventory(inventory, site, reports, tell)
 
     with visited(inventory, probes=False) as site:
@@ -186,24 +187,31 @@ def assess_inventory(inventory: InventoryFile, reports: Path, tell: Tell) -> Ass
 
 
 def _unless_outage(site: Site, cluster: str, access: Access, assess: Callable[[], Assessment]) -> Assessment:
-    """Return the situation if there is an outage, also one that begins during ``assess``; otherwise its result."""
+    """Return the result of ``assess``, or a description of the outage if the cluster has one.
+
+    If the result is bad or unclear, look again, because an outage may have begun meanwhile.
+    """
     if (outage := read_outage(site, cluster)) is None:
         result = assess()
         if result.verdict in ("ok", "warning") or (outage := read_outage(site, cluster)) is None:
             return _with_ways_out(site, result)
-    now, where = situation(outage), outage.view.local or site.nodes.names[0]
-    cause = replace(quorate.code("", " ".join(now.lines)), headline=now.headline)
+    described, asked_node = situation(outage), outage.view.local or site.nodes.names[0]
+    cause = replace(quorate.code("", " ".join(described.lines)), headline=described.headline)
     steps = (
-        SuggestedCommand("ha-manager status", f"shows on {where} what HA is doing")
-        if now.quorate
+        SuggestedCommand("ha-manager status", f"shows on {asked_node} what HA is doing")
+        if described.quorate
         else SuggestedCommand("pvecm status", "shows on each node which votes it has"),
-        SuggestedCommand("corosync-cfgtool -s", f"shows on {where} which nodes each link reaches"),
-        SuggestedCommand(f"pveha incident root@{quote(where)}", "tells afterwards what happened"),
+        SuggestedCommand("corosync-cfgtool -s", f"shows on {asked_node} which nodes each link reaches"),
+        SuggestedCommand(f"pveha incident root@{quote(asked_node)}", "tells afterwards what happened"),
     )
-    result = Assessment(cluster, _now(site), site.clock.simulated, access, Checked([cause]), None, {}, steps, "", now)
-    if not now.quorate:  # HA's status is stale, and nothing can be changed
+    result = Assessment(
+        cluster, _now(site), site.clock.simulated, access, Checked([cause]), None, {}, steps, "", described
+    )
+    if not described.quorate:  # HA's status is stale, and nothing can be changed
         return result
-    ways = ways_out_of(outage.manager, outage.wanted, now.nodes_that_are("down"), now.nodes_that_are("cut off"))
+    ways = ways_out_of(
+        outage.manager, outage.wanted, described.nodes_that_are("down"), described.nodes_that_are("cut off")
+    )
     return replace(result, ways_out=tuple(ways))
 
 
@@ -216,6 +224,7 @@ def _with_ways_out(site: Site, result: Assessment) -> Assessment:
 
 
 def _of_inventory(inventory: InventoryFile, site: Site, reports: Path, tell: Tell) -> Assessment:
+    """Run the checks and the forecast on an inventory's site, with the times that its earlier runs measured."""
     model = inventory.model
     past = history(
         reports,
@@ -240,6 +249,7 @@ def _of_inventory(inventory: InventoryFile, site: Site, reports: Path, tell: Tel
 
 
 def _forecast(make: Callable[[], WhatIf], checked: Checked, tell: Tell) -> WhatIf | None:
+    """Return the result of ``make``. If the site can't be read, note that in ``checked.untold``, and return None."""
     tell("forecasting each failure")
     try:
         return make()

@@ -64,6 +64,7 @@ def check_all(subject: AssessedSite, tell: Callable[[str], None]) -> Checked:
         tell(f"check {number} of {len(checks)}: {_name(check)}")
         found += [(check.blocks, finding) for finding in _ask_and_note(subject, check, checked)]
     found.sort(key=lambda pair: _rank(*pair))
+    # without duplicates
     checked.findings = list({(finding.code, finding.text): finding for _, finding in found}.values())
     return checked
 
@@ -105,8 +106,10 @@ def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
         checked.lacks("inventory", organisation.runbook(inventory))
     elif inventory.model.organisation is not None:
         yield organisation.runbook(inventory)
-    if "bmc" in inventory.model.networks and isinstance(apart := organisation.fence_network(inventory), Check):
-        yield apart
+    if "bmc" in inventory.model.networks and isinstance(
+        fence_network_check := organisation.fence_network(inventory), Check
+    ):
+        yield fence_network_check
     if not subject.declared or any(node.bmc for node in site.nodes):
         for check in (bmcs_respond, outage.after_outage(site.nodes)):
             checked.lacks("bmc" if subject.declared else "inventory", check)
@@ -143,25 +146,25 @@ def _refused_logins(subject: AssessedSite) -> Iterator[Finding]:
     """
     site = subject.site
     first, *others = site.nodes
-    closed = {node.name: login for node in others if isinstance(login := subject.logins.get(node.name), AuthRefused)}
-    if subject.declared or not closed:
+    refusing = {node.name: login for node in others if isinstance(login := subject.logins.get(node.name), AuthRefused)}
+    if subject.declared or not refusing:
         return
-    said = [str(login) for login in closed.values()]
+    errors = [str(login) for login in refusing.values()]
     with suppress(SiteError):  # what the first node saw stands without the others
         addresses = site.cluster.addresses()
         # /etc/pve is the same on all nodes, so the first one can look for the keys of a closed one
         ways = {
             name: (addresses.get(name, name), known_by_file(Node(name, first.ssh, None, site.clock, ())))
-            for name in closed
+            for name in refusing
         }
         for node in others:
             if isinstance(subject.logins[node.name], str):
-                said += [f"{node.name} to {name}: {why}" for name, why in refusals(node, ways).items() if why]
-    yield migration.ways.code("", "; ".join(said))
+                errors += [f"{node.name} to {name}: {why}" for name, why in refusals(node, ways).items() if why]
+    yield migration.ways.code("", "; ".join(errors))
 
 
 def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list[Finding]:
-    """Ask the check; note whether it passed or lacked something, and return its failures and warnings."""
+    """Run the check, and return its failures and warnings. Note in ``checked`` if it passed or lacked something."""
     denials_before = subject.denials.count
     answer = ask(check.ask, subject.observer)
     if answer.verdict == "not_there":
@@ -196,7 +199,7 @@ def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list
 
 
 def _without_promises(subject: AssessedSite, check: Check, found: list[Finding]) -> Iterator[Finding]:
-    """Yield the findings as they hold for a site that has promised nothing."""
+    """Yield the findings, adapted to a site without an inventory: no guessed limit may fail it."""
     site = subject.site
     for finding in found:
         if finding.code == backups.NO_BACKUP.name:  # the check of HA guests warns of that
@@ -206,8 +209,8 @@ def _without_promises(subject: AssessedSite, check: Check, found: list[Finding])
             yield replace(finding, headline="Ceph would stop serving data if one host fails", remedy=remedy)
         elif finding.code == storage.replicas.name:
             # a job that fails is a fact, and the limit of a replica's age is a guess
-            broken = ask(check.ask, observer_of(replace(site, replica_age=math.inf))).findings
-            certain = any((other.code, other.subject) == (finding.code, finding.subject) for other in broken)
+            regardless_of_age = ask(check.ask, observer_of(replace(site, replica_age=math.inf))).findings
+            certain = any((other.code, other.subject) == (finding.code, finding.subject) for other in regardless_of_age)
             failed = replace(finding, headline=f"{finding.subject} has no current replica")
             yield failed if certain else storage.REPLICA_LATE(finding.subject, finding.details)
         else:

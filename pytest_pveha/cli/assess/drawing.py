@@ -95,7 +95,7 @@ def bands(forecast: WhatIf) -> Iterator[Band]:
 
 
 def outage_bands(now: Situation) -> Iterator[Band]:
-    """Yield the pictures of the nodes and guests as they are now. Only what isn't known to run is marked."""
+    """Yield the pictures of the nodes and guests during an outage. Whatever isn't known to run is marked as lost."""
     for nodes, width in _side_by_side(list(now.nodes)):
         boxes = []
         for number, node in enumerate(nodes):
@@ -106,7 +106,7 @@ def outage_bands(now: Situation) -> Iterator[Band]:
 
 
 def _side_by_side(nodes: Sequence[T]) -> Iterator[tuple[Sequence[T], int]]:
-    """Yield each band's nodes, and the width of a box."""
+    """Split the nodes evenly into bands of at most ``ACROSS``. Yield each band's nodes, and the width of a box."""
     count = -(-len(nodes) // ACROSS)
     across = -(-len(nodes) // count)
     for start in range(0, len(nodes), across):
@@ -135,13 +135,13 @@ def _chips(guests: Sequence[_ShownGuest], top: int, width: int) -> tuple[tuple[G
 
 def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
     """Lay out these nodes side by side, with bars for the quorum device and links above, and for storages below."""
-    parts, rows = forecast.topology, {(row.kind, row.name): row for row in forecast.rows}
-    left = {node.name: LABELS + number * (width + GAP) for number, node in enumerate(nodes)}
+    topology, rows = forecast.topology, {(row.kind, row.name): row for row in forecast.rows}
+    x_by_node = {node.name: LABELS + number * (width + GAP) for number, node in enumerate(nodes)}
 
     def bar(
         y: int, label: str, note: str, on: Collection[str], about: Sequence[FailureRow], *, joined: bool = True
     ) -> ConnectionBar:
-        taps = tuple(x + width // 2 for name, x in left.items() if name in on)
+        taps = tuple(x + width // 2 for name, x in x_by_node.items() if name in on)
         single = any(row.single_point for row in about)
         tip = " ".join(f"{row.title}: {' '.join(row.sentences)}" for row in about)
         return ConnectionBar(
@@ -149,24 +149,24 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
         )
 
     bars: list[ConnectionBar] = []
-    if device := parts.quorum_device:
-        bars.append(bar(_BAR // 2, "quorum device", _cut(device, LABELS), left, [rows["quorum-device", device]]))
-    for link in parts.links:
+    if device := topology.quorum_device:
+        bars.append(bar(_BAR // 2, "quorum device", _cut(device, LABELS), x_by_node, [rows["quorum-device", device]]))
+    for link in topology.links:
         y = len(bars) * _BAR + _BAR // 2
         bars.append(bar(y, f"link {link.name}", "corosync", link.addresses, [rows["link", link.name]]))
     top = len(bars) * _BAR + GAP // 2
     running = {
-        node.name: [guest for guest in parts.guests if guest.node == node.name and guest.running] for node in nodes
+        node.name: [guest for guest in topology.guests if guest.node == node.name and guest.running] for node in nodes
     }
     boxes = tuple(
-        _box(node, running[node.name], rows["node", node.name], left[node.name], top, width) for node in nodes
+        _box(node, running[node.name], rows["node", node.name], x_by_node[node.name], top, width) for node in nodes
     )
     height = _height(boxes)
     y = top + height + GAP // 2 + _BAR // 2
     if hosts := [row for row in forecast.rows if row.kind == "ceph-host"]:
         bars.append(bar(y, "Ceph", "hosts with OSDs or mons", {row.name for row in hosts}, hosts))
         y += _BAR
-    for storage in parts.storages:
+    for storage in topology.storages:
         note = f"{storage.type}, {'shared' if storage.shared else 'local to each node'}"
         bars.append(bar(y, storage.name, note, storage.nodes, [rows["storage", storage.name]], joined=storage.shared))
         y += _BAR

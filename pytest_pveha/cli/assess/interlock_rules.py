@@ -23,35 +23,37 @@ def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Che
     """Yield a check for each rule of the interlock that applies to this cluster without a fault."""
 
     def objections(observer: Observer, losses: Iterable[Sequence[str]], *rules: Rule) -> Answer:
+        """Apply the rules to each loss of nodes, and return the objections that are lasting or unclear."""
         surveys = [SiteSurvey(observer, site_terms(inventory), Reach(frozenset(lost))) for lost in losses]
-        lasting, untold = [], []
+        lasting, unclear = [], []
         for survey, rule in product(surveys, rules):
             for objection in rule(survey, survey.reach):
                 cause = cause_of(objection)  # other causes are about work that passes, or about a run
                 if cause is ObjectionKind.SITE:
                     lasting.append(objection)
                 elif cause is ObjectionKind.UNKNOWN:
-                    untold.append(replace(objection, level="warning", verdict="inconclusive"))
-        return unless([*lasting, *untold], yes(""))
+                    unclear.append(replace(objection, level="warning", verdict="inconclusive"))
+        return unless([*lasting, *unclear], yes(""))
 
     def of_cluster(short: str, title: str, *rules: Rule) -> Check:
         return _check(short, title, lambda observer: objections(observer, [observer.site.nodes.names], *rules))
 
     def replicas(observer: Observer) -> Answer:
         nodes = observer.site.nodes
-        nodes.each(replication.snapshots)  # the rule takes a node that doesn't answer for one without replicas
+        # this raises for a silent node, which the rule would take for one without replicas
+        nodes.each(replication.snapshots)
         return objections(observer, [[name] for name in nodes.names], guests.replicas)
 
     def node_storages(observer: Observer) -> Answer:
         site = observer.site
         answer = objections(observer, [site.nodes.names], storages.can_be_asked)
         if not answer.findings and any(storage.shared_by_word for storage in site.storages.defined().values()):
-            site.nodes.each(wiring)  # only SSH shows what is below those, so the check must not pass without it
+            site.nodes.each(wiring)  # raises without SSH, which alone shows what is below those storages
         return answer
 
     def ceph_routes(observer: Observer) -> Answer:
         nodes = observer.site.nodes
-        nodes.each(wiring)  # without SSH, the assessment lists this check among those that need it
+        nodes.each(wiring)  # raises without SSH, so that the check is listed among those that need it
         return objections(observer, [[name] for name in nodes.names], data.routes)
 
     yield of_cluster(

@@ -83,6 +83,7 @@ def read_outage(site: Site, cluster: str) -> OutageFacts | None:
     with one_pass(site.clock):
         endpoints = site.cluster.endpoints if site.cluster.proxmox else ()
         views = _views(site, cluster, endpoints)
+        # an endpoint is silent, but all still count as members, so corosync may not have noticed yet
         if 0 < len(views) < len(endpoints) and all(all(seen.online.values()) for seen in views.values()):
             site.clock.sleep(_NOTICING)
             views = _views(site, cluster, list(views))
@@ -90,6 +91,7 @@ def read_outage(site: Site, cluster: str) -> OutageFacts | None:
             return None
         view = max(views.values(), key=lambda seen: (seen.quorate, sum(seen.online.values())))
         agreeing = {name for name, seen in views.items() if seen.online == view.online}
+        # ask only the endpoints that share this view
         site.cluster.shun("outage", frozenset(site.cluster.endpoints) - agreeing)
         state = ClusterState(site)
         state.membership = view
@@ -105,11 +107,11 @@ def read_outage(site: Site, cluster: str) -> OutageFacts | None:
         outage.guarded = state.resetting(state.online)
         state.optional(lambda: _guests(state, outage), "Not all guests could be read.")
         # last, because a Ceph that hangs would hold up a shell's other requests
-        parts: dict[str, Callable[[], None]] = {
+        readers: dict[str, Callable[[], None]] = {
             "The nodes' journals couldn't be read (needs SSH), so times are rough.": lambda: _journals(site, outage),
             "Ceph didn't answer. If it has lost its quorum too, guests on it hang.": lambda: _ceph(state, outage),
         }
-        in_parallel(parts, lambda without: state.optional(parts[without], without))
+        in_parallel(readers, lambda sentence: state.optional(readers[sentence], sentence))
         outage.unread = sorted(state.unknown)
         return outage
 
@@ -148,7 +150,10 @@ def _guests(state: ClusterState, outage: OutageFacts) -> None:
 
 
 def _settings(site: Site, outage: OutageFacts) -> Iterator[tuple[str, str, str]]:
-    """Yield guest, key and value of what the API forgets after five minutes (pve-cluster 9.1, pmxcfs/status.c)."""
+    """Yield guest, key and value of names and template flags, from the files of nodes that have nameless guests.
+
+    The API forgets these five minutes after a node has gone (pve-cluster 9.1, pmxcfs/status.c).
+    """
     homes = sorted({row.node for row in outage.guests.values() if not row.name})
     if homes and outage.view.local in site.nodes.names:
         folders = [f"/etc/pve/nodes/{home}/{kind}" for home in homes for kind in ("qemu-server", "lxc")]
@@ -170,12 +175,12 @@ def _journals(site: Site, outage: OutageFacts) -> None:
         now = node.clock_offset(deadline).offset + site.clock.now().utc / SECOND
         return now, searched_journal(node, since, now + PATIENCE, deadline, *_SEARCH, most=2000)
 
-    read = {name: found for name, found in site.nodes.answering(search).items() if found}
-    if not read:
+    journals = {name: found for name, found in site.nodes.answering(search).items() if found}
+    if not journals:
         raise SiteError("no member shows its journal")
-    outage.now = min(now for now, _ in read.values())
-    outage.elected = 0.0 if outage.manager.master in read else None
-    for line in sorted((line for _, lines in read.values() for line in lines), key=lambda line: line.at):
+    outage.now = min(now for now, _ in journals.values())
+    outage.elected = 0.0 if outage.manager.master in journals else None
+    for line in sorted((line for _, lines in journals.values() for line in lines), key=lambda line: line.at):
         _note_line(outage, line, names)
 
 
@@ -199,6 +204,7 @@ def _note_line(outage: OutageFacts, line: JournalLine, names: Mapping[str, str])
 
 
 def _ceph(state: ClusterState, outage: OutageFacts) -> None:
+    """Add Ceph's status and pools to ``outage``, if the nodes run Ceph."""
     site = state.site
     if site.has_ceph or any(storage.type in CEPH_TYPES and not storage.external for storage in state.storages.values()):
         deadline = site.clock.deadline(PATIENCE)

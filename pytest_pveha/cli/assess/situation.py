@@ -68,7 +68,7 @@ def situation(outage: OutageFacts) -> Situation:
         () if quorate else _no_quorum(outage),
         *(_node(outage, name, nodes[name]) for name in outage.lost),
         _of_guests(guests),
-        _patience(outage, guests, wait),
+        _advice_to_wait(outage, guests, wait),
         (*_ceph(outage), "Don't reboot another node."),
         _caution(nodes, guests, quorate=quorate),
         outage.unread,
@@ -104,13 +104,13 @@ def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
     maybe_reset = on_member and not outage.view.quorate
     if wanted in ("stopped", "disabled") or (not service and status == "stopped" and not maybe_reset):
         return ""
-    listed_as = "unknown"
+    by_guest_list = "unknown"
     if on_member:
-        listed_as = {"running": "running", "stopped": "no-quorum"}.get(status, "unknown")
+        by_guest_list = {"running": "running", "stopped": "no-quorum"}.get(status, "unknown")
     if not outage.view.quorate:  # HA's status is as old as the loss
-        return listed_as
+        return by_guest_list
     if service is None:
-        return listed_as if on_member or node in outage.responding or wanted == "started" else "not-ha"
+        return by_guest_list if on_member or node in outage.responding or wanted == "started" else "not-ha"
     return _ha_guest_state(outage, sid, node, status)
 
 
@@ -134,13 +134,17 @@ def _ha_guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> st
 
 
 def _wait(outage: OutageFacts, nodes: set[str]) -> float | None:
+    """Return the most seconds until HA starts the guests that wait on these nodes; 0 if overdue, None without any."""
     if not nodes:
         return None
-    lost = [outage.last_seen(node) or outage.now for node in {*nodes, outage.manager.master}.intersection(outage.lost)]
-    same_master = outage.elected is not None and max(outage.elected, outage.quorate_since) < min(lost)
+    lost_at = [
+        outage.last_seen(node) or outage.now for node in {*nodes, outage.manager.master}.intersection(outage.lost)
+    ]
+    # the fence takes longer if a new master may have to take over first
+    same_master = outage.elected is not None and max(outage.elected, outage.quorate_since) < min(lost_at)
     _, fenced = timing.fenced(master=False if same_master else None, noticed=outage.settles)
-    left = max(*lost, outage.quorate_since) + fenced + ha_timers.STARTED[1] - outage.now
-    return max(0.0, ha_timers.ROUND * math.ceil(left / ha_timers.ROUND))
+    remaining = max(*lost_at, outage.quorate_since) + fenced + ha_timers.STARTED[1] - outage.now
+    return max(0.0, ha_timers.ROUND * math.ceil(remaining / ha_timers.ROUND))
 
 
 def _moment(outage: OutageFacts, at: float) -> str:
@@ -149,6 +153,7 @@ def _moment(outage: OutageFacts, at: float) -> str:
 
 
 def _no_quorum(outage: OutageFacts) -> Iterator[str]:
+    """Yield the sentences about the lack of quorum, and about the nodes whose watchdogs are about to reset them."""
     yield f"There is no quorum on {listed(outage.members)}, so no guest can be started or recovered there."
     recent = outage.now - ha_timers.RESET - ha_timers.ROUND
     if soon := [node for node in outage.guarded if outage.last_seen(node) > recent]:
@@ -158,6 +163,7 @@ def _no_quorum(outage: OutageFacts) -> Iterator[str]:
 
 
 def _node(outage: OutageFacts, node: str, state: str) -> Iterator[str]:
+    """Yield the sentences about one lost node: since when it is gone, and whether HA has fenced it."""
     if node in outage.members:
         yield f"{node} is back, but HA is still fencing it."
     elif node in outage.left:
@@ -186,7 +192,7 @@ def _of_guests(guests: Sequence[GuestNow]) -> Iterator[str]:
         yield about(running, "{guests} is running.", "{guests} are running.")
 
 
-def _patience(outage: OutageFacts, guests: Sequence[GuestNow], wait: float | None) -> Iterator[str]:
+def _advice_to_wait(outage: OutageFacts, guests: Sequence[GuestNow], wait: float | None) -> Iterator[str]:
     if wait:
         yield f"Wait: HA should begin to start guests within {length(wait)}. Don't unlock, disable or move them."
     elif wait is not None:
@@ -196,6 +202,7 @@ def _patience(outage: OutageFacts, guests: Sequence[GuestNow], wait: float | Non
 
 
 def _ceph(outage: OutageFacts) -> Iterator[str]:
+    """Yield the sentences about whether Ceph serves its data, and with how many copies."""
     if (status := outage.ceph) is None:
         return
     words = {word for state in status.pgs for word in state.split("+")}
@@ -215,6 +222,7 @@ def _ceph(outage: OutageFacts) -> Iterator[str]:
 
 
 def _caution(nodes: dict[str, str], guests: Sequence[GuestNow], *, quorate: bool) -> Iterator[str]:
+    """Yield warnings against the manual steps that could make a guest run twice."""
     if not quorate:
         yield "Bring back the missing nodes, the quorum device or their network."
         yield "Never type `pvecm expected` unless the missing nodes are certainly off: guests would run twice."

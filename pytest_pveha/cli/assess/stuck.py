@@ -14,7 +14,7 @@ from pytest_pveha.handles.cluster.cluster import HaService, Manager
 def ways_out_of(
     manager: Manager, wanted: Mapping[str, str], down: Collection[str] = (), cut_off: Collection[str] = ()
 ) -> Iterator[WayOut]:
-    """Yield each way once, with the commands for the first of its guests. The cluster must have quorum.
+    """Yield each remedy that a stuck guest needs, with the commands for its first guest. The cluster must have quorum.
 
     Args:
         cut_off: nodes that respond but are no members. They may still run their guests, so those get no commands.
@@ -34,6 +34,7 @@ def ways_out_of(
 
 
 def _ways(service: HaService, *, node_down: bool, disarmed: bool) -> list[WayOut]:
+    """Return the remedies for an HA service in that state; none if HA handles it by itself."""
     if service.state == "recovery":
         return [ways_out.NO_NODE]
     if disarmed and (node_down or service.state in ("freeze", "error")):

@@ -53,7 +53,7 @@ def observer_of(site: Site, tested: float = 0.0) -> Observer:
 
 @contextmanager
 def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[AssessedSite]:
-    """Yield the site of an inventory.
+    """Yield the site of an inventory, without agent probes. UsageError if the API answers for no or another cluster.
 
     Args:
         tested: when its last run ended, in epoch seconds; 0 if there was none.
@@ -104,6 +104,7 @@ def self_described(way: WayIn) -> Iterator[AssessedSite]:
         for read in (quorum_device, ceph, storages, replication, backup):
             read(source, draft)
         draft.data.get("backup", {}).pop("restore", None)
+        # only whole top-level blocks are reported as unread
         unread = {
             where[0].replace("_", " "): why for where, why in (draft.unread | source.trouble).items() if not where[1:]
         }

@@ -67,7 +67,7 @@ def coverage(result: Assessment) -> str:
 
 
 def alike(rows: Sequence[FailureRow]) -> list[tuple[list[str], FailureRow]]:
-    """Return the rows with their titles. Rows that say the same, as Ceph's hosts often do, come once."""
+    """Group the rows that say the same, as Ceph's hosts often do. Return each group's titles with its first row."""
     titles: dict[object, tuple[list[str], FailureRow]] = {}
     for row in rows:
         titles.setdefault((row.kind, row.sentences, row.single_point), ([], row))[0].append(row.title)
@@ -84,8 +84,8 @@ def status_line(result: Assessment) -> str:
     }
     failures = result.situation.lines if result.situation else [first.headline for first, *_ in result.problems("fail")]
     warnings = [*result.missed_objectives, *(finding.headline for finding in result.checked.findings)]
-    untold = result.checked.untold
-    others = [*untold, *warnings] if result.verdict == "unknown" else [*warnings, *untold]
+    unanswered = result.checked.untold
+    others = [*unanswered, *warnings] if result.verdict == "unknown" else [*warnings, *unanswered]
     cluster = f"{result.cluster} (simulated)" if result.simulated else result.cluster
     line = f"HA {_STATES[result.verdict]} - {cluster}: {tally(result)}"
     if worst_first := [*failures, *others]:

@@ -62,22 +62,24 @@ def as_root(
 
     def by_file(node: str) -> bool:
         with suppress(SiteError):  # /etc/pve is the same on all nodes
-            return known_by_file(Node(node, plain, None, clock, ()))
+            return known_by_file(Node(node, local_shell, None, clock, ()))
         return True
 
     with ExitStack() as stack:
         stack.callback(way.close)
-        first, plain = PveshShell(who, way, clock), PipedShell(who, way, clock)
-        stack.callback(plain.close)
-        stack.callback(first.close)
+        local_api, local_shell = PveshShell(who, way, clock), PipedShell(who, way, clock)
+        stack.callback(local_shell.close)
+        stack.callback(local_api.close)
         with one_pass(clock):
-            cluster = Cluster(Pvesh({who: first}))
+            cluster = Cluster(Pvesh({who: local_api}))
             name, local, *others = _members(cluster)
             addresses = cluster.addresses()
-            ways = {node: PeerNode(way, node, addresses.get(node, node), by_file=by_file(node)) for node in others}
-            apis = {local: first} | {node: PveshShell(f"{node} (from {local})", ways[node], clock) for node in others}
-            shells = {local: plain}
-            shells |= {node: PipedShell(f"{node} (from {local})", ways[node], clock) for node in others}
+            peers = {node: PeerNode(way, node, addresses.get(node, node), by_file=by_file(node)) for node in others}
+            apis = {local: local_api} | {
+                node: PveshShell(f"{node} (from {local})", peers[node], clock) for node in others
+            }
+            shells = {local: local_shell}
+            shells |= {node: PipedShell(f"{node} (from {local})", peers[node], clock) for node in others}
             for shell in (*apis.values(), *shells.values()):
                 stack.callback(shell.close)
             online = cluster.membership().online
@@ -107,7 +109,7 @@ def init_options(login: OwnSsh) -> tuple[str, ...]:
 def by_token(
     place: tuple[str, int], token_id: str, secret: Callable[[], str], trust: Trust, clock: Clock
 ) -> Iterator[WayIn]:
-    """Yield the cluster whose API answers there. No other address is contacted.
+    """Check the token, and yield the cluster whose API answers at ``place``. No other address is contacted.
 
     Raises:
         AuthRefused: the token is wrong, or lacks a privilege of PVEAuditor.
@@ -151,6 +153,7 @@ class _Auditor(PveApi):
         self._gone: dict[str, Unreachable] = {}
 
     def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
+        """Send the request, count refusals in ``denials``, and fail at once for a node that was unreachable before."""
         if path == "/access/permissions":  # a check asks that only if it misses something in a list
             self.denials.count += 1
         node = path.split("/")[2] if path.startswith("/nodes/") else ""

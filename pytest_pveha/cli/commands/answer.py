@@ -43,19 +43,19 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Store the answer where the run looks for it."""
+    """List the run's open questions, or store the answer to one where the run looks for it. Return the exit code."""
     from pytest_pveha.logbook.operator_questions import MEANINGS, OperatorInbox, login
 
-    desk = OperatorInbox(Path(options.asks).name.rpartition("-")[2])
+    inbox = OperatorInbox(Path(options.asks).name.rpartition("-")[2])
     if options.inventory is not None:
-        return _elsewhere(options.inventory, desk.run, options.step)
+        return _elsewhere(options.inventory, inbox.run, options.step)
     if options.step is None:
-        return _list(desk.run, [f"{asked.command} done|refuse: {asked.text}" for asked in desk.open() if asked.heard])
-    question = desk.question(options.step)
+        return _list(inbox.run, [f"{asked.command} done|refuse: {asked.text}" for asked in inbox.open() if asked.heard])
+    question = inbox.question(options.step)
     if question is None or question.settled or not question.heard:
-        return _too_late(desk.run, options.step)
+        return _too_late(inbox.run, options.step)
     word, user = MEANINGS[options.word], options.by or login()
-    said = desk.say(options.step, word, user)
+    said = inbox.say(options.step, word, user)
     if (said.word, said.user) != (word, user):
         say(f"{said.user} has said {said.word} before; the first answer counts")
         return NOBODY_ASKS
@@ -70,7 +70,7 @@ def _list(run: str, lines: list[str]) -> int:
 
 
 def _elsewhere(inventory: Path, run: str, step: str | None) -> int:
-    """List the questions that the nodes remember. Only the machine that asked can take an answer."""
+    """Print the questions of another machine's run, as the nodes remember them. Return the exit code."""
     from pytest_pveha.faults.safety.runs_on_nodes import remembered
     from pytest_pveha.inventory import load
     from pytest_pveha.run.read_only import visited
@@ -78,17 +78,17 @@ def _elsewhere(inventory: Path, run: str, step: str | None) -> int:
     if step is not None:
         raise UsageError("STEP can't be used with --inventory: only the machine that asked takes an answer")
     with visited(load(inventory), begin=False) as site:
-        kept = remembered(site).get(run)
-    asked = sorted(kept.asked.items()) if kept is not None else []
+        record = remembered(site).get(run)
+    asked = sorted(record.asked.items()) if record is not None else []
     for name, question in asked:
         answer = (
             f"{question.said.user} said {question.said.word}" if question.said is not None else "no answer is known"
         )
         say(f"{name} ({question.who}{', over' if question.settled else ''}): {question.text} {answer}")
-    if kept is None or not asked:
+    if record is None or not asked:
         say(f"the nodes remember no question of run {run}")
         return NOBODY_ASKS
-    host = kept.about.get("host", "the machine that asked")
+    host = record.about.get("host", "the machine that asked")
     say(f"answer on {host}; if it is dead, type here: pveha heal --inventory {shell_word(inventory)}")
     return ANSWERED
 

@@ -117,15 +117,18 @@ def write_page(path: Path, page: str) -> None:
 
 
 def _assess(options: argparse.Namespace) -> Assessment:
+    """Assess the target by the way that fits its kind. UsageError for an option of another kind of target."""
     from pytest_pveha import extensions
     from pytest_pveha.cli.assess.assessment import assess_cluster, assess_inventory
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.inventory import load
 
     kind, clock = _kind(options.target), LiveClock()
-    for other, names in _OPTIONS.items():
-        if other != kind and (given := next((name for name in names if getattr(options, name)), "")):
-            raise UsageError(f"--{given.replace('_', '-')} is for {other}, and the target is {kind}; leave it out")
+    for options_kind, names in _OPTIONS.items():
+        if options_kind != kind and (given := next((name for name in names if getattr(options, name)), "")):
+            raise UsageError(
+                f"--{given.replace('_', '-')} is for {options_kind}, and the target is {kind}; leave it out"
+            )
     extensions.load()
     with progress(clock, silent=options.quiet or options.monitoring) as tell:
         if kind == "an inventory":
@@ -135,6 +138,7 @@ def _assess(options: argparse.Namespace) -> Assessment:
 
 
 def _kind(target: str | None) -> str:
+    """Return the kind of the target in words: this node, SSH, the API, or an inventory."""
     if target is None:
         return "this node"
     if "://" in target:
@@ -146,6 +150,7 @@ def _kind(target: str | None) -> str:
 def as_root_at(
     options: argparse.Namespace, clock: Clock, tell: _Progress, command: str
 ) -> AbstractContextManager[WayIn]:
+    """Return a context manager for root access to the cluster: by SSH to the target, or on this node without one."""
     from pytest_pveha.cli.assess.ways_in import as_root
     from pytest_pveha.handles.wire.piped_shell import LocalMachine
 
@@ -180,6 +185,7 @@ def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, RootAccess]:
 
 
 def _by_token(options: argparse.Namespace, clock: Clock) -> AbstractContextManager[WayIn]:
+    """Return a context manager for access by API token. The user must confirm a certificate that no option trusts."""
     from pytest_pveha.cli.assess.ways_in import by_token
     from pytest_pveha.handles.wire.tls import Trust
     from pytest_pveha.inventory.secrets import SecretRef

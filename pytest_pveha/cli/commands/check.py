@@ -108,7 +108,7 @@ class Screen:
         return answers
 
     def _warn(self, answers: list[PreflightAnswer]) -> None:
-        """Print each headline once: several checks may lack the same fact."""
+        """Print as many warnings as fit on the screen, each headline once, and then the number of the rest."""
         rows = {answer.finding.headline if answer.finding else str(answer): _word(answer) for answer in answers}
         for shown, (text, word) in enumerate(rows.items()):
             if _height(text) > self._free_rows:
@@ -174,12 +174,13 @@ def _consequence(bad: list[PreflightAnswer]) -> str:
     if not blocking:
         harmless = all(answer.rejects for answer in bad)
         return f"no test will be refused{'' if harmless else ', but tests that need it will not pass'}"
-    if not (lasting := [answer for answer in blocking if not answer.passes]):
+    # ``passes`` marks an obstacle that ends by itself
+    if not (persistent := [answer for answer in blocking if not answer.passes]):
         return "destructive tests will be refused unless the work that is under way ends in time"
-    if all(answer.only for answer in lasting):
-        names = ", ".join(sorted({name for answer in lasting for name in answer.only}))
+    if all(answer.only for answer in persistent):
+        names = ", ".join(sorted({name for answer in persistent for name in answer.only}))
         return f"tests that take down or move {names} will be refused; `pveha plan` lists them"
-    if all(answer.only or answer.refuses_some for answer in lasting):
+    if all(answer.only or answer.refuses_some for answer in persistent):
         return "only some tests will be refused; `pveha plan` lists them"
     return "destructive tests will be refused"
 
@@ -188,33 +189,33 @@ def _conclude(given: list[PreflightAnswer]) -> int:
     """Print the last line, which sums up the answers, and return the exit code."""
     answers = [answer for answer in given if not answer.warns]
     words = Counter(map(_word, given))
-    count, warned, untold = len(answers), words["WARNING"], words["UNKNOWN"]
+    count, warned, unanswered = len(answers), words["WARNING"], words["UNKNOWN"]
     wrong = [answer for answer in answers if answer.verdict == "no"]
     unknown = [answer for answer in answers if answer.verdict == "cant_tell"]
-    then = _consequence([*wrong, *unknown])
+    consequence = _consequence([*wrong, *unknown])
     if any(answer.rejects for answer in wrong):
-        then = f"every destructive run will be rejected; {then}"
+        consequence = f"every destructive run will be rejected; {consequence}"
     if wrong:
         causes = [answer for answer in wrong if not answer.follows] or wrong
-        prose(f"NOT READY: {len(causes)} of {count} answers are NO; {then}")
+        prose(f"NOT READY: {len(causes)} of {count} answers are NO; {consequence}")
         return NOT_READY
     if unknown:
-        prose(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {then}")
+        prose(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {consequence}")
         return CANT_TELL
-    apart = sum(answer.verdict == "not_there" for answer in answers)
-    parts = [f"READY: {'' if untold else 'all '}{count - apart} answers are OK"]
-    if apart:
-        parts.append(f"{apart} questions are about parts that the cluster doesn't have")
+    not_applicable = sum(answer.verdict == "not_there" for answer in answers)
+    parts = [f"READY: {'' if unanswered else 'all '}{count - not_applicable} answers are OK"]
+    if not_applicable:
+        parts.append(f"{not_applicable} questions are about parts that the cluster doesn't have")
     if warned:
         parts.append(counted(warned, "warning"))
-    if untold:
-        parts.append(f"{counted(untold, 'question has', 'questions have')} no answer, which refuses no test")
+    if unanswered:
+        parts.append(f"{counted(unanswered, 'question has', 'questions have')} no answer, which refuses no test")
     prose("; ".join(parts))
     return READY
 
 
 def consent(site: InventoryFile) -> str:
-    """Return what may be broken now, as far as the inventory alone can tell."""
+    """Describe the inventory's consent in one line: what it grants, or why it is missing or would be refused."""
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.inventory import consent_refusal
 
@@ -247,9 +248,9 @@ def warnings(site: InventoryFile) -> Iterator[str]:
         yield f"the inventory has {size}; runs may be slow, and may end with “can't tell”"
     if site.model.standby is not None:  # the rest is about tests that don't apply to it
         return
-    if bare := [name for name, has in controls(site.model).items() if not any(has)]:
+    if unswitchable := [name for name, has in controls(site.model).items() if not any(has)]:
         yield (
-            f"{', '.join(bare)}: no power control, so tests lose a node by isolation and cut no power; "
+            f"{', '.join(unswitchable)}: no power control, so tests lose a node by isolation and cut no power; "
             "add nodes.NAME.bmc, pdu or operator"
         )
     for name, node in site.model.nodes.items():
@@ -258,7 +259,7 @@ def warnings(site: InventoryFile) -> Iterator[str]:
                 f"nodes.{name}.operator: the simulator plays no operator, so no one will answer; add simulator.operator"
             )
         for key, device in (("bmc", node.bmc), ("pdu", node.pdu)):
-            if device is not None and (lacks := device.unusable()):
-                yield f"nodes.{name}.{key}.driver: {lacks}"
+            if device is not None and (problem := device.unusable()):
+                yield f"nodes.{name}.{key}.driver: {problem}"
     if site.model.backup is not None and site.model.backup.pbs is None and not site.simulated:
         yield "backup.pbs: missing, so the backup server itself isn't checked; if you have one, add a read-only token"

@@ -50,11 +50,12 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _pin(old: Path, *, pin: bool) -> None:
+    """Make that run the baseline of its site; with ``pin=False``, remove the site's pinned baseline."""
     from pytest_pveha.results.comparison import baseline
 
     try:
         if pin:
-            _entry(old)
+            _entry(old)  # raises if the folder was changed
             baseline.pin(old)
         else:
             baseline.unpin(old.parent)
@@ -64,25 +65,26 @@ def _pin(old: Path, *, pin: bool) -> None:
 
 
 def _compare(old: Path, new: Path) -> int:
+    """Print how the new run differs from the old one. Return the exit code, which is ``WORSE`` for a regression."""
     from pytest_pveha.results.comparison.comparison import between
     from pytest_pveha.results.history import read_runs
     from pytest_pveha.results.report.compared import row_in_words, since, word
     from pytest_pveha.results.report.stored_run import StoredComparison
 
     before, after = _entry(old), _entry(new)
-    same = [
+    of_same_site = [
         entry
         for entry in read_runs(old.parent, reading).entries
         if (entry.site, entry.cluster, entry.simulated) == (before.site, before.cluster, before.simulated)
     ]
-    comparison = between(new, after, old, before, same)
+    comparison = between(new, after, old, before, of_same_site)
     content = StoredComparison.from_json(comparison.to_json())
     for compared in content.rows:
         row(word(compared), row_in_words(compared))
     for change in comparison.changes:
         row("changed", change)
-    if (short := since(content, after.past.verdict)) is not None:
-        say(f"{short.sentence}.")
+    if (summary := since(content, after.past.verdict)) is not None:
+        say(f"{summary.sentence}.")
     return WORSE if comparison.is_regression else NOT_WORSE
 
 

@@ -45,6 +45,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    """Run the chosen variant of the demo, and return pytest's exit code."""
     is_night = bool(options.night or options.k)
     if options.quick and is_night:
         raise UsageError("--quick chooses its own tests; leave it out if you use --night or -k")
@@ -63,6 +64,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _three_commands() -> int:
+    """Play init, plan and run; return the exit code. Both pytest processes start early, and wait for their turn."""
     from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
 
     options = _plan_options()
@@ -84,7 +86,7 @@ def _plan_options() -> argparse.Namespace:
 
 
 def _play(print_plan: Callable[[], int], proposal: Path, run_tests: Callable[[], int]) -> int:
-    """Write the inventory, plan, and run the tests. The plan writes its consent into the file ``proposal``."""
+    """Write the inventory, plan, and run the tests; return the exit code. The plan's consent is in ``proposal``."""
     from pytest_pveha.cli import demo_inventory
     from pytest_pveha.inventory import load
 
@@ -99,18 +101,18 @@ def _play(print_plan: Callable[[], int], proposal: Path, run_tests: Callable[[],
             f"{INVENTORY}: has no simulator block, so the demo won't test it; run the demo in another folder"
         )
     site = REPORTS / inventory.name
-    before = _results(site)
+    earlier_results = _results(site)
     with demo_inventory.kept_running(inventory):
         if code := _plan_and_consent(print_plan, proposal):
             return code
         _show(_RUN)
         code = run_tests()
-    _name_files({what: file for file, what in _results(site).items() if file not in before})
+    _name_files({what: file for file, what in _results(site).items() if file not in earlier_results})
     return code
 
 
 def _plan_and_consent(print_plan: Callable[[], int], proposal: Path) -> int:
-    """Print the plan, and write its consent into the inventory. Return the plan's exit code if it proposes none."""
+    """Print the plan, write its consent into the inventory, and return 0. If it proposes none, return its exit code."""
     from pytest_pveha.cli import grant_consent
     from pytest_pveha.run.planning.consent_block import approved
     from pytest_pveha.run.planning.handover import Handover
@@ -162,7 +164,10 @@ def _reports_option() -> str:
 
 
 def _selected_tests(cluster: str, selection: list[str], *, with_record: bool) -> int:
-    """Run these tests on a cluster that comes with the package."""
+    """Run these tests on a cluster that comes with the package, and return pytest's exit code.
+
+    If they pass, ``with_record`` also writes an acceptance record.
+    """
     inventory, key = _shipped(cluster), _key()
     files = [f"--pveha-inventory={inventory}", f"--pveha-signing-key={key}", _reports_option()]
     with _started_pytest(["--quiet", *files, *selection], {}, _FOR_THE_RECORD if with_record else ()) as run_tests:
@@ -188,29 +193,29 @@ def _key() -> Path:
 def _started_pytest(
     words: list[str], variables: Mapping[str, str], imports: Iterable[str] = ()
 ) -> Iterator[Callable[[], int]]:
-    """Start pytest, which only loads its modules. Yield the function that lets it go on, and returns its exit code.
+    """Start pytest, which loads its modules and waits. Yield a function that releases it and returns its exit code.
 
-    The user's own tests are left out, because they are written for a real site. This process imports these modules
-    while pytest works.
+    The user's own tests are left out, because they are written for a real site. This process imports ``imports`` while
+    pytest works.
     """
     from pytest_pveha.cli.pytest_command import pytest_command
 
     command = [*pytest_command(words, own_tests=False), *words]
-    theirs, ours = os.pipe()
-    environment = {**os.environ, **variables, HEAD_START: str(theirs)}
-    with os.fdopen(theirs, "rb"), os.fdopen(ours, "wb", buffering=0) as turn:
-        blocked = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})  # a waiting pytest mustn't report Ctrl-C
+    read_end, write_end = os.pipe()
+    environment = {**os.environ, **variables, HEAD_START: str(read_end)}
+    with os.fdopen(read_end, "rb"), os.fdopen(write_end, "wb", buffering=0) as release:
+        old_mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})  # a waiting pytest mustn't report Ctrl-C
         try:
-            process = subprocess.Popen(command, env=environment, pass_fds=[theirs])
+            process = subprocess.Popen(command, env=environment, pass_fds=[read_end])
         finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
+            signal.pthread_sigmask(signal.SIG_SETMASK, old_mask)
         has_gone_on = False
 
         def go_on() -> int:
             nonlocal has_gone_on
             with _signals_to(process):
                 has_gone_on = True
-                turn.write(b".")
+                release.write(b".")
                 for module in imports:
                     import_module(module)
                 code = process.wait()

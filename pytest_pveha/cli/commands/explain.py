@@ -38,6 +38,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    """Print the explanation of a finding's code or of a test. UsageError if the name is neither."""
     from pytest_pveha import extensions
     from pytest_pveha.results.report.words import scenario
     from pytest_pveha.run.planning import catalogue
@@ -61,6 +62,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _of_code(code: Code) -> Iterator[str]:
+    """Yield the lines that explain a code: meaning, level and remedy, and the YAML that accepts it."""
     from pytest_pveha.results.report.words import capital, sentence
 
     yield f"{code.name}: {sentence(code.meaning)}"

@@ -133,6 +133,7 @@ def parse_since(text: str, now: float) -> float:
 
 
 def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
+    """Read the nodes' journals as root, by SSH or on this node, and return the outages since then (epoch s)."""
     from pytest_pveha.cli.incident.live import of_cluster
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.handles.cluster.cluster import Cluster
@@ -149,6 +150,7 @@ def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
 
 
 def _of_inventory(inventory: InventoryFile, reports: Path, since: str) -> Incident:
+    """Return the outages of the inventory's site, compared with its RTOs and with the times that its runs measured."""
     from pytest_pveha.cli.incident.live import of_site
     from pytest_pveha.clock import SECOND
     from pytest_pveha.results.history.history import history

@@ -122,7 +122,7 @@ class _Site:
         self._has_typed_token = False
 
     def access(self) -> Access:
-        """Return how to reach the site."""
+        """Return how to reach the site. This may ask the user for the token, and to confirm the certificate."""
         from pytest_pveha.cli.describe.access import SSH_PORT, Access
         from pytest_pveha.cli.describe.forwards import Forwards
 
@@ -153,7 +153,7 @@ class _Site:
 
     def trusted(self, draft: Draft) -> None:
         """Ask the user to confirm the nodes' host keys before the first SSH login."""
-        self.path(draft)
+        self.path(draft)  # raises now, before any login, if the inventory can't be written
         if self.options.no_questions or not draft.unconfirmed:
             return
         from pytest_pveha.handles.wire.first_contact import fingerprint_of
@@ -240,7 +240,7 @@ class _Site:
         prose(f"The key is {key}. Give {key}.pub to whoever checks a run: pveha verify RUN --allowed-signers {key}.pub")
 
     def _token(self) -> str:
-        """Return the reference to the token's secret."""
+        """Return the reference to the token's secret. Without one, explain how to get it, ask for it and store it."""
         if self.options.token_file:
             return f"file:{self._named(self.options.token_file)}"
         if os.environ.get(TOKEN):
@@ -334,7 +334,7 @@ class _Site:
 
 
 def _write(path: Path, description: Description, site: _Site, packages: MissingPackages) -> None:
-    """Write the inventory and the record of what was found."""
+    """Complete the description by the user's answers, write the inventory and its record, and print a summary."""
     from pytest_pveha.cli.describe.files import record_of, record_text, write_new
     from pytest_pveha.cli.describe.guest_blocks import as_rules
     from pytest_pveha.cli.describe.people import ask_names, fill_in
@@ -363,21 +363,21 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     site.offer_signing_key(draft, path)
     if tested and not draft.get("guests"):
         draft.note("guests", line=f"to probe an application, list its guest; {record_of(path).name} has proposals")
-    ask_for_it = f"pveha plan {shell_word(path)} --preset acceptance --consent"
-    draft.note("consent", line=f"nothing is broken without a consent; `{ask_for_it}` prints it")
+    consent_command = f"pveha plan {shell_word(path)} --preset acceptance --consent"
+    draft.note("consent", line=f"nothing is broken without a consent; `{consent_command}` prints it")
     for where, why in draft.unread.items():
         draft.note(*(where[:-1] or where), line=f"not read: {where[-1]}: {why}")
     text = YamlText(draft).inventory(_head(draft, now.date().isoformat()))
-    found: dict[str, Any] = {"inventory": description.draft.data, "simulator": description.simulator}
+    record: dict[str, Any] = {"inventory": description.draft.data, "simulator": description.simulator}
     if site.options.forwards:
-        found = {"forwards": str(site.options.forwards.absolute()), **found}
+        record = {"forwards": str(site.options.forwards.absolute()), **record}
     write_new(path, text)
     try:
-        write_new(record_of(path), record_text(found))
+        write_new(record_of(path), record_text(record))
     except UsageError:
         path.unlink()  # or the next attempt would be refused
         raise
-    load(path)
+    load(path)  # raises if we have written an invalid inventory
     say()
     for where, why in draft.unread.items():
         prose(f"not read: {'.'.join(where)}: {why}")
@@ -385,8 +385,8 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
         prose(f"warning: {warning}")
     say(f"written: {path} ({counted(len(draft.get('nodes')), 'node')}, {guests})")
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
-    words = re.findall(r"# (guess|confirm|missing|not read): ", text)
-    say(f"marked:  {', '.join(f'{count} times `{word}:`' for word, count in Counter(words).items())}")
+    marks = re.findall(r"# (guess|confirm|missing|not read): ", text)
+    say(f"marked:  {', '.join(f'{count} times `{word}:`' for word, count in Counter(marks).items())}")
     instructions(packages.remaining(draft))
     say(f"next:    pveha check {shell_word(path)}")
 

@@ -41,7 +41,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Compare the verdicts; return the exit code."""
+    """Judge the journal again and compare with verdict.json, or write that if it is missing. Return the exit code."""
     from pytest_pveha.judge.verdict import dump
     from pytest_pveha.logbook.evidence.manifest import extended_by_heal
     from pytest_pveha.logbook.rules import other_rules, rules_of
@@ -51,23 +51,23 @@ def run(options: argparse.Namespace) -> int:
 
     folder = folder_of(options.run_folder)
     verdict = judged(folder)
-    again, path = dump(verdict), folder / "verdict.json"
+    rejudged, path = dump(verdict), folder / "verdict.json"
     written = _bytes(path) or None  # an empty file means that the disk was full
     report = partial(complain, prefix="") if options.print_json else say
-    other = other_rules(rules_of(folder / "journal.jsonl"))
+    earlier_rules = other_rules(rules_of(folder / "journal.jsonl"))
     if options.print_json:
-        sys.stdout.buffer.write(again)
+        sys.stdout.buffer.write(rejudged)
     else:
         stored = StoredRun.read(verdict.to_json())
         for line in [*detail_lines(stored.verdict), *summary_lines(stored)]:
             say(line)
     if extended := extended_by_heal(folder):
         report(str(extended))
-    if other:
-        report(f"this run was {other}")
-    if written != again and (missing := lacking_for(folder)):
+    if earlier_rules:
+        report(f"this run was {earlier_rules}")
+    if written != rejudged and (missing := lacking_for(folder)):
         report(f"can't tell whether the journal gives {path}, and nothing was written: {missing}")
-        return SAME if other and written else CANT_TELL  # under other rules, the sealed verdict counts anyway
+        return SAME if earlier_rules and written else CANT_TELL  # under other rules, the sealed verdict counts anyway
     if written is None:
         if options.print_json:
             report(f"{path}: there is none to compare with")
@@ -78,17 +78,17 @@ def run(options: argparse.Namespace) -> int:
                 f"write the reports beside the folder with: pveha report {shell_word(folder)}"
             )
             return DIFFERENT
-        _write(path, again)
+        _write(path, rejudged)
         report(f"{path}: there was none; written")
         _write_report(folder, verdict)
         report("the run counts only once it is sealed; after a crash or a full disk, `pveha heal` does that")
         return SAME
-    if written == again:
+    if written == rejudged:
         if not options.print_json:
             _write_report(folder, verdict)
         report(f"same: the journal gives {path}, byte for byte")
         return SAME
-    if other:
+    if earlier_rules:
         report(
             f"{path} follows those rules, and the verdict above this version's. The difference doesn't "
             f"mean that a file was changed: `pveha verify {shell_word(folder)}` checks that"

@@ -128,6 +128,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _plan_and_propose(options: argparse.Namespace) -> tuple[int, Handover | None]:
+    """Print the plan. Return its exit code, and the consent and offers that it hands over; None if it has none."""
     from pytest_pveha.run.planning.handover import Handover
     from pytest_pveha.run.selection.rest import CONSENT_FILE
 
@@ -150,6 +151,7 @@ def _is_at_a_terminal() -> bool:
 
 
 def _offer(options: argparse.Namespace, handover: Handover) -> bool:
+    """Offer to write the proposed consent into the inventory, and return whether it was written."""
     from pytest_pveha.cli.grant_consent import offer
 
     say()

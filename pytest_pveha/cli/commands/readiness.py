@@ -114,8 +114,9 @@ class _Pool:
                 raise
 
     def _play(self, site: InventoryFile) -> ReadinessResult:
+        """Run pytest's readiness tests on the site, and return their result from the run folder that they leave."""
         folder = self.reports / site.name
-        before = set(run_folders(folder))
+        earlier_folders = set(run_folders(folder))
         process = subprocess.Popen(
             [*pytest_on(site.path, self.reports, "readiness"), "-q"],
             stdin=subprocess.DEVNULL,
@@ -128,16 +129,16 @@ class _Pool:
         self.running.add(process)
         printed, _ = process.communicate()
         self.running.discard(process)
-        new = sorted(set(run_folders(folder)) - before)
-        if not new:
+        new_folders = sorted(set(run_folders(folder)) - earlier_folders)
+        if not new_folders:
             return ReadinessResult(site.name, process.returncode, "", _trouble(printed), None)
         from pytest_pveha.results.report.stored_run import StoredRun
         from pytest_pveha.results.report.summary import summarise
         from pytest_pveha.results.report.words import short
 
-        verdict = json.loads((new[-1] / "verdict.json").read_bytes())
+        verdict = json.loads((new_folders[-1] / "verdict.json").read_bytes())
         why = short(summarise(StoredRun.read(verdict)).sentence)
-        return ReadinessResult(site.name, process.returncode, verdict["verdict"], why, new[-1])
+        return ReadinessResult(site.name, process.returncode, verdict["verdict"], why, new_folders[-1])
 
 
 def _trouble(printed: str) -> str:

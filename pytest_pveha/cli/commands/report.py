@@ -77,14 +77,14 @@ def run(options: argparse.Namespace) -> int:
     lines = read_as_sealed(folder, tolerant_tail=True)
     load_usable(complain)
     verdict = judge(lines)
-    rendered = _rendered(folder, verdict, str(LiveClock().utc()), sealed=sealed)
+    provenance = _rendered(folder, verdict, str(LiveClock().utc()), sealed=sealed)
     if missing := lacking(lines):
-        rendered += f". The verdict may differ from the run's own, because {missing}"
+        provenance += f". The verdict may differ from the run's own, because {missing}"
         complain(f"the verdict may differ from the run's own, because {missing}")
-    known = environment_of(folder, lines) | {"controls": options.controls, "rendered_again": rendered}
+    environment = environment_of(folder, lines) | {"controls": options.controls, "rendered_again": provenance}
     if not (folder / SIGNATURE).exists():
-        known["signer"] = None
-    files = {"verdict.json": dump(verdict), **reports(verdict.to_json(), lines, known)}
+        environment["signer"] = None
+    files = {"verdict.json": dump(verdict), **reports(verdict.to_json(), lines, environment)}
     if verdict.simulated:
         files[SIMULATED] = SIMULATED_TEXT.encode()
     if options.pdf:

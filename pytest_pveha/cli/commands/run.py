@@ -88,8 +88,8 @@ def _arguments(options: argparse.Namespace) -> list[str]:
             typed += [option, value]
     typed += options.pytest
     words: list[str] = []
-    for before, word in zip(["", *typed], typed, strict=False):
-        if before in _SHORT and not word.startswith("-"):
+    for previous, word in zip(["", *typed], typed, strict=False):
+        if previous in _SHORT and not word.startswith("-"):
             words[-1] += f"={word}"  # pytest would take a path after a blank for a test
         else:
             words.append(f"--pveha-{word[2:]}" if word.partition("=")[0] in (*_SHORT, _IF_DUE) else word)

@@ -29,6 +29,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    """Read the site, and write the draft of its runbook, unless an edited file is in its place."""
     from pytest_pveha import extensions
     from pytest_pveha.cli.runbook.draft import draft
     from pytest_pveha.inventory import load
@@ -58,6 +59,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _refuse_taken(path: Path) -> None:
+    """Raise UsageError unless the path is free or holds an unedited draft."""
     from pytest_pveha.cli.runbook.draft import is_untouched
 
     try:

@@ -66,8 +66,10 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _defects() -> int:
+    """Print the planted defects as a table, and return the exit code."""
     from pytest_pveha.sim.defects import DEFECTS as known
 
+    # the widths of the columns
     name, test, verdict = (
         max(len(getattr(defect, key)) for defect in known.values()) for key in ("name", "caught_by", "verdict")
     )
@@ -130,14 +132,14 @@ def _site(path: Path, speed: float | None) -> int:
             lease.give_back()
             try:
                 _tell(site, inventory, speed or simulator.speed or 1.0)
-                ended = _wait(site.pid, wake)
+                site_ended_first = _wait(site.pid, wake)
             finally:
                 _stop(site)
     finally:
         lease.give_back()
-    if ended and site.trouble:
+    if site_ended_first and site.trouble:
         raise SiteError(f"the simulated site ended, because a planted defect failed: {site.trouble}")
-    if ended:
+    if site_ended_first:
         raise SiteError(f"the simulated site ended by itself; its log: {site.runtime / 'site.log'}")
     complain("the simulated site has ended")
     return 0
@@ -176,7 +178,7 @@ def _wait(pid: int, wake: int) -> bool:
 
 
 def _stop(site: Embedded) -> None:
-    """End the site's process."""
+    """Ask the site's process to end, and kill it after ``STOP_TIMEOUT``."""
     with contextlib.suppress(ProcessLookupError):
         process = linux.pidfd_open(site.pid)
         try:
@@ -188,7 +190,7 @@ def _stop(site: Embedded) -> None:
 
 
 def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
-    """Print addresses and credentials, ready to paste."""
+    """Print commands that reach each node of the simulated site, and write the known_hosts file that they use."""
     from pytest_pveha.handles.drivers.ipmi import Ipmi
 
     api = site.inventory.model.cluster.api

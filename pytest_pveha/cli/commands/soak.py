@@ -108,6 +108,7 @@ def command(options: argparse.Namespace, number: int) -> list[str]:
 
 
 def _may_go_on(played: Sequence[FinishedRun], seconds: float) -> bool:
+    """Return whether the last run ended normally, and one as long as the longest still fits into ``seconds``."""
     last = played[-1]
     if last.stopped or last.code not in GOES_ON or last.folder is None or not last.seconds:
         return False
@@ -115,8 +116,8 @@ def _may_go_on(played: Sequence[FinishedRun], seconds: float) -> bool:
 
 
 def _play(words: Sequence[str], reports: Path) -> FinishedRun:
-    """Run pytest to its end. After a signal it heals before it ends."""
-    before = set(run_folders(reports))
+    """Run pytest to its end, and return its result. After a signal, wait until it has healed the site."""
+    earlier_folders = set(run_folders(reports))
     process, stopped = subprocess.Popen(words), False
     while True:
         try:
@@ -126,10 +127,10 @@ def _play(words: Sequence[str], reports: Path) -> FinishedRun:
             stopped = True
             if type(end) is not KeyboardInterrupt:
                 process.send_signal(signal.SIGTERM)
-    new = [folder for folder in run_folders(reports) if folder not in before]
-    if not new:
+    new_folders = [folder for folder in run_folders(reports) if folder not in earlier_folders]
+    if not new_folders:
         return FinishedRun(None, code, {}, stopped)
-    folder = max(new, key=lambda path: path.name)
+    folder = max(new_folders, key=lambda path: path.name)
     return FinishedRun(folder, code, json.loads((folder / "verdict.json").read_text(encoding="utf-8")), stopped)
 
 
@@ -137,14 +138,14 @@ def summed(played: Sequence[FinishedRun]) -> dict[str, Any]:
     """Summarize the runs: their verdicts, and those of each test."""
     tests: dict[str, Counter[str]] = {}
     titles: dict[str, str] = {}
-    worst: dict[str, dict[str, str]] = {}
+    first_failure: dict[str, dict[str, str]] = {}
     for run in played:
         for test in run.verdict.get("tests", []):
             name = test["id"]
             titles[name] = test["title"]
             tests.setdefault(name, Counter())[test["verdict"]] += 1
             if test["verdict"] not in ("accepted", "not applicable", "waived"):
-                worst.setdefault(name, {"run": run.folder.name if run.folder else "", "reason": test["reason"]})
+                first_failure.setdefault(name, {"run": run.folder.name if run.folder else "", "reason": test["reason"]})
     return {
         "runs": [
             {"folder": str(run.folder or ""), "code": run.code, "verdict": run.verdict.get("verdict", "")}
@@ -152,7 +153,7 @@ def summed(played: Sequence[FinishedRun]) -> dict[str, Any]:
         ],
         "seconds": round(sum(run.seconds for run in played), 3),
         "tests": [
-            {"id": name, "title": titles[name], "verdicts": dict(counts), "first": worst.get(name)}
+            {"id": name, "title": titles[name], "verdicts": dict(counts), "first": first_failure.get(name)}
             for name, counts in tests.items()
         ],
     }

@@ -72,6 +72,7 @@ def table(standings: list[SiteStatus], now: datetime) -> list[str]:
 
 
 def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:
+    """Return the site's cells: name, acceptance, last test, due date and trend."""
     from pytest_pveha.results.overview.index import changes, when_due
     from pytest_pveha.results.report.badges import of_run
 

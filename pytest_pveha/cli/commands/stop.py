@@ -29,6 +29,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    """Ask the site's run to stop, on this machine or else through the nodes. Return the exit code."""
     from pytest_pveha.inventory import load
     from pytest_pveha.logbook.lease import Lease
 
@@ -45,7 +46,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _ask_elsewhere(inventory: InventoryFile, why: str) -> int:
-    """Leave the request on the nodes for a run of another machine."""
+    """Leave the request to stop on the nodes, for a run of another machine. Return the exit code."""
     from pytest_pveha.faults.safety.runs_on_nodes import ask_to_stop
     from pytest_pveha.handles.cluster.cluster_lease import lease_holder
     from pytest_pveha.run.read_only import visited

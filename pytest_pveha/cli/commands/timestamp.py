@@ -81,6 +81,7 @@ def _valid(folder: Path) -> object | None:
 
 
 def _write_query(options: argparse.Namespace, url: str | None, query: bytes, *, needs_ca: bool) -> int:
+    """Write the timestamp request to a file, print how to send it and add its reply, and return the exit code."""
     from pytest_pveha.logbook.evidence.timestamp import MEDIA_TYPE
 
     try:

@@ -86,11 +86,12 @@ def _only_plans(options: argparse.Namespace) -> bool:
 
 
 def _check_command(words: list[str]) -> None:
+    """Raise UsageError unless the user's command is there, can be started, and names the node to update."""
     from pytest_pveha.run.user_command import UserCommand
 
     if not words:
         raise UsageError(f"the command that updates a node is missing. Type it after --, as in: {_EXAMPLE}")
-    UserCommand(words)
+    UserCommand(words)  # raises if it can't be started
     if not re.search(PLACEHOLDER, " ".join(words)):
         raise UsageError(
             "the command contains neither {node} nor {address}, so it might update nodes that run production. "
@@ -134,6 +135,7 @@ def _places(options: argparse.Namespace, prefix: str) -> list[str]:
 
 
 def _pytest(options: argparse.Namespace, continued: Path | None) -> list[str]:
+    """Return pytest's command line for the update, or for its plan. ``continued`` is the update to go on with."""
     from pytest_pveha.cli.pytest_command import pytest_command
     from pytest_pveha.run.selection.suite_files import SUITES
     from pytest_pveha.run.update.turns import TESTS
@@ -148,7 +150,7 @@ def _pytest(options: argparse.Namespace, continued: Path | None) -> list[str]:
         *_choices(options, "--pveha-update-"),
         *_places(options, "--pveha-"),
     ]
-    asked = {
+    flags = {
         "--pveha-plan": _only_plans(options),
         "--pveha-plan-consent": options.consent,
         "--pveha-plan-shutdowns": options.shutdowns,
@@ -156,4 +158,4 @@ def _pytest(options: argparse.Namespace, continued: Path | None) -> list[str]:
         "-qq": _only_plans(options) and not options.verbose,
         "-v": options.verbose,
     }
-    return [*words, *(word for word, wanted in asked.items() if wanted)]
+    return [*words, *(word for word, wanted in flags.items() if wanted)]

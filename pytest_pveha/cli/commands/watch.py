@@ -53,7 +53,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Watch, seal the evidence, and return the exit code."""
+    """Watch the site while the user's command runs, and seal the evidence. Return the command's failure or our code."""
     from pytest_pveha import extensions
     from pytest_pveha.inventory import load
     from pytest_pveha.run.notify import notify_verdict
@@ -75,24 +75,24 @@ def run(options: argparse.Namespace) -> int:
             _say(f"{command.program} was not started, because the cluster can't be watched")
         raise
     watching = Watching(opened, command, seconds, _say)
-    word = "not proven"
+    verdict_word = "not proven"
     with watching.signals():
         try:
             verdict = watching.watch()
-            word, code, lines = verdict.verdict, verdict.exit_code, _seal(opened, evidence, verdict)
+            verdict_word, code, lines = verdict.verdict, verdict.exit_code, _seal(opened, evidence, verdict)
         except Unrecorded as error:
             code, lines = UNRECORDED, [f"THE RECORD IS INCOMPLETE: {error}", _judge_later(opened)]
         except Exception as error:  # the user's update and its exit code matter more than our report
             code, lines = CANT_TELL, [f"the report failed: {type(error).__name__}: {error}", _judge_later(opened)]
         finally:
-            failed = None if command is None else command.wait()
+            command_code = None if command is None else command.wait()
         if command is not None and not command.started:
             lines.insert(0, f"{command.program} was not started")
         for line in lines:
             _say(line, prefix="")
-        if trouble := notify_verdict(inventory, word, failed or code, lines, opened.folder):
+        if trouble := notify_verdict(inventory, verdict_word, command_code or code, lines, opened.folder):
             _say(f"warning: the verdict wasn't passed on: {trouble}")
-    return failed or code
+    return command_code or code
 
 
 def _seconds(options: argparse.Namespace) -> float | None:
@@ -111,7 +111,7 @@ def _seconds(options: argparse.Namespace) -> float | None:
 def _open(
     options: argparse.Namespace, inventory: InventoryFile, command: UserCommand | None
 ) -> tuple[Run, ResultFiles]:
-    """Open the run on the site."""
+    """Open a run that only watches the site, and return it with the writer of its evidence."""
     from pytest_pveha.results.history import history
     from pytest_pveha.run.assignment import Plan
     from pytest_pveha.run.result_files import ResultFiles
@@ -133,7 +133,7 @@ def _open(
 
 
 def _provable(inventory: InventoryFile, reports: Path) -> list[dict[str, Any]]:
-    """Return what the site's tests can prove. If they can't be listed, the coverage has only what was proven."""
+    """Let pytest list what the site's tests can prove, for the report's coverage. If that fails, warn and return []."""
     from pytest_pveha.cli.pytest_process import pytest_on
     from pytest_pveha.hooks import provable
 

@@ -102,27 +102,30 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
     name = members.cluster
     addresses = cluster.addresses(clock.deadline(SITE_TIMEOUT))
     rows = some_rows(api.get("/nodes", deadline=clock.deadline(SITE_TIMEOUT)).value, "GET /nodes")
-    shown = {row.name("node"): row.word("ssl_fingerprint", "") for row in rows}
+    fingerprint_by_node = {row.name("node"): row.word("ssl_fingerprint", "") for row in rows}
     draft.put("site", "name", value=re.sub(r"[^a-z0-9._-]", "-", name.lower()))
     draft.put("cluster", "name", value=name)
-    numbers = cluster.node_ids(clock.deadline(SITE_TIMEOUT))
+    node_ids = cluster.node_ids(clock.deadline(SITE_TIMEOUT))
     entrance = next(
         (place for place in access.endpoints if joined(*place) == members.asked.endpoint), access.endpoints[0]
     )
-    search = AddressSearch(api, clock, access.forwards, entrance, members.local or "", shown)
-    usual = {node: (access.known_addresses.get(node, address), address) for node, address in addresses.items()}
+    search = AddressSearch(api, clock, access.forwards, entrance, members.local or "", fingerprint_by_node)
+    usual_addresses = {
+        node: (access.known_addresses.get(node, address), address) for node, address in addresses.items()
+    }
     with one_pass(clock):
-        found = in_parallel(usual, lambda node: search.find(node, usual[node]))
+        found = in_parallel(usual_addresses, lambda node: search.find(node, usual_addresses[node]))
     endpoints, fingerprints, trusts_ca = [], {}, bool(access.ca_file)
-    for node in sorted(addresses, key=lambda node: (numbers.get(node, 0), node)):
+    for node in sorted(addresses, key=lambda node: (node_ids.get(node, 0), node)):
         address = found[node]
         draft.addresses[node] = address.host
         place = _by_name(access, node) or address.api
+        # the CA may not vouch for an unusual address, and then all certificates are pinned
         if place and trusts_ca and address.responds and address.host != addresses[node]:
             trusts_ca = _is_verified(access, place, clock)
-        if place and (access.ca_file or shown.get(node)):
+        if place and (access.ca_file or fingerprint_by_node.get(node)):
             endpoints.append(joined(*place))
-            fingerprints[endpoints[-1]] = shown.get(node, "")
+            fingerprints[endpoints[-1]] = fingerprint_by_node.get(node, "")
         _shell(access, node, address.host, draft, clock)
         if ("nodes", node, "ssh") in draft.unread and members.online.get(node):
             draft.unread["nodes", node, "ssh"] += f". {_OTHER_PORT if address.responds else _OTHER_ADDRESS}"
@@ -155,7 +158,7 @@ def _is_verified(access: Access, place: Place, clock: Clock) -> bool:
 
 
 def _host_key(access: Access, host: str, port: int, clock: Clock) -> str:
-    """Return a node's host key. Raises UsageError if the jump host refuses us: more attempts may get us banned."""
+    """Fetch a node's host key. Raises UsageError if the jump host refuses us: more attempts may get us banned."""
     key = access.file(access.ssh_key) if access.ssh_key else None
     known_hosts = access.file(access.known_hosts)
     login = SshTarget(

@@ -64,7 +64,7 @@ class Proposal:
 
 
 def proposal(doors: Iterable[tuple[int, Place]], clock: Clock) -> Proposal | None:
-    """Return the first probe that works, or else the first that may; None if no application is recognised.
+    """Return the first probe that works, or else the first that has a condition; None if no application is known.
 
     Args:
         doors: a guest's open ports, each with where this machine reaches it.

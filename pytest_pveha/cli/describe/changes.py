@@ -38,6 +38,7 @@ def changes(before: Mapping[str, Any], now: Draft) -> Iterator[InventoryChange]:
 def _changes(
     where: Where, before: Mapping[str, Any], now: Mapping[str, Any], guesses: frozenset[Where], unread: frozenset[Where]
 ) -> Iterator[InventoryChange]:
+    """Yield the changes below ``where``, recursively. Skip unread keys, and guesses that have a value already."""
     for key in dict.fromkeys([*before, *now]):
         here, old, new = (*where, key), before.get(key, ABSENT), now.get(key, ABSENT)
         if here in unread or (here in guesses and old is not ABSENT) or same(old, new):
@@ -72,10 +73,10 @@ def apply(
     wanted: list[InventoryChange] = []
     overruled: list[InventoryChange] = []
     for change in found:
-        mine = value_at(written, change.where)
+        in_inventory = value_at(written, change.where)
         parent = value_at(written, change.where[:-1])
-        if same(mine, change.now):
+        if same(in_inventory, change.now):
             continue
-        kept = not isinstance(parent, Mapping) or not same(mine, change.before)
-        (overruled if kept else wanted).append(change)
+        is_edited = not isinstance(parent, Mapping) or not same(in_inventory, change.before)
+        (overruled if is_edited else wanted).append(change)
     return wanted, overruled

@@ -97,7 +97,7 @@ def describe(
 
 
 def _open(site: Site, draft: Draft) -> dict[str, Node]:
-    """Return the nodes that let us log in. The others are tried only once: sshd may block us for failed logins."""
+    """Log in once to each node, and return those that let us in. Note the errors of the others in ``draft.unread``."""
     nodes = {}
     for node in site.nodes:
         if ("nodes", node.name, "ssh") in draft.unread:
@@ -112,7 +112,7 @@ def _open(site: Site, draft: Draft) -> dict[str, Node]:
 
 
 def read_blocks(source: Source, draft: Draft, say: Callable[[str], None]) -> Description:
-    """Fill in what the site says about itself after the first look."""
+    """Read each block of ``BLOCKS`` into the draft, and return the site's description."""
     draft.put("site", "version", value=source.object("/version").word("release"))
     for read in BLOCKS:
         say(read.__name__.replace("_", " "))

@@ -40,7 +40,7 @@ _PORTS_AT_ONCE = 256
 
 
 def guests(source: Source, draft: Draft) -> None:
-    """Describe each guest that HA keeps running."""
+    """Put each guest that HA keeps running into the draft, with its name, tier, preferred node and tried probes."""
     with draft.reading("guests"):
         tested = source.tested()
         names = Counter(source.guests[sid].name for sid in tested)
@@ -75,7 +75,7 @@ def _listening(source: Source, addresses: Mapping[str, list[str]]) -> dict[str, 
 
 
 def as_rules(draft: Draft, *, keep_list: bool) -> None:
-    """Have each run find the guests, with the tiers that were guessed for them."""
+    """Add ``find_guests`` to the draft. Unless ``keep_list``, only containers with outside probes stay listed."""
     draft.put("find_guests", "tier", value=GOLD)
     if draft.get("objectives", "tiers", SILVER):
         draft.put("find_guests", "rules", value=[{"replicated": True, "tier": SILVER}])
@@ -91,12 +91,12 @@ def as_rules(draft: Draft, *, keep_list: bool) -> None:
 
 
 def affordable(proposals: Mapping[str, Proposal]) -> dict[str, Proposal]:
-    """Return the proposals, with those that are too many as advice."""
+    """Return the proposals. Those beyond ``MOST_COMMANDS`` or ``MOST_PAGES`` get a condition, so they are advice."""
     left = {"command": MOST_COMMANDS, "http": MOST_PAGES}
     kept = {}
     for sid, found in proposals.items():
         (kind,) = found.probe
-        left[kind] -= not found.but
+        left[kind] -= not found.but  # only unconditional ones count
         kept[sid] = found if found.but or left[kind] >= 0 else replace(found, but="if this machine can take more")
     return kept
 
@@ -104,17 +104,17 @@ def affordable(proposals: Mapping[str, Proposal]) -> dict[str, Proposal]:
 def _addresses(source: Source, sid: str) -> frozenset[str]:
     """Return the addresses of the guest's network cards: those in its configuration, and those that it reports."""
     try:
-        marks = source.cluster.guest_addresses(sid, source.guests[sid].node, source.deadline())
+        configured = source.cluster.guest_addresses(sid, source.guests[sid].node, source.deadline())
     except SiteError:
         return frozenset()
-    macs = {mark for mark in marks if _MAC.fullmatch(mark)}
+    macs = {mark for mark in configured if _MAC.fullmatch(mark)}
     try:
         cards = _cards(source, sid)
     except SiteError:  # without an agent a VM reports none
         cards = []
     # a guest's own bridges, like docker0, have addresses that lead elsewhere from here
     own = [card for card in cards if (card.word("hardware-address", "") or card.word("hwaddr", "")).lower() in macs]
-    return (marks - macs).union(*(reported(dict(card.values)) for card in own))
+    return (configured - macs).union(*(reported(dict(card.values)) for card in own))
 
 
 def _cards(source: Source, sid: str) -> list[JsonObject]:
@@ -131,12 +131,13 @@ def _first_v4(address: str) -> tuple[int, str]:
 
 
 def _tier(source: Source, draft: Draft, sid: str) -> None:
+    """Guess the guest's tier: silver, which is then defined too, if its disks are only replicated; otherwise gold."""
     disks = source.disks_of(sid)
-    copied = any(job.vmid == GuestId.of(sid).vmid for job in source.jobs.values())
-    if copied and not all(disk.shared for disk in disks):
+    is_replicated = any(job.vmid == GuestId.of(sid).vmid for job in source.jobs.values())
+    if is_replicated and not all(disk.shared for disk in disks):
         draft.put("guests", sid, "tier", value=SILVER, guess="its disks are replicated, not shared")
-        minutes = draft.get("replication", "max_age") or "30 min"
-        tier: dict[str, Any] = {"rto": "10 min", "rpo": minutes}
+        max_age = draft.get("replication", "max_age") or "30 min"
+        tier: dict[str, Any] = {"rto": "10 min", "rpo": max_age}
         draft.put("objectives", "tiers", SILVER, value=tier, guess="what you promise for guests on replicated disks")
     else:
         draft.put("guests", sid, "tier", value=GOLD, guess="how much it matters")
@@ -195,17 +196,17 @@ def _agent_answers(source: Source, sid: str) -> bool:
 
 def _homes(ha: Rules) -> dict[str, str]:
     """Return the node that an HA rule or group prefers for a guest, for guests that return to it by themselves."""
-    wishes: dict[str, str] = {}
+    priorities: dict[str, str] = {}
     for rule in ha.followed.values():
         if rule.get("type") == "node-affinity":
-            wishes |= dict.fromkeys(rule.get("resources", "").split(","), rule.get("nodes", ""))
+            priorities |= dict.fromkeys(rule.get("resources", "").split(","), rule.get("nodes", ""))
     for sid, resource in ha.resources.items():
         group = (ha.groups or {}).get(resource.get("group", ""))
         if group is not None and group.get("nofailback") not in ("1", "true"):
-            wishes[sid] = group.get("nodes", "")
+            priorities[sid] = group.get("nodes", "")
     return {
         sid: home
-        for sid, nodes in wishes.items()
+        for sid, nodes in priorities.items()
         if (home := _best(nodes)) and ha.resources.get(sid, {}).get("failback", "1") != "0"
     }
 

@@ -54,6 +54,7 @@ def prefer_authority(access: Access, api: PveApi, clock: Clock, draft: Draft) ->
     try:
         proxies = _proxies(access, api, clock, draft.addresses)
         if access.ca_file:
+            # the user's CA is in the draft already, and no node has a custom certificate
             if not is_pinned and all(proxy.cluster_ca for proxy in proxies):
                 return ""
             _verify(proxies, access.file(access.ca_file), clock)
@@ -119,7 +120,7 @@ def _plain(host: str) -> str:
 
 
 def _ca_file(proxies: list[_Proxy], copy: Path, clock: Clock) -> str:
-    """Return the inventory's name for a file that verifies them all: this machine's list of CAs, or ``copy``."""
+    """Return a CA file that verifies all nodes: this machine's list of public CAs, or ``copy``, which it writes."""
     authorities = list(dict.fromkeys(proxy.cluster_ca for proxy in proxies if proxy.cluster_ca))
     if not all(proxy.cluster_ca for proxy in proxies):
         system = ssl.get_default_verify_paths().cafile

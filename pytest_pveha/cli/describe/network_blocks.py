@@ -92,13 +92,13 @@ def _corosync(source: Source, draft: Draft) -> None:
         subnets = {}
     for link in range(min(map(len, rings.values()))):
         addresses = [rings[name][link] for name in rings]
-        known = next((subnets[address] for address in addresses if address in subnets), "")
+        read_subnet = next((subnets[address] for address in addresses if address in subnets), "")
         try:
-            cidr = known or str(ip_interface(f"{ip_address(addresses[0])}/24").network)
+            cidr = read_subnet or str(ip_interface(f"{ip_address(addresses[0])}/24").network)
         except ValueError:  # corosync.conf may have host names
             draft.lack("networks", line=f"corosync{link}: {{cidr: NETWORK}}")
             continue
-        guess = "" if known else "the length of the prefix"
+        guess = "" if read_subnet else "the length of the prefix"
         draft.put("networks", f"corosync{link}", "cidr", value=cidr, guess=guess)
 
 
@@ -113,38 +113,38 @@ def _subnets(node: Node, source: Source) -> dict[str, str]:
 
 
 def bmcs(source: Source, draft: Draft) -> None:
-    """Describe the node's BMCs as the nodes themselves see them (``ipmitool lan print``)."""
-    found: set[str] = set()
+    """Put each node's BMC into the draft, as ``ipmitool lan print`` shows it there, and their network if it is one."""
+    subnets: set[str] = set()
     for name, node in source.nodes.items():
         with draft.reading("nodes", name, "bmc"):
-            has_bmc, has_tool, first, trouble = True, True, "", ""
+            has_bmc, has_tool, default_channel, trouble = True, True, "", ""
             try:
-                first = node.command(source.deadline(), "ipmitool", "lan", "print")
+                default_channel = node.command(source.deadline(), "ipmitool", "lan", "print")
             except ProtocolError as error:
                 has_bmc, has_tool = has_ipmi_device(node, source), error.status != NO_SUCH_TOOL
                 trouble = str(error) if has_tool else "ipmitool isn't installed there"
-            channel = _best_channel(source, node, first) if has_bmc and has_tool else None
+            channel = _best_channel(source, node, default_channel) if has_bmc and has_tool else None
             if channel is None:
                 if has_bmc and trouble:
                     draft.unread["nodes", name, "bmc"] = trouble
-                hypervisor = _said(node, source, "systemd-detect-virt", "--vm")  # fails on hardware
-                uuid = _said(node, source, "cat", "/sys/class/dmi/id/product_uuid")
+                hypervisor = _output_of(node, source, "systemd-detect-virt", "--vm")  # fails on hardware
+                uuid = _output_of(node, source, "cat", "/sys/class/dmi/id/product_uuid")
                 draft.without_bmc[name] = Machine(hypervisor, uuid, has_bmc)
                 continue
             _bmc(source, draft, name, channel)
             lan = channel.lan
             with suppress(ValueError):
-                found.add(str(ip_interface(f"{lan['IP Address']}/{lan.get('Subnet Mask')}").network))
-    if len(found) == 1:
-        draft.put("networks", "bmc", "cidr", value=found.pop())
+                subnets.add(str(ip_interface(f"{lan['IP Address']}/{lan.get('Subnet Mask')}").network))
+    if len(subnets) == 1:
+        draft.put("networks", "bmc", "cidr", value=subnets.pop())
 
 
 def has_ipmi_device(node: Node, source: Source) -> bool:
     """Return whether the node's kernel has found a BMC."""
-    return bool(_said(node, source, "ls", IPMI_DEVICE))
+    return bool(_output_of(node, source, "ls", IPMI_DEVICE))
 
 
-def _said(node: Node, source: Source, *words: str) -> str:
+def _output_of(node: Node, source: Source, *words: str) -> str:
     """Return the command's output; empty if it fails."""
     try:
         return node.command(source.deadline(), *words).strip()
@@ -160,10 +160,10 @@ class _Channel(NamedTuple):
     guess: str
 
 
-def _best_channel(source: Source, node: Node, first: str) -> _Channel | None:
+def _best_channel(source: Source, node: Node, default_channel: str) -> _Channel | None:
     """Return the first LAN channel that responds to this machine, else the first that has an address."""
     silent: dict[str, _Channel] = {}
-    for text in _lan_settings(source, node, first):
+    for text in _lan_settings(source, node, default_channel):
         lan = dict(_LAN.findall(text))
         address = lan.get("IP Address", "0.0.0.0")
         if address == "0.0.0.0" or address in silent:
@@ -179,7 +179,7 @@ def _lan_settings(source: Source, node: Node, first: str) -> Iterator[str]:
     yield first
     with suppress(SiteError):  # a channel that hangs must not cost us those before it
         for number in LAN_CHANNELS:
-            yield _said(node, source, "ipmitool", "lan", "print", str(number))
+            yield _output_of(node, source, "ipmitool", "lan", "print", str(number))
 
 
 def _tried(source: Source, lan: dict[str, str]) -> _Channel:

@@ -55,6 +55,7 @@ class AddressSearch:
         return NodeAddress(usual[0], self.forwards.to(usual[0], API_PORT), responds=False)
 
     def _first_working(self, node: str, hosts: Sequence[str]) -> NodeAddress | None:
+        """Return the first of these hosts whose API port shows the node's certificate; None if none does."""
         expected = self.fingerprints.get(node, "").upper()
         for host in dict.fromkeys(hosts):
             place = self.forwards.to(host, API_PORT)

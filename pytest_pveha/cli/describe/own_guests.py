@@ -16,17 +16,19 @@ def propose(source: Source, draft: Draft) -> None:
     with draft.reading("test_guests"):
         fitting = [storage for storage in source.storages.values() if storage.allocates and "images" in storage.content]
         shared = [storage for storage in fitting if storage.shared]
-        new = not source.tested()
-        replicable = [storage for storage in fitting if storage.replicable and (new or draft.get("replication"))]
+        has_no_ha_guests = not source.tested()
+        replicable = [
+            storage for storage in fitting if storage.replicable and (has_no_ha_guests or draft.get("replication"))
+        ]
         if not (usable := shared or replicable):
             draft.note("test_guests", line="left out, because no shared or replicated storage takes new disks of VMs")
             return
-        if new:
+        if has_no_ha_guests:
             served(source, draft, shared)
             if backups := _for_backups(source):
                 draft.put("backup", "storage", value=backups, guess="a test guest is backed up there")
                 restores_onto(source, draft, usable[0])
-        if new and not shared:
+        if has_no_ha_guests and not shared:
             draft.put("replication", "max_age", value="30 min", guess="twice Proxmox's default interval of a job")
             tier = {"rto": "10 min", "rpo": "30 min"}
             draft.put("objectives", "tiers", SILVER, value=tier, guess="what you promise for replicated guests")

@@ -52,7 +52,7 @@ def layout_questions(draft: Draft) -> Iterator[InventoryQuestion]:
 
 
 def fill_in(draft: Draft, person: Person | None, user: str) -> None:
-    """Ask each question, and mark what stays open. Without a person, everything does.
+    """Ask for RTOs, layout and names, and put the answers into the draft. Mark what stays open, as without a person.
 
     Args:
         user: who probably runs the tests.

@@ -39,7 +39,7 @@ Blocks = dict[str, dict[str, Any]]
 def choose_power(draft: Draft, person: Person | None, bmc_login: Mapping[str, str] = MappingProxyType({})) -> None:
     """Give each node without a BMC the power control that the user chooses, or list the choices once."""
     machines = draft.without_bmc
-    chosen = _asked(machines, person, bmc_login) if machines and person is not None else None
+    chosen = _ask_for_choice(machines, person, bmc_login) if machines and person is not None else None
     if chosen is None:
         for hypervisor in dict.fromkeys(machine.hypervisor for machine in machines.values()):
             _list_choices(draft, hypervisor)
@@ -54,14 +54,14 @@ def choose_power(draft: Draft, person: Person | None, bmc_login: Mapping[str, st
 
 
 def _list_choices(draft: Draft, hypervisor: str) -> None:
-    """List the choices for all nodes on that kind of hypervisor; with none, for those on hardware."""
+    """Add comments to the draft with the power controls that fit the nodes on that hypervisor ("" is hardware)."""
     machines = {name: machine for name, machine in draft.without_bmc.items() if machine.hypervisor == hypervisor}
-    found = f"no BMC was found on {', '.join(machines)}"
+    finding = f"no BMC was found on {', '.join(machines)}"
     if all(machine.has_bmc for machine in machines.values()):
-        found = f"the BMCs of {', '.join(machines)} couldn't be read"
+        finding = f"the BMCs of {', '.join(machines)} couldn't be read"
     if hypervisor:
-        found += f" (virtual, {hypervisor})"
-    draft.lack("nodes", line=f"{found}; give each one of these keys, or tests lose it by isolation")
+        finding += f" (virtual, {hypervisor})"
+    draft.lack("nodes", line=f"{finding}; give each one of these keys, or tests lose it by isolation")
     if not hypervisor:
         draft.note("nodes", line=f"  bmc: {in_line({'address': 'ADDRESS', **_LOGIN})}")
     for agent in AGENTS.get(hypervisor, ("fence_NAME",)):
@@ -76,8 +76,8 @@ def _list_choices(draft: Draft, hypervisor: str) -> None:
         draft.note("nodes", line='  pdu: {"off": [COMMAND], "on": [COMMAND]}  # or by hand, operator: {who: NAME}')
 
 
-def _asked(machines: Mapping[str, Machine], person: Person, bmc_login: Mapping[str, str]) -> Blocks | None:
-    """Return the user's choice; None if it is left for later."""
+def _ask_for_choice(machines: Mapping[str, Machine], person: Person, bmc_login: Mapping[str, str]) -> Blocks | None:
+    """Ask how these nodes' power is switched, until the answer is valid. Return each node's keys; None if skipped."""
     unread = [name for name, machine in machines.items() if machine.has_bmc]
     if unread:
         person.say(f"These nodes have a BMC whose address couldn't be read: {', '.join(unread)}.")
@@ -99,7 +99,7 @@ def _asked(machines: Mapping[str, Machine], person: Person, bmc_login: Mapping[s
         try:
             blocks = ask_details(machines, person)
             for block in blocks.values():
-                Node.model_validate(_strict(block))
+                Node.model_validate(_strict(block))  # raises if the answers give no valid node
         except ValidationError as error:
             first = error.errors()[0]
             person.say(f"That can't be used: {'.'.join(map(str, first['loc']))}: {first['msg']}")
@@ -159,6 +159,7 @@ def _bmc(given: Mapping[str, str], machines: Mapping[str, Machine], person: Pers
 
 
 def _commands(machines: Mapping[str, Machine], person: Person) -> Blocks:
+    """Ask for each node's commands that switch its power, and return the nodes' ``pdu`` blocks."""
     person.say("This machine runs these commands without a shell. The inventory shows them, so leave passwords out.")
     blocks: Blocks = {}
     for name in machines:

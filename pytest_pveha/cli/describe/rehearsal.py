@@ -81,7 +81,7 @@ def _without(block: Mapping[str, Any], *keys: str) -> dict[str, Any]:
 
 
 def _storages(storages: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the storages without their health commands, which ask the real site, and those that have nothing else."""
+    """Return the storages without their health commands, which ask the real site. Drop those that had nothing else."""
     kept = {name: _without(block, "healthy", "healthy_within") for name, block in storages.items()}
     return {name: block for name, block in kept.items() if block or "healthy" not in storages[name]}
 

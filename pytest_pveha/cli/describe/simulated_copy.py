@@ -67,6 +67,7 @@ def _links(source: Source) -> dict[str, Any]:
 
 
 def _options(source: Source) -> dict[str, Any]:
+    """Return the cluster's shutdown policy and scheduler, as far as the simulator knows their values."""
     options = source.cluster.options(source.deadline(), "ha", "crs")
     found = {}
     for name, option, key, known in (
@@ -119,6 +120,7 @@ def _played(storage: Defined) -> bool:
 
 
 def _storage(storage: Defined) -> dict[str, Any]:
+    """Return the simulator's entry for the storage, with the type that comes closest."""
     kind = _TYPES[storage.type]
     if storage.shared_by_word:  # the machines behind it aren't known, and the simulator's own server may play them
         if kind != "lvm":
@@ -128,6 +130,7 @@ def _storage(storage: Defined) -> dict[str, Any]:
 
 
 def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
+    """Return the guest's entry for the simulator, with its HA settings and its first disk's simulated storage."""
     row, resource = source.guests[sid], source.ha.resources.get(sid)
     guest: dict[str, Any] = {"id": sid, "node": row.node}
     if row.name:
@@ -154,6 +157,7 @@ def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
 
 
 def _rules(source: Source) -> dict[str, Any]:
+    """Return HA's affinity rules in the simulator's form, without those of unknown kinds or without known guests."""
     rules: dict[str, Any] = {}
     for name in source.ha.followed:
         rule = (source.ha.rules or {})[name]

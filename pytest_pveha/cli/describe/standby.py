@@ -38,31 +38,35 @@ def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool
 
     A new cluster may also see the backups of the one that it replaces. So without a person, only a single node counts.
     """
-    stored = _elsewhere(source, draft)
+    stored = _foreign_backups(source, draft)
     if not stored:
         return False
-    guests = counted(len({sid for there in stored.values() for sid in there}), "guest")
-    seen = f"Storage {' and '.join(stored)} has backups of {guests} that this cluster doesn't have."
+    guests = counted(len({sid for on_storage in stored.values() for sid in on_storage}), "guest")
+    observation = f"Storage {' and '.join(stored)} has backups of {guests} that this cluster doesn't have."
     if person is None and len(draft.get("nodes")) > 1:
-        draft.note("standby", line=f"{seen} If it is their standby, run `pveha init` with questions.")
+        draft.note("standby", line=f"{observation} If it is their standby, run `pveha init` with questions.")
         return False
-    if person is not None and not person.confirm(f"{seen} Is this inventory for taking them over as a standby?"):
+    if person is not None and not person.confirm(f"{observation} Is this inventory for taking them over as a standby?"):
         return False
     _drop_ha(draft)
-    others = _strays(source, stored)
-    others += _other_copies({name: there for name, there in stored.items() if name not in others}, person)
+    ignored_storages = _strays(source, stored)
+    ignored_storages += _other_copies(
+        {name: on_storage for name, on_storage in stored.items() if name not in ignored_storages}, person
+    )
     found: dict[str, _Found] = {}
-    for storage, there in stored.items():
-        if storage not in others:
-            found |= there
-    _put_standby(source, draft, dict(sorted(found.items(), key=lambda pair: GuestId.of(pair[0]).vmid)), others)
+    for storage, on_storage in stored.items():
+        if storage not in ignored_storages:
+            found |= on_storage
+    _put_standby(
+        source, draft, dict(sorted(found.items(), key=lambda pair: GuestId.of(pair[0]).vmid)), ignored_storages
+    )
     if person is not None and (name := person.ask("What do you call the site on which they run?")):
         draft.put("standby", "first_site", value=name)
     return True
 
 
-def _elsewhere(source: Source, draft: Draft) -> dict[str, dict[str, _Found]]:
-    """Return each storage that has backups of another cluster's guests, with these guests. Templates don't suffice."""
+def _foreign_backups(source: Source, draft: Draft) -> dict[str, dict[str, _Found]]:
+    """Return storage → guest → backup for the storages with backups of another cluster's guests, not only templates."""
     nodes, stored = list(draft.get("nodes")), dict[str, dict[str, _Found]]()
     for storage in source.storages.values():
         if not storage.takes_backups:
@@ -80,7 +84,7 @@ def _elsewhere(source: Source, draft: Draft) -> dict[str, dict[str, _Found]]:
 
 
 def _strays(source: Source, stored: dict[str, dict[str, _Found]]) -> list[str]:
-    """Return the storages with vzdump files of at most half as many guests as a backup server that has some of them."""
+    """Return the storages with only stray vzdump files: a backup server has some of their guests, and twice as many."""
     servers = [name for name in stored if source.storages[name].type == PBS]
 
     def is_stray(files: dict[str, _Found]) -> bool:
@@ -90,9 +94,10 @@ def _strays(source: Source, stored: dict[str, dict[str, _Found]]) -> list[str]:
 
 
 def _other_copies(stored: dict[str, dict[str, _Found]], person: Person | None) -> list[str]:
-    """Return the storages that don't count, because the standby's own has backups of the same guests.
+    """Of storages with backups of the same guests, return all but the standby's own, which the user may name.
 
-    One of them may be the first site's own server. It has new backups even if the sync is dead, so it must not count.
+    One may be the first site's server, which has new backups even if the sync is dead. So by default, the one whose
+    newest backup is oldest counts as the standby's.
     """
     copies = Counter(sid for there in stored.values() for sid in there)
     rivals = [name for name, there in stored.items() if any(copies[sid] > 1 for sid in there)]
@@ -125,8 +130,8 @@ def _guest(source: Source, backup: Backup, node: str) -> _Found | None:
     except SiteError:  # the checks will say why, such as a missing key
         return _Found(backup, "") if _is_new(source, backup) else None
     if row := source.cluster.guests(source.deadline()).get(backup.sid):
-        own = RestoredGuests(source.api).settings(backup.sid, row.node, source.deadline())
-        if not contents.is_of_another_site(own or {}):
+        local_settings = RestoredGuests(source.api).settings(backup.sid, row.node, source.deadline())
+        if not contents.is_of_another_site(local_settings or {}):
             return None
     return _Found(backup, contents.name, contents.is_template)
 
@@ -153,10 +158,10 @@ def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others:
     current = {sid: guest for sid, guest in startable.items() if latest - guest.newest.taken < WEEK}
     storages = [guest.newest.storage for guest in current.values()]
     usual = max(storages, key=storages.count)
-    rivals = f", but {' or '.join(others)} may be that copy" if others else ""
-    draft.put("backup", "storage", value=usual, guess=f"it must be a copy that outlives the first site{rivals}")
-    copies = free_range(source, 9000, max(COPIES, len(current)), [GuestId.of(sid).vmid for sid in found])
-    draft.put("backup", "restore", "ids", value=copies, guess="free numbers")
+    doubt = f", but {' or '.join(others)} may be that copy" if others else ""
+    draft.put("backup", "storage", value=usual, guess=f"it must be a copy that outlives the first site{doubt}")
+    vmids_for_copies = free_range(source, 9000, max(COPIES, len(current)), [GuestId.of(sid).vmid for sid in found])
+    draft.put("backup", "restore", "ids", value=vmids_for_copies, guess="free numbers")
     draft.put("backup", "restore", "storage", value=_largest(source, draft), guess="it has the most free space")
     draft.note("backup", "restore", line='to check an application, add guests: {"vm:101": {command: [PROGRAM]}}')
     for sid, guest in current.items():
@@ -173,7 +178,7 @@ def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others:
 
 
 def _largest(source: Source, draft: Draft) -> str:
-    """Return the storage with the most free space, if possible of those that take both VMs and containers."""
+    """Return the storage with the most free space, preferring those that take both VMs and containers."""
     free: dict[str, int] = {}
     with draft.reading("backup", "restore", "storage"):
         states = Storages(source.api).found(next(iter(draft.get("nodes"))), source.deadline())

@@ -58,7 +58,7 @@ def storages(source: Source, draft: Draft) -> None:
 
 
 def _propose_health_commands(source: Source, draft: Draft) -> None:
-    """Ask for ``healthy`` where guests use a storage on the nodes. With a vendor's plug-in, only the user knows."""
+    """Mark ``healthy`` as missing for each storage in use that keeps its data on the nodes, or may by its plug-in."""
     nodes = Nodes(source.nodes.values())
     addresses = nodes.answering(lambda node: node.own_addresses())
     hosts = set(draft.get("nodes")).union(*addresses.values())
@@ -82,7 +82,7 @@ def _propose_health_commands(source: Source, draft: Draft) -> None:
 
 
 def served(source: Source, draft: Draft, used: Collection[Defined]) -> None:
-    """Describe the servers and SANs behind these storages."""
+    """Add the NFS, iSCSI and SAN storages among ``used`` and their bases to the draft, with hints on what to add."""
     bases = {storage.base for storage in used}
     for storage in source.storages.values():
         tested = storage.type in SERVED or (storage.may_be_on_san and storage.base not in source.storages)
@@ -111,12 +111,13 @@ def backup(source: Source, draft: Draft) -> None:
 
 
 def free_range(source: Source, least: int, count: int, besides: Collection[int] = ()) -> list[int]:
-    """Return the first and the last of so many numbers that no guest has, if possible where ``next-id`` allows."""
+    """Return the first and the last of ``count`` free VMIDs, from ``least`` on and within ``next-id`` if possible."""
     allowed = next_id.policy(source.cluster).numbers
-    numbers = {GuestId.of(sid).vmid for sid in source.guests} | {*besides}
+    taken = {GuestId.of(sid).vmid for sid in source.guests} | {*besides}
     inside = range(max(least, allowed.start), allowed.stop - count + 1, count)
+    # then try lower numbers that next-id allows, and at last any from ``least`` on
     firsts = chain(inside, range(allowed.stop - count, allowed.start - 1, -count), range(least, 10**9, count))
-    first = next(first for first in firsts if numbers.isdisjoint(range(first, first + count)))
+    first = next(first for first in firsts if taken.isdisjoint(range(first, first + count)))
     return [first, first + count - 1]
 
 

@@ -40,21 +40,21 @@ class YamlText:
         return "\n".join(lines) + "\n"
 
     def entry(self, where: Where, value: Any, pad: str = "") -> list[str]:
-        """Return the lines of the key at that place."""
+        """Return the YAML lines of one key and its value, with its marks and notes, indented by ``pad``."""
         note = f"  # {self._marks[where]}" if where in self._marks else ""
-        bare, flow = f"{pad}{scalar(where[-1])}:", in_line(value)
-        if not isinstance(value, Mapping | list) or self._on_one_line(where, value, len(bare) + len(flow)):
-            return [f"{bare} {flow}{note}{self._marks_inside(where, value)}"]
+        key_line, one_line = f"{pad}{scalar(where[-1])}:", in_line(value)
+        if not isinstance(value, Mapping | list) or self._on_one_line(where, value, len(key_line) + len(one_line)):
+            return [f"{key_line} {one_line}{note}{self._marks_inside(where, value)}"]
         if isinstance(value, list):
-            return [f"{bare}{note}", *(f"{pad}  - {in_line(item)}" for item in value)]
+            return [f"{key_line}{note}", *(f"{pad}  - {in_line(item)}" for item in value)]
         notes = self._notes(where, f"{pad}  ")
         if not value:
-            return [f"{bare} {{}}{note}  # remove the braces when you add a line", *notes]
+            return [f"{key_line} {{}}{note}  # remove the braces when you add a line", *notes]
         if where == ("guests",):
             inner = [line for sid, guest in value.items() for line in self.guest(sid, guest)]
         else:
             inner = [line for name, item in value.items() for line in self.entry((*where, name), item, f"{pad}  ")]
-        return [f"{bare}{note}", *inner, *notes]
+        return [f"{key_line}{note}", *inner, *notes]
 
     def guest(self, sid: str, guest: Mapping[str, Any]) -> Iterator[str]:
         """Yield the lines of an entry of the list of guests."""

@@ -169,8 +169,9 @@ def is_unfiltered(boots: Sequence[Boot]) -> bool:
     drop. Early in a boot, systemd and its helpers write through the kernel, so they don't count as another source.
     """
     writers = {writer for boot in boots for writer in _sources(boot)}
-    if "CRON" in writers and writers - {"CRON", "cron"}:
+    if "CRON" in writers and writers - {"CRON", "cron"}:  # cron's jobs are such routine lines
         return True
+    # otherwise the text must have the complete start of a boot
     begins = any(boot.of("kernel", "journal") for boot in boots)
     return begins and bool(writers - _OF_THE_KERNEL) and not any(map(_skips_its_start, boots))
 
@@ -185,20 +186,20 @@ def _skips_its_start(boot: Boot) -> bool:
 
 
 def joined(parts: Iterable[Boot]) -> dict[str, list[Boot]]:
-    """Return each node's boots. Parts of one boot may come from several files, and may overlap."""
+    """Merge the parts into each node's boots, oldest first. Parts may come from several files, and may overlap."""
     nodes: dict[str, list[Boot]] = {}
     for part in sorted(parts, key=lambda part: (part.node, part.first)):
         boots = nodes.setdefault(part.node, [])
-        same = _boot_of(part, boots)
-        if same is None:
+        merged = _boot_of(part, boots)
+        if merged is None:
             part.fresh |= bool(boots)
             boots.append(part)
             continue
-        known = {(int(event.at), event.text) for event in same.events}
-        same.events += [event for event in part.events if (int(event.at), event.text) not in known]
-        same.last, same.last_line = max((same.last, same.last_line), (part.last, part.last_line))
-        same.id = same.id or part.id
-        same.writers |= part.writers
+        known = {(int(event.at), event.text) for event in merged.events}
+        merged.events += [event for event in part.events if (int(event.at), event.text) not in known]
+        merged.last, merged.last_line = max((merged.last, merged.last_line), (part.last, part.last_line))
+        merged.id = merged.id or part.id
+        merged.writers |= part.writers
     for boots in nodes.values():
         for boot in boots:
             boot.events.sort(key=AT)

@@ -43,8 +43,8 @@ def reports(boot: Boot) -> list[LogEvent]:
 def of_shutdown(boot: Boot, began: float) -> LossCause | None:
     """Return what forced a shutdown. The next boot doesn't count, because some boards repeat an old error for ever."""
     lines = between(boot.events, began - _ACTS_WITHIN, inf, *_LAST_WORDS)
-    inherited = reports(boot) if boot.has_start else []
-    if line := next((line for line in lines if line not in inherited), None):
+    about_earlier_boot = reports(boot) if boot.has_start else []
+    if line := next((line for line in lines if line not in about_earlier_boot), None):
         return LossCause(_LAST_WORDS[line.kind], line)
     power = between(boot.events, began - _BATTERY_LASTS, began, "on-battery", "on-mains")
     if power and power[-1].kind == "on-battery":

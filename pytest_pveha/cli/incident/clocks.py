@@ -21,25 +21,26 @@ def align(journals: NodeLogs) -> None:
     rings = {node: _rings(boots) for node, boots in nodes.items()}
 
     def rank(node: str) -> tuple[int, float, int]:
+        """Prefer the node that shares memberships with most others, then the least offset, then the fewest boots."""
         shared = filter(None, (_anchors(nodes[node], other) for other in rings.values()))
         apart = [round(abs(median_low(ahead for _, ahead in anchors))) for anchors in shared]
         return -len(apart), sum(apart), len(nodes[node])
 
     reference, *others = sorted(nodes, key=rank)
-    known = rings[reference]
+    reference_times = rings[reference]
     for node in others:
-        anchors = _anchors(nodes[node], known)
+        anchors = _anchors(nodes[node], reference_times)
         if not anchors:
             if any(rings.values()):
                 journals.notes.append(f"The clock of {node} couldn't be compared with that of {reference}.")
             continue
         for boot in nodes[node]:
-            _shift(boot, _anchors([boot], known) or anchors)
+            _shift(boot, _anchors([boot], reference_times) or anchors)
         nodes[node].sort(key=lambda boot: boot.first)
-        known = _rings(nodes[node]) | known
-        if abs(most := max((ahead for _, ahead in anchors), key=abs)) > 2 * SLACK:
+        reference_times = _rings(nodes[node]) | reference_times
+        if abs(skew := max((ahead for _, ahead in anchors), key=abs)) > 2 * SLACK:
             journals.notes.append(
-                f"The clock of {node} was up to {duration(abs(most))} {'ahead of' if most > 0 else 'behind'} that of "
+                f"The clock of {node} was up to {duration(abs(skew))} {'ahead of' if skew > 0 else 'behind'} that of "
                 f"{reference}. Its times are corrected."
             )
 
@@ -53,6 +54,8 @@ def _anchors(boots: Sequence[Boot], known: Mapping[str, float]) -> list[Anchor]:
 
 
 def _shift(boot: Boot, anchors: Sequence[Anchor]) -> None:
+    """Correct each time of the boot by the offset of the nearest anchor, unless that is within ``SLACK``."""
+
     def corrected(at: float) -> float:
         place = bisect_left(anchors, (at,))
         _, ahead = min(anchors[max(0, place - 1) : place + 1], key=lambda anchor: abs(anchor[0] - at))

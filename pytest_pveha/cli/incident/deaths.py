@@ -41,7 +41,7 @@ class _Evidence(NamedTuple):
 def deaths(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> list[LoggedDeath]:
     """Return the guests that died or failed to start on a running node.
 
-    If HA gives up a guest that is down already, such as one of ``lost``, that guest only gets the line.
+    If HA gives up a guest that is down already, such as one of ``lost``, the line is appended to that guest's lines.
     """
     found: list[LoggedDeath] = []
     for boots in members.journals.boots.values():
@@ -79,22 +79,22 @@ def _died(boot: Boot) -> Iterator[_Evidence]:
     by_guest: dict[str, list[LogEvent]] = defaultdict(list)
     for line in boot.of(*LIFE, *_REQUESTS, "work-done", "guest-oom", "guest-killed"):
         by_guest[_number(line)].append(line)
-    unclaimed = boot.of(*_UNNAMED)
-    died: dict[str, float] = {}
+    unmatched_hints = boot.of(*_UNNAMED)
+    died_at: dict[str, float] = {}
     for line in boot.of("guest-oom", "guest-killed", "ended", "spawned"):
         sid = line.about[0]
         if line.kind == "spawned":
-            died.pop(sid, None)
+            died_at.pop(sid, None)
             continue
-        if line.unit not in ("kernel", "systemd") or line.at < died.get(sid, -inf) + _ENDS_WITHIN:
+        if line.unit not in ("kernel", "systemd") or line.at < died_at.get(sid, -inf) + _ENDS_WITHIN:
             continue
         # the kernel's lines may reach the journal seconds after systemd's
-        hints = between(unclaimed, line.at - _ENDS_WITHIN, line.at + ROUND) if sid.startswith("vm:") else []
+        hints = between(unmatched_hints, line.at - _ENDS_WITHIN, line.at + ROUND) if sid.startswith("vm:") else []
         if kind := _kind(line, by_guest[_number(line)], hints):
-            died[sid] = line.at
+            died_at[sid] = line.at
             hints = [hint for hint in hints if _UNNAMED[hint.kind] == kind]
             if hints:
-                unclaimed.remove(hints[0])
+                unmatched_hints.remove(hints[0])
             yield _Evidence(kind, sid, sorted([*hints[:1], line], key=AT))
 
 
@@ -103,7 +103,10 @@ def _number(line: LogEvent) -> str:
 
 
 def _kind(end: LogEvent, own: Sequence[LogEvent], hints: Sequence[LogEvent]) -> str | None:
-    """Return how the guest died at that line; None if it may have been stopped on purpose."""
+    """Return how the guest died at the line ``end``; None if it may have been stopped on purpose.
+
+    ``own`` has all lines about the guest. ``hints`` are lines of that time about a killed QEMU, which name no guest.
+    """
     if end.kind == "guest-oom" or "'oom-kill'" in end.text:
         return "out-of-memory"
     place = own.index(end)
@@ -120,6 +123,6 @@ def _kind(end: LogEvent, own: Sequence[LogEvent], hints: Sequence[LogEvent]) -> 
         return None
     if between(own, end.at - _ENDS_WITHIN, end.at, "work-done"):
         return None
-    then = own[place + 1]
-    restarted = (then.kind, then.unit) == ("starting", "pve-ha-lrm") and then.at < end.at + _ENDS_WITHIN
+    following = own[place + 1]
+    restarted = (following.kind, following.unit) == ("starting", "pve-ha-lrm") and following.at < end.at + _ENDS_WITHIN
     return "guest-stopped" if restarted else None

@@ -123,7 +123,7 @@ def _refuse_reversed(entries: Iterator[LogEntry], path: Path) -> Iterator[LogEnt
 
 
 def _boots(entries: Iterable[LogEntry], name: str) -> Iterator[Boot]:
-    """Yield each boot at its first line, and then fill it. ``name`` is the node of lines that name none."""
+    """Sort the entries into boots. Yield each at its first line, and fill it later. ``name`` is the default node."""
     current: dict[str, Boot] = {}
     by_id: dict[str, Boot] = {}
     for at, host, boot_id, marked, unit, text in entries:
@@ -151,7 +151,9 @@ def _node(host: str) -> str:
 def _begins_boot(boot: Boot | None, at: float, unit: str, text: str) -> bool:
     """Return whether a line shows a new boot that journalctl hasn't marked, as in syslog's files or with --quiet."""
     if unit == "kernel" and ("Linux version " in text[:32] or text.startswith(_FIRST_WORDS)):
+        # one start has several such lines within seconds
         return boot is None or not boot.fresh or abs(at - boot.first) > 10
     if boot and unit == "systemd-journald" and text.startswith("Journal started"):  # an update restarts it, too
+        # so it counts only if the lines just before show the end of the boot
         return any(event.at > boot.last - 20 for event in boot.of(*_ENDINGS))
     return False

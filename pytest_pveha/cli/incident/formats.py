@@ -187,6 +187,7 @@ def _month(name: str) -> int:
 
 
 def _entry(fields: Any) -> LogEntry:
+    """Return the entry of one JSON object of journalctl. Raises an error if it has no plausible timestamp."""
     at = int(fields["__REALTIME_TIMESTAMP"]) / 1e6
     if not 0 <= at < _LATEST:
         raise ValueError(at)
@@ -206,7 +207,10 @@ def _text(value: Any) -> str:
 
 @lru_cache(maxsize=64)
 def _minute(date: str | None, month: str, day: str, time: str, now: float) -> float | None:
-    """Return when that minute began. Without a year, it is the latest one that isn't days in the future."""
+    """Return the epoch seconds of that minute; None for an impossible date.
+
+    Without a year, take the latest one in which the minute is at most two days in the future.
+    """
     dates = [date]
     if date is None:
         number = _month(month)

@@ -70,7 +70,7 @@ class GuestLogs:
                 self._lines[f"vm:{event.about[1]}"].append(event)
 
     def of(self, loss: NodeLoss) -> Iterator[Restart]:
-        """Yield the guests that the loss stopped, as far as any line names them."""
+        """Yield the guests that the loss stopped, in the order of their VMIDs, as far as any line names them."""
         if loss.stopped is None and loss.fenced is None:
             return
         for sid in sorted(self._lines, key=lambda sid: (len(sid), sid[3:])):
@@ -83,6 +83,7 @@ class GuestLogs:
         died = next(line.at for line in reversed(evidence) if sid in line.about)
         attempt, failures = _start(between(self._lines[sid], died, inf, *LIFE))
         shown = [*evidence, *failures[:1], *attempt[-1:]]
+        # until then we have all nodes' journals, so a start can't have been missed
         seen_until = max(died, min(self._members.journals.reach(member).high for member in self._members.nodes))
         if not attempt:
             return Restart(sid, node, ran, stopped, around(seen_until, inf).since(stopped), lines=shown)
@@ -102,61 +103,65 @@ class GuestLogs:
         lines = self._lines[sid]
         node_stopped = loss.stopped or Bounds(loss.began.low, inf)
         recovery = _around_fence(lines, loss)
-        decided = [line for line in recovery if line.kind in DECISIONS and line.about[1] == loss.node]
-        own = _on_lost_node(lines, loss, until=max(node_stopped.low + SLACK, loss.began.low))
-        during = between(own, loss.began.low, inf, "stopping", "ended", "work-done")
-        if any(line.kind in ("was-off", "work-done") for line in (*during, *recovery[:1])):
+        decisions = [line for line in recovery if line.kind in DECISIONS and line.about[1] == loss.node]
+        on_node = _on_lost_node(lines, loss, until=max(node_stopped.low + SLACK, loss.began.low))
+        stop_lines = between(on_node, loss.began.low, inf, "stopping", "ended", "work-done")
+        if any(line.kind in ("was-off", "work-done") for line in (*stop_lines, *recovery[:1])):
             return None  # it was stopped, or left by live migration
 
         elsewhere = _ran_elsewhere(lines, loss)
-        last_seen_running = bool(own) and own[-1].kind in ("started", "spawned")
-        ran = bool(decided or during) or (last_seen_running and not elsewhere)
-        stopped = _guest_stopped(during, loss, node_stopped)
-        attempt, failures = _start(between(lines, decided[0].at - SLACK if decided else stopped.low, inf, *LIFE))
-        if not ran and (own or elsewhere or not (attempt and self._at_boot(attempt[0], loss))):
+        last_seen_running = bool(on_node) and on_node[-1].kind in ("started", "spawned")
+        ran = bool(decisions or stop_lines) or (last_seen_running and not elsewhere)
+        stopped = _guest_stopped(stop_lines, loss, node_stopped)
+        attempt, failures = _start(between(lines, decisions[0].at - SLACK if decisions else stopped.low, inf, *LIFE))
+        # a guest that wasn't seen running counts only if the node started it by itself after its boot
+        if not ran and (on_node or elsewhere or not (attempt and self._at_boot(attempt[0], loss))):
             return None
 
-        started, target = self._bounds(loss, stopped, decided, attempt)
-        after = started.since(stopped if loss.kind in CLEAN and during else loss.began)
-        shown = [*decided[:1], *decided[-1:], *failures[:1]]
+        started, target = self._bounds(loss, stopped, decisions, attempt)
+        until_start = started.since(stopped if loss.kind in CLEAN and stop_lines else loss.began)
+        shown = [*decisions[:1], *decisions[-1:], *failures[:1]]
         if started.high == inf:
-            return Restart(sid, loss.node, ran, stopped, after, target, None, shown)
-        return Restart(sid, loss.node, ran, stopped, after, target, started, shown + attempt[-1:])
+            return Restart(sid, loss.node, ran, stopped, until_start, target, None, shown)
+        return Restart(sid, loss.node, ran, stopped, until_start, target, started, shown + attempt[-1:])
 
     def _bounds(
         self, loss: NodeLoss, stopped: Bounds, decided: list[LogEvent], attempt: list[LogEvent]
     ) -> tuple[Bounds, str | None]:
-        """Return when and where a guest started. It may have done so unseen, on a node whose journal is missing."""
+        """Return the bounds of a guest's start, and its node if known. A node without a journal may have started it."""
         begin = decided[-1].at if decided else stopped.low
-        moved = decided[-1].about[-1] if decided and decided[-1].kind != "no-node" else None
+        ha_target = decided[-1].about[-1] if decided and decided[-1].kind != "no-node" else None
         first = attempt[0] if attempt else None
-        if moved and (first is None or first.node == moved):
-            possible = [moved]
-        elif first and not moved and (first.unit == "pve-guests" or first.at < loss.began.low + LOCK):
-            possible = [first.node]  # it isn't under HA, or no fence was possible yet
+        if ha_target and (first is None or first.node == ha_target):
+            possible_nodes = [ha_target]
+        elif first and not ha_target and (first.unit == "pve-guests" or first.at < loss.began.low + LOCK):
+            possible_nodes = [first.node]  # it isn't under HA, or no fence was possible yet
         else:
-            possible = self._members.nodes
-        seen_until = min(self._seen_until(node, loss, begin) for node in possible)
+            possible_nodes = self._members.nodes
+        seen_until = min(self._seen_until(node, loss, begin) for node in possible_nodes)
         if first and first.at <= seen_until:
             return around(first.at, attempt[-1].at), first.node
-        if moved or first is None:
-            return around(seen_until if seen_until < inf else begin, inf), moved
+        if ha_target or first is None:
+            return around(seen_until if seen_until < inf else begin, inf), ha_target
         return around(seen_until, attempt[-1].at), None
 
     def _seen_until(self, node: str, loss: NodeLoss, begin: float) -> float:
-        """Return until when a start on that node would show. The last lines of any boot may be lost."""
+        """Return until when the node's journal would show a start after ``begin``. A boot may lose its last lines."""
         journals = self._members.journals
         boots = journals.boots.get(node, [])
         if node == loss.node:
             begin = max(begin, loss.back)  # no guest starts without quorum
         if not boots or boots[0].first > begin + ROUND:
             return begin
-        possible = begin if node == loss.node else max(begin, loss.began.low + LOCK)
-        ends = (boot.last for boot in boots[:-1] if boot.last > possible and self._members.quorate(node, boot.last))
+        # another node can start the guest only after the lost node's lock has expired
+        earliest_start = begin if node == loss.node else max(begin, loss.began.low + LOCK)
+        ends = (
+            boot.last for boot in boots[:-1] if boot.last > earliest_start and self._members.quorate(node, boot.last)
+        )
         return next(ends, max(begin, journals.reach(node).high))
 
     def _at_boot(self, line: LogEvent, loss: NodeLoss) -> bool:
-        """Return whether the node started the guest by itself when it was back."""
+        """Return whether the lost node made this start by itself after its boot: by "Start at boot" or its LRM."""
         boots = self._members.journals.boots.get(loss.node, [])
         if line.node != loss.node or not any(loss.booted == boot.first <= line.at <= boot.last for boot in boots):
             return False

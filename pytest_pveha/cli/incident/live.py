@@ -38,11 +38,11 @@ def of_cluster(cluster: Cluster, nodes: Nodes, clock: Clock, since: float) -> In
     """Return the outages in these nodes' journals. SiteError if none can be read."""
     now = clock.now().utc / SECOND
     with one_pass(clock):
-        read = nodes.tried(lambda node: _boots(node, clock, since - LONGEST_TASK))
-    missing = {name: str(error) for name, error in read.items() if isinstance(error, SiteError)}
-    if len(missing) == len(read):
+        boots_by_node = nodes.tried(lambda node: _boots(node, clock, since - LONGEST_TASK))
+    missing = {name: str(error) for name, error in boots_by_node.items() if isinstance(error, SiteError)}
+    if len(missing) == len(boots_by_node):
         raise SiteError(f"no journal can be read: {'; '.join(missing.values())}")
-    boots = joined(chain.from_iterable(own for own in read.values() if isinstance(own, list)))
+    boots = joined(chain.from_iterable(own for own in boots_by_node.values() if isinstance(own, list)))
     journals, names = NodeLogs(boots, missing=missing, read_at=now), {}
     with suppress(SiteError):  # the journals suffice
         journals.ids = {str(number): node for node, number in cluster.node_ids().items()}
@@ -59,18 +59,20 @@ def _boots(node: Node, clock: Clock, since: float) -> list[Boot]:
     """Read the node's boots that reach past ``since``, each with the lines of known kinds and its last line."""
     listed = logs.boots(node, clock.deadline(2 * ROUND))
     starts = [first for _, first, _ in listed]
-    cut = f"@{max(0, int(since))}"
+    since_option = f"@{max(0, int(since))}"
     found = []
-    for place, (boot_id, first, _) in enumerate(listed):
-        ended = place + 1 < len(listed)
-        if ended and starts[place + 1] < since:
+    for index, (boot_id, first, _) in enumerate(listed):
+        ended = index + 1 < len(listed)
+        if ended and starts[index + 1] < since:
             continue
         lines = []
         if ended and first < since:
             with suppress(SiteError):  # its guests may have run for months
-                lines = logs.of_boot(node, boot_id, clock.deadline(_SEARCH), "--until", cut, *search_options(OF_GUESTS))
-        for words in (("--since", cut, *search_options(KINDS.values())), ("-n", "1")):
-            lines += logs.of_boot(node, boot_id, clock.deadline(_SEARCH), *words)
+                lines = logs.of_boot(
+                    node, boot_id, clock.deadline(_SEARCH), "--until", since_option, *search_options(OF_GUESTS)
+                )
+        for options in (("--since", since_option, *search_options(KINDS.values())), ("-n", "1")):
+            lines += logs.of_boot(node, boot_id, clock.deadline(_SEARCH), *options)
         if lines:
             found.append(Boot(node.name, boot_id, fresh=False, first=first))
             for line in dict.fromkeys(lines):
@@ -118,7 +120,10 @@ _UNCLEAR = ("no-trace", "unknown", "stopped-without-quorum", "unfinished-shutdow
 
 
 def add_bmc_log(loss: NodeLoss, entries: Sequence[SelEntry]) -> None:
-    """Add the entries of that time. Only one at the very moment decides the kind: people switch a hung node off."""
+    """Add the BMC's entries around the loss to it, and refine its kind if one shows a watchdog or a power-off.
+
+    Only an entry at the very moment of the loss counts for that, because people switch a hung node off later.
+    """
     low, high = loss.began
     end = min(loss.booted, loss.back, high + _BMC_CLOCK)
     begin = (low if low > -inf else high) - _BMC_CLOCK
@@ -134,7 +139,7 @@ def add_bmc_log(loss: NodeLoss, entries: Sequence[SelEntry]) -> None:
 
 
 def _forecast(outage: PastOutage, state: ClusterState, measured: timing.MeasuredTimes) -> None:
-    """Add when HA should have started each guest. Its choice of nodes depended on a state that is gone."""
+    """Set each recovered guest's ``forecast`` of its start, if HA fenced all lost nodes and none shut down cleanly."""
     if (
         outage.death
         or any(loss.kind in CLEAN for loss in outage.losses)
@@ -150,7 +155,9 @@ def _forecast(outage: PastOutage, state: ClusterState, measured: timing.Measured
     for guest in sorted(outage.guests, key=lambda guest: guest.sid):
         if any(line.kind == "recovered" for line in guest.lines):
             task = timing.start_task(GuestId.of(guest.sid).number, state.start_tasks)
-            ahead = queues.setdefault(guest.target, [])
-            span = timing.started(fence, idle=True, task=task, ahead=ahead, workers=state.workers, measured=measured)
+            queued_before = queues.setdefault(guest.target, [])
+            span = timing.started(
+                fence, idle=True, task=task, ahead=queued_before, workers=state.workers, measured=measured
+            )
             guest.forecast = Bounds(*span)
-            ahead.append(task)
+            queued_before.append(task)

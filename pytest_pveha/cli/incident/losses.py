@@ -100,14 +100,18 @@ def losses(members: Members) -> list[NodeLoss]:
     found: list[NodeLoss] = []
     for node in members.nodes:
         boots, absences = members.journals.boots.get(node, []), members.absences[node]
-        ends = [loss for boot, then in zip_longest(boots, boots[1:]) if (loss := _end(members, boot, then))]
+        ends = [
+            loss
+            for boot, next_boot in zip_longest(boots, boots[1:])
+            if (loss := _loss_at_end(members, boot, next_boot))
+        ]
         certain = [absence for absence in absences if absence.certain]
         unexplained = [absence for absence in certain if not any(_explains(end, absence) for end in ends)]
-        own = ends + [_absent(members, same) for same in _overlapping(unexplained)]
-        own.sort(key=lambda loss: loss.began.high)
-        for loss, later in zip_longest(own, own[1:]):
+        of_node = ends + [_absent(members, witnessed) for witnessed in _overlapping(unexplained)]
+        of_node.sort(key=lambda loss: loss.began.high)
+        for loss, later in zip_longest(of_node, of_node[1:]):
             _add_fence(members, loss, min(loss.back + RECOVERED, later.began.high if later else inf))
-        found += own
+        found += of_node
     return sorted(found, key=lambda loss: loss.began.high)
 
 
@@ -117,14 +121,14 @@ def _explains(end: NodeLoss, absence: Absence) -> bool:
 
 def _overlapping(absences: Sequence[Absence]) -> Iterator[list[Absence]]:
     """Group the absences that overlap in time: they are one loss, seen by several witnesses."""
-    same: list[Absence] = []
+    group: list[Absence] = []
     for absence in absences:
-        if same and absence.line.at > min(earlier.until for earlier in same):
-            yield same
-            same = []
-        same.append(absence)
-    if same:
-        yield same
+        if group and absence.line.at > min(earlier.until for earlier in group):
+            yield group
+            group = []
+        group.append(absence)
+    if group:
+        yield group
 
 
 def _agreed(absences: Sequence[Absence]) -> Bounds:
@@ -134,19 +138,19 @@ def _agreed(absences: Sequence[Absence]) -> Bounds:
     return min(earliest, key=lambda began: began.high - began.low)
 
 
-def _absent(members: Members, same: Sequence[Absence]) -> NodeLoss:
-    """Return the loss of a node whose journal shows no end of a boot."""
-    node, began = same[0].node, _agreed(same)
-    back = min(absence.until for absence in same)
+def _absent(members: Members, absences: Sequence[Absence]) -> NodeLoss:
+    """Return the loss that these overlapping absences show, for a node whose journal has no end of a boot then."""
+    node, began = absences[0].node, _agreed(absences)
+    back = min(absence.until for absence in absences)
     boots = members.journals.boots.get(node, [])
     boot = next((boot for boot in reversed(boots) if boot.first <= began.high), None)
     logged_until = -inf
     if boot is not None:
         logged_until = members.journals.reach(node).high if boot is boots[-1] else boot.last
-    noticed_it_itself = any(absence.line.node == node for absence in same)
+    noticed_it_itself = any(absence.line.node == node for absence in absences)
     if noticed_it_itself and logged_until >= min(back - SLACK, began.high + RESET):
         kind = "cut-off"
-    elif all(absence.announced for absence in same):
+    elif all(absence.announced for absence in absences):
         kind = "left"
     else:
         kind = "unknown"
@@ -163,44 +167,48 @@ def _add_fence(members: Members, loss: NodeLoss, until: float) -> None:
     if loss.fenced is None:
         decisions = between(members.events, loss.began.high - SLACK, until, *DECISIONS)
         loss.fenced = next((line for line in decisions if line.about[1] == loss.node), None)
-    if loss.fenced and loss.kind != "cut-off":  # its watchdog was armed
+    if loss.fenced and loss.kind != "cut-off":  # a fence implies that its watchdog was armed
         low, high = loss.stopped or (loss.began.low, inf)
         latest = loss.fenced.at if "shutdown" in loss.kind or loss.kind == "reboot" else loss.began.high + RESET
+        # only bounds that are wider than a watchdog's reset are narrowed
         loss.stopped = Bounds(low, min(high, latest) if latest > low + 2 * SLACK and high - low > RESET else high)
 
 
-def _end(members: Members, boot: Boot, then: Boot | None) -> NodeLoss | None:
-    """Return how a boot ended; None if its journal just ends."""
-    booted = then.first if then else inf
+def _loss_at_end(members: Members, boot: Boot, next_boot: Boot | None) -> NodeLoss | None:
+    """Return the loss with which a boot ended; None if it is the last boot, and nothing shows that the node stopped."""
+    booted = next_boot.first if next_boot else inf
+    # the absences that were noticed around the end of this boot, and lasted until the next one
     absences = [
         absence
         for absence in members.absences[boot.node]
         if boot.first <= absence.line.at <= booted + NOTICED
         and absence.began.low <= booted
-        and absence.until >= (booted if then else boot.last) - SLACK
+        and absence.until >= (booted if next_boot else boot.last) - SLACK
         and absence.line.at >= boot.last - (LOCK if absence.certain else SLACK)
     ]
-    complete = _shows_shutdowns(members, boot, then, absences)
+    complete = _shows_shutdowns(members, boot, next_boot, absences)
     certain = [absence for absence in absences if absence.certain]
     kind, began, stopped = _ending(members, boot, certain or absences, booted, complete=complete)
-    if then is None and (stopped.high == inf or members.journals.live):
+    if next_boot is None and (stopped.high == inf or members.journals.live):
         return None
     stopped = Bounds(stopped.low, max(stopped.low, min(stopped.high, booted + SLACK)))
-    returns = [absence.until for absence in absences] + [line.at for line in (then.of("quorate") if then else ())]
+    back_at = [absence.until for absence in absences] + [
+        line.at for line in (next_boot.of("quorate") if next_boot else ())
+    ]
     cause = None
     if boot.of("going-down", "gone-down"):
         cause = causes.of_shutdown(boot, began.high)
     elif kind not in ("self-fenced", "ha-daemon", "booted-again"):  # they name their cause, or may have been planned
-        cause = causes.of_stop(boot, then)
-    return NodeLoss(boot.node, kind, began, stopped, boot, booted, min(returns, default=inf), cause=cause)
+        cause = causes.of_stop(boot, next_boot)
+    return NodeLoss(boot.node, kind, began, stopped, boot, booted, min(back_at, default=inf), cause=cause)
 
 
-def _shows_shutdowns(members: Members, boot: Boot, then: Boot | None, absences: Sequence[Absence]) -> bool:
+def _shows_shutdowns(members: Members, boot: Boot, next_boot: Boot | None, absences: Sequence[Absence]) -> bool:
     """Return whether the lack of a shutdown's lines means that there was none."""
-    if then is None or members.journals.live or is_unfiltered([boot, then]):
+    if next_boot is None or members.journals.live or is_unfiltered([boot, next_boot]):
         return True
     vanished = any(absence.line.kind == "ring" and not absence.announced for absence in absences)
-    return vanished or any(line.kind == "unclean" for line in causes.reports(then))
+    return vanished or any(line.kind == "unclean" for line in causes.reports(next_boot))
 
 
 def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: float, *, complete: bool) -> _Ending:
@@ -212,25 +220,25 @@ def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: f
     """
     last = boot.last
     dropped = _agreed(absences) if absences else None
-    alive = max(last, dropped.low) if dropped else last
-    open_end = around(alive, inf)
-    fires = between(boot.events, alive - 3 * WATCHDOG_RESETS, inf, *_FIRES)
+    last_alive = max(last, dropped.low) if dropped else last
+    open_end = around(last_alive, inf)
+    watchdog_lines = between(boot.events, last_alive - 3 * WATCHDOG_RESETS, inf, *_FIRES)
     announced = any(absence.announced for absence in absences if absence.line.node != boot.node)
-    if boot.of("gone-down") or (boot.of("going-down") and not fires):
+    if boot.of("gone-down") or (boot.of("going-down") and not watchdog_lines):
         return _shutdown(boot, open_end, announced=announced)
 
-    lost = _lost_quorum(members, boot, fires[0].at if fires else last)
-    crashes = between(boot.events, alive - RESET, lost.line.at if lost else inf, "crashed")
+    quorum_loss = _lost_quorum(members, boot, watchdog_lines[0].at if watchdog_lines else last)
+    crashes = between(boot.events, last_alive - RESET, quorum_loss.line.at if quorum_loss else inf, "crashed")
     ends_in_crash = complete and bool(crashes) and crashes[-1].at > last - ROUND
-    if crashes and (dropped or fires or "panic" in crashes[-1].text or ends_in_crash):
+    if crashes and (dropped or watchdog_lines or "panic" in crashes[-1].text or ends_in_crash):
         return _crash(boot, crashes, dropped, open_end)
-    if fires:
-        kind, began = _why_fired(boot, fires[0], lost, dropped)
-        return _Ending(kind, began, around(last, max(last, fires[0].at + WATCHDOG_GIVEN_UP)))
+    if watchdog_lines:
+        kind, began = _why_fired(boot, watchdog_lines[0], quorum_loss, dropped)
+        return _Ending(kind, began, around(last, max(last, watchdog_lines[0].at + WATCHDOG_GIVEN_UP)))
     if not complete and between(boot.events, last - ROUND, inf, "cluster-stopped"):  # that costs its quorum, too
         return _Ending("left", dropped or around(last, last), open_end)
-    if lost and lost.until >= booted - SLACK:
-        return _without_quorum(boot, lost, booted, open_end)
+    if quorum_loss and quorum_loss.until >= booted - SLACK:
+        return _without_quorum(boot, quorum_loss, booted, open_end)
 
     if dropped and dropped.low == -inf:
         dropped = around(last, min(dropped.high, booted))
@@ -275,6 +283,7 @@ def _without_quorum(boot: Boot, lost: Absence, booted: float, open_end: Bounds) 
 
 def _lost_quorum(members: Members, boot: Boot, at: float) -> Absence | None:
     """Return the loss of quorum from which the node's HA hadn't recovered at that moment."""
+    # an older loss, or one before the watchdog was fed again, can't be the cause
     since = max([at - LOCK, boot.first, *(line.at for line in between(boot.events, at - LOCK, at, "averted"))])
     for absence in reversed(members.absences[boot.node]):
         if absence.line.node == boot.node and since <= absence.line.at <= at and absence.until > at - 2 * ROUND:
@@ -290,8 +299,9 @@ def _why_fired(boot: Boot, fire: LogEvent, lost: Absence | None, dropped: Bounds
         return "self-fenced", lost.began
     if dropped and dropped.high < fire.at - FENCE_DELAY / 2:  # its corosync hung, and so logged nothing
         return "self-fenced", dropped
+    # the watchdog expires FENCE_DELAY after its last update
     unfed = around(fire.at - FENCE_DELAY - ROUND, fire.at - FENCE_DELAY + ROUND)
     troubled = between(boot.events, unfed.low, fire.at, "token", "retransmits", "messages-late", "lock-lost", "ring")
     failed = between(boot.events, unfed.low, fire.at, "daemon-failed")
-    member = dropped is not None and dropped.low > fire.at - ROUND and not troubled
-    return "ha-daemon" if member or failed else "watchdog", unfed
+    stayed_member = dropped is not None and dropped.low > fire.at - ROUND and not troubled
+    return "ha-daemon" if stayed_member or failed else "watchdog", unfed

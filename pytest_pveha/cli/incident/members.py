@@ -78,8 +78,8 @@ class Members:
         """Yield each moment at which the node's quorum may have changed, and whether it had quorum from then on."""
         for boot in self.journals.boots[node]:
             lines = boot.of("quorate", "quorum-lost")
-            gains = bool(lines) and (lines[0].kind, lines[0].unit) == ("quorate", "corosync")
-            yield boot.first, not (boot.fresh or gains)
+            gains_quorum_first = bool(lines) and (lines[0].kind, lines[0].unit) == ("quorate", "corosync")
+            yield boot.first, not (boot.fresh or gains_quorum_first)
             yield from ((line.at, line.kind == "quorate") for line in lines)
 
     def _named(self) -> dict[str, str]:
@@ -116,7 +116,7 @@ class Members:
         return candidates
 
     def _absences(self) -> Iterator[Absence]:
-        """Yield each absence when it begins. Later lines set its end."""
+        """Yield each absence at its first line. Later lines set its ``until`` and ``certain``."""
         pending: dict[tuple[str, str], Absence] = {}
         for event in self.events:
             for absence in self._begun(event, {node for node, _ in pending}):
@@ -149,6 +149,7 @@ class Members:
         counted = next(iter(between(own, ring.at, ring.at + NOTICED, "members")), ring)
         certain = self.quorate(ring.node, counted.at + SLACK)
         silent_ids = "".join(line.about[0] for line in between(own, ring.at, ring.at + SLACK, "vanished")).split()
+        # a late token just before means that nobody left on purpose
         timed_out = between(own, ring.at - 10, ring.at, "token")
         for node_id in ring.left:
             announced = node_id not in silent_ids and not timed_out
@@ -174,8 +175,8 @@ class Members:
         lines = between(self.own[noticed.node], noticed.at - NOTICED, noticed.at, "token", "ring", "quorate")
         joins = [line.at for line in lines if line.kind == "ring" and line.present and line.at < noticed.at]
         tokens = [line for line in lines if line.kind == "token" and line.at > max(joins, default=-inf)]
-        well = max((line.at - ROUND for line in lines if line.kind == "quorate"), default=noticed.at - NOTICED)
-        low = min((line.at - int(line.about[0]) / 1000 for line in tokens), default=well)
+        last_well = max((line.at - ROUND for line in lines if line.kind == "quorate"), default=noticed.at - NOTICED)
+        low = min((line.at - int(line.about[0]) / 1000 for line in tokens), default=last_well)
         alone = noticed.kind != "ring" or len(noticed.left) == 1  # a second node may have failed later
         return around(low, tokens[-1].at if tokens and alone else noticed.at)
 

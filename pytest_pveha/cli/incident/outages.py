@@ -108,21 +108,21 @@ class Incident:
 
 
 def examine(journals: NodeLogs, since: float, now: float) -> Incident:
-    """Return the outages that weren't over at ``since``."""
+    """Align the journals' clocks, and return the outages that weren't over at ``since``, with all other trouble."""
     clocks.align(journals)
     members = Members(journals)
     guests = GuestLogs(members)
     result, lost = Incident(journals, since, now, [], []), losses(members)
-    lasting = []
+    outage_groups = []
     for group in _groups(loss for loss in lost if (loss.back if loss.back < inf else loss.booted) >= since):
         if all(loss.brief for loss in group):
             result.brief += group
         else:
-            lasting.append((group, [restart for loss in group for restart in guests.of(loss)]))
-    for death in deaths(members, guests, [restart for _, restarts in lasting for restart in restarts]):
+            outage_groups.append((group, [restart for loss in group for restart in guests.of(loss)]))
+    for death in deaths(members, guests, [restart for _, restarts in outage_groups for restart in restarts]):
         if (death.guest.started or death.guest.stopped).high >= since:
             result.outages.append(_of_death(members, death))
-    for group, restarts in lasting:
+    for group, restarts in outage_groups:
         before = _before(members, _began(group), {loss.node for loss in group})
         result.outages.append(PastOutage(group, restarts, _chain(members, group, restarts), before))
     result.outages.sort(key=lambda outage: outage.began.high)
@@ -134,6 +134,7 @@ def examine(journals: NodeLogs, since: float, now: float) -> Incident:
 
 
 def _groups(lost: Iterable[NodeLoss]) -> list[list[NodeLoss]]:
+    """Group the losses that began together. Each group is sorted by node."""
     groups: list[list[NodeLoss]] = []
     for loss in lost:
         if groups and _together(groups[-1], loss):
@@ -151,6 +152,11 @@ def _of_death(members: Members, death: LoggedDeath) -> PastOutage:
 
 
 def _note_gaps(members: Members) -> None:
+    """Record in ``members.journals`` which nodes have no journal, and add notes about two doubts.
+
+    One is a journal that ends before the cluster's last change of members. The other is a node that kept logging for
+    minutes after its watchdog had expired, so its fencing doesn't work.
+    """
     journals = members.journals
     latest = max((journals.reach(node).high for node in journals.boots), default=inf)
     for node in members.nodes:
@@ -159,6 +165,7 @@ def _note_gaps(members: Members) -> None:
         elif between(members.events, journals.reach(node).high + ROUND, latest, "ring"):
             journals.notes.append(f"The journal of {node} ends before the last change of the cluster's members.")
         for boot in journals.boots.get(node, ()):
+            # RECOVERED is far longer than a node survives its watchdog
             if between(boot.events, -inf, boot.last - RECOVERED, "watchdog-expired", "daemon-ended"):
                 journals.notes.append(f"The watchdog of {node} expired, but the node kept running. Test its fencing.")
 
@@ -229,6 +236,7 @@ def _own_steps(members: Members, loss: NodeLoss, lines: Sequence[LogEvent]) -> I
             yield OutageStep(f"it lost contact with {', '.join(sorted(map(members.name, line.left)))}", line)
         elif line.kind not in hidden and patterns.KINDS[line.kind].meaning:
             yield _said(line)
+        # watchdog-mux then ends as a consequence
         if line.kind in ("watchdog-expired", "daemon-ended"):
             hidden.add("mux-ended")
 
@@ -262,13 +270,13 @@ def _link(line: LogEvent, to: str = "") -> OutageStep:
 
 
 def _before(members: Members, began: Bounds, lost: set[str]) -> list[OutageStep]:
-    """Return the work on any node, and the bad news of the lost ones, shortly before the outage."""
+    """Return the steps shortly before the outage: bad news on the lost nodes, and backups or other tasks on any."""
     begin = _opening(began)
     since = begin - JUST_BEFORE
-    found: dict[tuple[str, ...], OutageStep] = {}
+    steps: dict[tuple[str, ...], OutageStep] = {}
     for line in between(members.events, since, begin, *patterns.TROUBLES, "link-down", "daemon-failed", "on-battery"):
         if line.node in lost:
-            found[line.node, line.kind] = _said(line)
+            steps[line.node, line.kind] = _said(line)
     for node, boots in members.journals.boots.items():
         boot = next((boot for boot in reversed(boots) if boot.first <= begin), None)
         work = ("work", "backup", "work-done", "backup-done")
@@ -279,13 +287,14 @@ def _before(members: Members, began: Bounds, lost: set[str]) -> list[OutageStep]
                 continue
             running.pop(line.about, None)
             if line.at >= since:
-                found[node, line.about[0], "last"] = OutageStep(f"{_work(line)} ended", line)
+                steps[node, line.about[0], "last"] = OutageStep(f"{_work(line)} ended", line)
         for about, line in running.items():
+            # the scheduler logs no end of a backup job, so only a recent start is shown
             if about[0] != tasks.BACKUP:
-                found[node, *about] = OutageStep(f"{_work(line)} began, and had logged no end", line)
+                steps[node, *about] = OutageStep(f"{_work(line)} began, and had logged no end", line)
             elif line.at >= since:
-                found[node, *about] = OutageStep(f"{_work(line)} began", line)
-    return sorted(found.values(), key=lambda step: step.line.at)
+                steps[node, *about] = OutageStep(f"{_work(line)} began", line)
+    return sorted(steps.values(), key=lambda step: step.line.at)
 
 
 def _work(line: LogEvent) -> str:

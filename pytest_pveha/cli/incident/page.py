@@ -53,7 +53,7 @@ def _timeline(outage: PastOutage, number: int) -> tuple[Markup, list[svg.Mark]]:
     downtimes = _downtimes(outage)
     edges = [edge for downtime in downtimes for edge in (*downtime.down, *downtime.up)]
     reach = max(filter(isfinite, edges)) - zero
-    end = min(max(reach, 60.0) * 1.08, _WIDEST)
+    end = min(max(reach, 60.0) * 1.08, _WIDEST)  # at least a minute, with a margin
     lanes = [_lane(downtime, zero, end) for downtime in downtimes]
     marks: dict[str, svg.Mark] = {}  # the first of each kind
     for step in outage.chain:
@@ -65,6 +65,7 @@ def _timeline(outage: PastOutage, number: int) -> tuple[Markup, list[svg.Mark]]:
 
 
 def _downtimes(outage: PastOutage) -> list[_Downtime]:
+    """Return when each lost node and each guest of the outage went down and was up again."""
     began = outage.began.high
     last_step = max((step.line.at for step in outage.chain), default=began)
     downtimes = []

@@ -55,7 +55,10 @@ def to_json(result: Incident) -> dict[str, Any]:
 
 
 def keep(result: Incident, evidence: ResultFiles) -> list[str]:
-    """Write and seal a new folder, and return lines for the terminal. UsageError if it can't be written."""
+    """Write the result as JSON, page and log lines into a new sealed folder. Return lines for the terminal.
+
+    Raises UsageError if the folder can't be written.
+    """
     parent, name = evidence.root / result.site / INCIDENTS, f"{datetime.fromtimestamp(result.at, UTC):%Y%m%dT%H%M%SZ}"
     boots = [boot for own in result.journals.boots.values() for boot in own]
     events = sorted((event for boot in boots for event in boot.events), key=AT)

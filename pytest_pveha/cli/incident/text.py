@@ -58,6 +58,7 @@ def tally(result: Incident) -> str:
 
 
 def _outage_count(result: Incident) -> str:
+    """Return the number of outages in words, with how many were or may have been planned."""
     count = len(result.outages)
     parts = ["1 outage" if count == 1 else f"{count} outages"]
     if planned := sum(outage.planned for outage in result.outages):
@@ -121,45 +122,46 @@ def notes(result: Incident) -> list[str]:
 
 
 def _the_rest(result: Incident) -> Iterator[str]:
-    """Yield what the files leave open, and the command that exports it."""
+    """Yield sentences on what exported files leave open, and the command that exports the rest."""
     journals = result.journals
     if journals.live:
         return
-    moments = [trouble.last.at for trouble in result.doubts]
+    doubtful_times = [trouble.last.at for trouble in result.doubts]
     if result.outages and any(trouble.open_end for trouble in result.troubles):
         yield "We can't tell what followed the last trouble, because the text ends too soon."
     if unfinished := {number: outage for number, outage in enumerate(result.outages, 1) if not outage.over}:
         numbers = ", ".join(map(str, unfinished))
         yield f"We can't tell how these outages ended, because no line shows that everything is back: {numbers}."
-        moments += [outage.began.high for outage in unfinished.values()]
+        doubtful_times += [outage.began.high for outage in unfinished.values()]
     if unseen := [loss for loss in result.losses if loss.kind == "booted-again"]:
         yield "To tell a reboot from a crash, we need the journal without filters such as -u, -p, -k or grep."
-        moments += [loss.began.high for loss in unseen]
+        doubtful_times += [loss.began.high for loss in unseen]
     if not result.outages:
-        moments += [boots[-1].last for boots in journals.boots.values()]
+        doubtful_times += [boots[-1].last for boots in journals.boots.values()]
         if not any(trouble.first.kind in ("rebooted", "going-down") for trouble in result.troubles):
             yield (
                 "The text ends without a shutdown. If that is the end of a boot, as with journalctl -b -1, the node "
                 "crashed, hung or lost power after its last line, and the next boot may say why."
             )
-    if moments:
-        day = _local(min(moments) - _DAY).date()  # early enough in any time zone
+    if doubtful_times:
+        day = _local(min(doubtful_times) - _DAY).date()  # early enough in any time zone
         yield f"To export the rest, type on each node: journalctl --since {day} -o json > $(hostname).json"
 
 
 def about_node(loss: NodeLoss) -> list[str]:
+    """Return sentences on when the node was lost and was back, what its journal can't show, and its BMC's log."""
     day = loss.began.high
-    said = [f"It began {when(loss.began, day)}."]
+    sentences = [f"It began {when(loss.began, day)}."]
     if loss.stopped:
-        said.append(f"The node stopped {when(loss.stopped, day)}.")
+        sentences.append(f"The node stopped {when(loss.stopped, day)}.")
     if loss.back < inf:
-        said.append(f"It was back at {moment(loss.back, day)}.")
+        sentences.append(f"It was back at {moment(loss.back, day)}.")
     elif loss.booted < inf:
-        said.append(f"It booted at {moment(loss.booted, day)}.")
+        sentences.append(f"It booted at {moment(loss.booted, day)}.")
     else:
-        said.append("No line shows its return.")
-    untold = "" if loss.cause else KINDS[loss.kind][1]
-    return [" ".join(said), *filter(None, [untold]), *loss.bmc]
+        sentences.append("No line shows its return.")
+    caveat = "" if loss.cause else KINDS[loss.kind][1]
+    return [" ".join(sentences), *filter(None, [caveat]), *loss.bmc]
 
 
 def label(guest: Restart) -> str:
@@ -167,24 +169,25 @@ def label(guest: Restart) -> str:
 
 
 def about_guest(guest: Restart, day: float) -> str:
+    """Describe when and where the guest started again, and how that compares with its RTO and the forecast."""
     low, high = guest.after
     if guest.started:
         took = span(floor(low), ceil(high)) if high < inf else f"at least {length(floor(low))}"
-        said = [f"Started on {guest.target or 'an unknown node'} {when(guest.started, day)}, after {took}."]
+        sentences = [f"Started on {guest.target or 'an unknown node'} {when(guest.started, day)}, after {took}."]
         if guest.down and guest.down.high < low:
-            said.append(f"It was off for {span(floor(guest.down.low), ceil(guest.down.high))}.")
+            sentences.append(f"It was off for {span(floor(guest.down.low), ceil(guest.down.high))}.")
     else:
-        said = [f"HA moved it to {guest.target}."] if guest.target else []
-        said.append("No line shows its start.")
+        sentences = [f"HA moved it to {guest.target}."] if guest.target else []
+        sentences.append("No line shows its start.")
         if low >= 1:
-            said.append(f"It wasn't started for at least {length(floor(low))}.")
+            sentences.append(f"It wasn't started for at least {length(floor(low))}.")
     if not guest.ran:
-        said.append("No line shows whether it ran before.")
+        sentences.append("No line shows whether it ran before.")
     if guest.rto is not None and guest.rto_missed:
-        said.append(f"It MISSED its RTO of {length(guest.rto)}.")
+        sentences.append(f"It MISSED its RTO of {length(guest.rto)}.")
     if guest.forecast and guest.forecast_held is not None:
-        said.append(f"The forecast of {span(*guest.forecast)} {'held' if guest.forecast_held else 'missed'}.")
-    return " ".join(said)
+        sentences.append(f"The forecast of {span(*guest.forecast)} {'held' if guest.forecast_held else 'missed'}.")
+    return " ".join(sentences)
 
 
 def brief(result: Incident) -> Iterator[str]:

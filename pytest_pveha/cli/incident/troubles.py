@@ -76,10 +76,12 @@ def troubles(
         *_named_later(members),
         *_reconfigured(members),
     }
-    alike: dict[tuple[str, str], list[LogEvent]] = defaultdict(list)
+    lines_by_message: dict[tuple[str, str], list[LogEvent]] = defaultdict(list)
     for line in between(members.events, since, inf):
         if line.kind in LISTED and line not in explained:
-            alike[line.node, line.text if KINDS[line.kind].repeated else meaning(line.kind, line.about)].append(line)
+            lines_by_message[
+                line.node, line.text if KINDS[line.kind].repeated else meaning(line.kind, line.about)
+            ].append(line)
     found = [
         LoggedTrouble(
             first=lines[0],
@@ -88,7 +90,7 @@ def troubles(
             open_end=_open_end(members, lines[-1]),
             grave=_is_grave(members, lines),
         )
-        for lines in alike.values()
+        for lines in lines_by_message.values()
     ]
     return [trouble for trouble in found if trouble.count >= KINDS[trouble.first.kind].at_least]
 
@@ -193,6 +195,7 @@ def _thawed(members: Members) -> Iterator[LogEvent]:
 
 
 def _open_end(members: Members, line: LogEvent) -> bool:
+    """Return whether an exported journal ends too soon after this line to show what followed."""
     if members.journals.live or line.kind in _CHRONIC:
         return False
     if line.kind == "on-battery":

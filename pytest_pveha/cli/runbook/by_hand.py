@@ -27,15 +27,17 @@ class ManualMove:
 
 
 def moves(state: ClusterState, home: str) -> Iterator[ManualMove]:
-    """Yield each running guest of that node without HA, with the suitable node that has the most free memory."""
+    """Yield a move for each running guest of ``home`` without HA, to the suitable node with the most free memory."""
     free = {node: total - used for node, (total, used) in state.memory.items() if node != home}
     for sid, node in state.running.items():
         if node != home or sid in state.manager.services:
             continue
-        against = {other: _obstacle(state, sid, home, other) for other in sorted(free)}
-        if target := max((other for other in against if not against[other]), key=free.__getitem__, default=""):
+        obstacle_by_node = {other: _obstacle(state, sid, home, other) for other in sorted(free)}
+        if target := max(
+            (other for other in obstacle_by_node if not obstacle_by_node[other]), key=free.__getitem__, default=""
+        ):
             free[target] -= state.guests[sid].memory
-        why_not = "" if target else next(iter(against.values()), "there is no other node")
+        why_not = "" if target else next(iter(obstacle_by_node.values()), "there is no other node")
         yield ManualMove(sid, state.names[sid], home, target, why_not, bool(state.replicas(sid, home)))
 
 

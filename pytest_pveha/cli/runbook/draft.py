@@ -119,6 +119,8 @@ def _with_checksum(body: bytes) -> bytes:
 
 
 def _templates() -> Environment:
+    """Return the Jinja environment of the runbooks. It escapes Markdown in every value that isn't marked as code."""
+
     def as_text(value: object) -> str:
         line = printable(str(value).replace("\n", " "))
         return line if isinstance(value, _Code) else _MARKUP.sub(r"\\\g<0>", line)

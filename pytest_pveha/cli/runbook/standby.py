@@ -36,7 +36,7 @@ class PrintedStep:
 
 
 def restores(site: Site, model: Inventory) -> list[PrintedStep]:
-    """Return the drill's steps as commands."""
+    """Return the takeover's steps with their commands. A guest whose VMID is taken on the standby gets a free one."""
     takeover = Takeover(site)
     block = takeover.block
     taken = {GuestId.of(sid).vmid for sid in site.cluster.guests()}
