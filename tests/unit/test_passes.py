@@ -171,7 +171,7 @@ def test_a_refusal_is_kept_and_silence_is_not(kind: type[SiteError], times: int)
 
 def test_the_clients_send_each_read_once_until_something_is_changed(monkeypatch: pytest.MonkeyPatch) -> None:
     sent: list[str] = []
-    monkeypatch.setattr(PveApi, "_reach", lambda *words: (None, 0))
+    monkeypatch.setattr(PveApi, "_connect_anew", lambda *words: (None, 0))
     monkeypatch.setattr(PveApi, "_exchange", lambda api, line, method, *rest, **how: sent.append(method))
     monkeypatch.setattr(Ssh, "_send", lambda ssh, command, *rest, reads: sent.append(command))
     api = PveApi([Endpoint("pve1", "192.0.2.1")], "a@pve!b", lambda: "secret", Trust(fingerprints=("0" * 64,)), CLOCK)

@@ -149,14 +149,14 @@ class PveApi:
         self._transport = transport_of(clock)
         self._token = _Token(token_id, secret)
         self._service = service
-        self._doors = [
-            _Door(endpoint, trust if isinstance(trust, Trust) else trust[endpoint.name]) for endpoint in endpoints
+        self._servers = [
+            _Server(endpoint, trust if isinstance(trust, Trust) else trust[endpoint.name]) for endpoint in endpoints
         ]
         self._current = 0
         self._shunned: dict[str, frozenset[str]] = {}
         self._distrusted: dict[str, str] = {}
         self._lock = threading.Lock()
-        self._lines: dict[Caller, list[_Line]] = {}
+        self._connections: dict[Caller, list[_Connection]] = {}
         # Only a connection that was reset is tried again at once (the server may have closed a kept one just then);
         # waits and measurements never go through tenacity, which cannot follow our Clock.
         self._further_attempts = tenacity.Retrying(
@@ -180,10 +180,12 @@ class PveApi:
             AuthRefused: certificate, token or privilege.
             ProtocolError: an error of the API, with its ``status``; or an answer that isn't one of the API.
         """
-        each = _TRY_LISTING if deadline is None and _LISTINGS.fullmatch(path) else TRY_SECONDS
+        seconds_each = _TRY_LISTING if deadline is None and _LISTINGS.fullmatch(path) else TRY_SECONDS
         return once_per_pass(
             (self, path, at, repr(sorted(params.items()))),
-            lambda: self._ask("GET", path, params, deadline or self._clock.deadline(usual_seconds(path)), at, each),
+            lambda: self._read_from_any(
+                "GET", path, params, deadline or self._clock.deadline(usual_seconds(path)), at, seconds_each
+            ),
         )
 
     def query(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
@@ -191,19 +193,19 @@ class PveApi:
 
         Uses a kept connection, repeats the request if that had died, and raises errors as ``get`` does.
         """
-        return self._ask("POST", path, params, deadline or self._clock.deadline(READ), at)
+        return self._read_from_any("POST", path, params, deadline or self._clock.deadline(READ), at)
 
     def post(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
         """Send a POST once. Errors as in ``get``; Unreachable says whether the request may have been carried out."""
-        return self._act("POST", path, params, deadline, at)
+        return self._write_once("POST", path, params, deadline, at)
 
     def put(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
         """Send a PUT once. Errors as in ``get``; Unreachable says whether the request may have been carried out."""
-        return self._act("PUT", path, params, deadline, at)
+        return self._write_once("PUT", path, params, deadline, at)
 
     def delete(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
         """Send a DELETE once. Errors as in ``get``; Unreachable says whether the request may have been carried out."""
-        return self._act("DELETE", path, params, deadline, at)
+        return self._write_once("DELETE", path, params, deadline, at)
 
     @property
     def user(self) -> str:
@@ -213,7 +215,7 @@ class PveApi:
     @property
     def endpoints(self) -> tuple[Endpoint, ...]:
         """The names of the endpoints, in their order."""
-        return tuple(door.endpoint for door in self._doors)
+        return tuple(server.endpoint for server in self._servers)
 
     def shun(self, because: str, names: frozenset[str]) -> None:
         """Avoid these endpoints for that reason unless ``at`` names them, as long as there are others. None ends it."""
@@ -232,80 +234,91 @@ class PveApi:
     def close(self) -> None:
         """Close all connections. The next call opens one again."""
         with self._lock:
-            lines, self._lines = self._lines, {}
-        for line in chain.from_iterable(lines.values()):
-            line.close()
+            connections, self._connections = self._connections, {}
+        for connection in chain.from_iterable(connections.values()):
+            connection.close()
 
     def _candidates(self, at: str | None) -> list[int]:
-        count = len(self._doors)
+        """Return the indexes of the endpoints to try: the one called ``at``, or else all that aren't shunned.
+
+        The one that answered last comes first. If all are shunned, all are returned.
+        """
+        count = len(self._servers)
         if at is None:
-            turns = [(self._current + step) % count for step in range(count)]
+            in_turn = [(self._current + step) % count for step in range(count)]
             shunned = self.shunned
-            return [index for index in turns if self._doors[index].endpoint.name not in shunned] or turns
-        named = [index for index, door in enumerate(self._doors) if door.endpoint.name == at]
+            return [index for index in in_turn if self._servers[index].endpoint.name not in shunned] or in_turn
+        named = [index for index, server in enumerate(self._servers) if server.endpoint.name == at]
         if not named:
-            known = ", ".join(door.endpoint.name for door in self._doors)
+            known = ", ".join(server.endpoint.name for server in self._servers)
             raise UsageError(f"API: there is no endpoint {at!r}; the inventory has {known}")
         return named
 
     def _tries(
-        self, at: str | None, deadline: Deadline, gone: list[str], each: float = TRY_SECONDS
+        self, at: str | None, deadline: Deadline, failures: list[str], seconds_each: float = TRY_SECONDS
     ) -> Iterator[tuple[int, Deadline]]:
-        """Yield the endpoints to try, each with its deadline. Add to ``gone`` if no time is left for the next."""
+        """Yield the index and deadline of each endpoint to try. Add to ``failures`` if the time runs out."""
         candidates = self._candidates(at)
         for index in candidates:
             if deadline.expired():
-                gone.append("the deadline has passed")
+                failures.append("the deadline has passed")
                 return
-            yield index, deadline if len(candidates) == 1 else deadline.sooner(each)
+            yield index, deadline if len(candidates) == 1 else deadline.sooner(seconds_each)
 
-    def _ask(
+    def _read_from_any(
         self,
         method: str,
         path: str,
         params: Mapping[str, Any],
         deadline: Deadline,
         at: str | None,
-        each: float = TRY_SECONDS,
+        seconds_each: float = TRY_SECONDS,
     ) -> Reply:
-        gone: list[str] = []
-        for index, limit in self._tries(at, deadline, gone, each):
+        """Send a request that changes nothing to one endpoint after the other, and remember the one that answers."""
+        failures: list[str] = []
+        for index, limit in self._tries(at, deadline, failures, seconds_each):
             try:
-                reply = self._read(self._line(index), method, path, params, limit)
+                reply = self._read(self._connection_to(index), method, path, params, limit)
             except _NodeGone as failure:
-                if failure.node is not None:
+                if failure.node is not None:  # no other endpoint would reach that node either
                     raise Unreachable(str(failure)) from None
-                gone.append(str(failure))
+                failures.append(str(failure))
             except (_Gone, UnknownCertificate) as failure:
-                gone.append(str(failure))
+                failures.append(str(failure))
             else:
                 self._current = index
                 return reply
-        raise self._none_left(f"{method} {path}: no API endpoint answered", gone)
+        raise self._none_left(f"{method} {path}: no API endpoint answered", failures)
 
-    def _none_left(self, what: str, gone: list[str]) -> SiteError:
+    def _none_left(self, what: str, failures: list[str]) -> SiteError:
         """Return the error when every endpoint has failed. Unknown certificates alone are no outage."""
-        if set(gone) <= set(self.distrusted.values()):
-            return UnknownCertificate(" ".join(dict.fromkeys(gone)))
-        return Unreachable(f"{what}: {'; '.join(gone)}")
+        if set(failures) <= set(self.distrusted.values()):
+            return UnknownCertificate(" ".join(dict.fromkeys(failures)))
+        return Unreachable(f"{what}: {'; '.join(failures)}")
 
-    def _meaning(self, line: _Line, error: Exception, path: str = "") -> SiteError:
-        failure = line.meaning(error, path)
+    def _site_error(self, connection: _Connection, error: Exception, path: str = "") -> SiteError:
+        """Return the SiteError for that error, and remember an endpoint that has shown an unknown certificate."""
+        failure = connection.meaning(error, path)
         if isinstance(failure, UnknownCertificate):
-            self._distrusted[line.door.endpoint.name] = str(failure)
+            self._distrusted[connection.server.endpoint.name] = str(failure)
         return failure
 
-    def _read(self, line: _Line, method: str, path: str, params: Mapping[str, Any], deadline: Deadline) -> Reply:
+    def _read(
+        self, connection: _Connection, method: str, path: str, params: Mapping[str, Any], deadline: Deadline
+    ) -> Reply:
         with suppress(_Reset):  # the first attempt is nearly always the last, so it does without tenacity's work
-            return self._exchange(line, method, path, params, deadline)
+            return self._exchange(connection, method, path, params, deadline)
         self._clock.sleep(0)
-        return self._further_attempts(self._exchange, line, method, path, params, deadline)
+        return self._further_attempts(self._exchange, connection, method, path, params, deadline)
 
-    def _act(self, method: str, path: str, params: Mapping[str, Any], deadline: Deadline, at: str | None) -> Reply:
-        forget()
-        line, index = self._reach(f"{method} {path}", deadline, at)
+    def _write_once(
+        self, method: str, path: str, params: Mapping[str, Any], deadline: Deadline, at: str | None
+    ) -> Reply:
+        """Send a change once, over a new connection. Unreachable says whether it may have been carried out."""
+        forget()  # the answers that the pass has kept are outdated after a change
+        connection, index = self._connect_anew(f"{method} {path}", deadline, at)
         try:
-            reply = self._exchange(line, method, path, params, deadline, changes=True)
+            reply = self._exchange(connection, method, path, params, deadline, changes=True)
         except _NodeGone as failure:
             carried = "was not carried out" if failure.status == _NOT_CONNECTED else "may have been carried out there"
             raise Unreachable(f"{failure}. {method} {path} {carried}") from None
@@ -316,36 +329,37 @@ class PveApi:
         self._current = index
         return reply
 
-    def _reach(self, what: str, deadline: Deadline, at: str | None) -> tuple[_Line, int]:
-        """Return a line with a fresh connection on which nothing was sent.
+    def _connect_anew(self, request: str, deadline: Deadline, at: str | None) -> tuple[_Connection, int]:
+        """Open a new connection to the first endpoint that accepts one; return it and that endpoint's index.
 
-        A kept connection may have died unnoticed. Then a request written into it may or may not
-        have been carried out.
+        It sends nothing, and ``request`` is only for messages. Writes need a new connection: if a kept one had died
+        unnoticed, we couldn't tell whether the request was carried out.
         """
-        gone: list[str] = []
-        for index, limit in self._tries(at, deadline, gone):
-            line, began = self._line(index), self._clock.now()
+        failures: list[str] = []
+        for index, limit in self._tries(at, deadline, failures):
+            connection, began = self._connection_to(index), self._clock.now()
             failure: SiteError
             try:
-                with self._clock.guard(limit, line.begin(), peers=[line.door.endpoint.port]):
-                    line.reopen()
+                with self._clock.guard(limit, connection.begin(), peers=[connection.server.endpoint.port]):
+                    connection.reopen()
             except Exception as error:
-                failure = self._meaning(line, error)
+                failure = self._site_error(connection, error)
             else:
-                return line, index
+                return connection, index
             finally:
-                line.end()
-            with transcript.Call(self._clock, "api", line.door.endpoint.name, f"connect for {what}") as call:
+                connection.end()
+            # only a failed attempt is logged
+            with transcript.Call(self._clock, "api", connection.server.endpoint.name, f"connect for {request}") as call:
                 call.began = began
                 call.answered(str(failure), failed=True)
             if not isinstance(failure, _Gone | UnknownCertificate):
                 raise failure
-            gone.append(str(failure))
-        raise self._none_left(f"{what} was not sent: no API endpoint could be connected to", gone)
+            failures.append(str(failure))
+        raise self._none_left(f"{request} was not sent: no API endpoint could be connected to", failures)
 
     def _exchange(
         self,
-        line: _Line,
+        connection: _Connection,
         method: str,
         path: str,
         params: Mapping[str, Any],
@@ -356,9 +370,9 @@ class PveApi:
         """Send one request, and write it into the transcript."""
         in_guest = "/agent/exec" in path or "/agent/file" in path
         request = _described(method, path, params, in_guest=in_guest)
-        with transcript.Call(self._clock, "api", line.door.endpoint.name, request, changes=changes) as call:
+        with transcript.Call(self._clock, "api", connection.server.endpoint.name, request, changes=changes) as call:
             try:
-                reply = self._send(line, method, path, params, deadline)
+                reply = self._send(connection, method, path, params, deadline)
             except ProtocolError as error:
                 if in_guest and error.status == HTTPStatus.OK:  # the message quotes the reply
                     call.answered("the reply can't be read", failed=True)
@@ -366,35 +380,41 @@ class PveApi:
             call.answered(_result(request, reply.value), reply.value)
         return reply
 
-    def _send(self, line: _Line, method: str, path: str, params: Mapping[str, Any], deadline: Deadline) -> Reply:
+    def _send(
+        self, connection: _Connection, method: str, path: str, params: Mapping[str, Any], deadline: Deadline
+    ) -> Reply:
         """Send one request and return its answer. Its SiteErrors hold nothing of the request's headers."""
-        line.token.resolve()
+        connection.token.resolve()
         asked_at = self._clock.now()
         failure: SiteError
         try:
-            with self._clock.guard(deadline, line.begin(), peers=[line.door.endpoint.port]):
-                value = line.call(method, path, params)
+            with self._clock.guard(deadline, connection.begin(), peers=[connection.server.endpoint.port]):
+                value = connection.call(method, path, params)
         except Exception as error:
-            failure = self._meaning(line, error, path)
+            failure = self._site_error(connection, error, path)
         else:
-            return Reply(value, line.door.endpoint.name, asked_at, self._clock.now())
+            return Reply(value, connection.server.endpoint.name, asked_at, self._clock.now())
         finally:
-            line.end()
+            connection.end()
         raise failure  # outside the handler: a traceback with library frames would hold the headers
 
-    def _line(self, index: int) -> _Line:
-        """Return this thread's line to that endpoint: its own, one whose thread has ended, or a new one."""
+    def _connection_to(self, index: int) -> _Connection:
+        """Return this thread's connection to that endpoint. A new thread takes over those of one that has ended."""
         me = self._transport.caller()
         with self._lock:
-            if me not in self._lines:
-                ended = next((thread for thread in self._lines if not thread.is_alive()), None)
-                self._lines[me] = self._lines.pop(ended) if ended else [self._new_line(door) for door in self._doors]
-            return self._lines[me][index]
+            if me not in self._connections:
+                ended = next((thread for thread in self._connections if not thread.is_alive()), None)
+                self._connections[me] = (
+                    self._connections.pop(ended)
+                    if ended
+                    else [self._new_connection(server) for server in self._servers]
+                )
+            return self._connections[me][index]
 
-    def _new_line(self, door: _Door) -> _Line:
+    def _new_connection(self, server: _Server) -> _Connection:
         if isinstance(self._transport, DirectTransport):
-            return _DirectLine(door, self._token, self._service, self._transport.api(door.endpoint.port))
-        return _Line(door, self._token, self._service)
+            return _DirectConnection(server, self._token, self._service, self._transport.api(server.endpoint.port))
+        return _Connection(server, self._token, self._service)
 
 
 def _result(request: str, value: object) -> str:
@@ -496,6 +516,7 @@ class _Serializer:
         return body["data"]
 
     def loads_errors(self, response: Response) -> dict[str, Any]:
+        """Return the JSON object of an error reply; for another body, ``{"html": True}`` or its text as ``message``."""
         try:
             body = _decoded(response.content)
         except ValueError:
@@ -531,7 +552,7 @@ def _refuse(name: str) -> NoReturn:
 _DECODER = json.JSONDecoder(parse_constant=_refuse)
 
 
-class _Door:
+class _Server:
     """An endpoint, with the trust in its certificate and its address."""
 
     def __init__(self, endpoint: Endpoint, trust: Trust) -> None:
@@ -542,19 +563,19 @@ class _Door:
         self.who = f"{endpoint.name} ({endpoint.host}:{endpoint.port})"
 
 
-class _Line(KeptConnection):
+class _Connection(KeptConnection):
     """One thread's session with one endpoint: one kept connection, one call at a time."""
 
-    def __init__(self, door: _Door, token: _Token, service: str) -> None:
-        super().__init__(door.address, door.trust, door.context)
-        self.door = door
+    def __init__(self, server: _Server, token: _Token, service: str) -> None:
+        super().__init__(server.address, server.trust, server.context)
+        self.server = server
         self.token = token
         self._base = f"{self.origin}/api2/json"
         self._authorization = partial(token.header, service)
         self._session = FormClient(
-            self, self._authorization, who=door.who, largest=LARGEST_REPLY, what=f"no {service} API"
+            self, self._authorization, who=server.who, largest=LARGEST_REPLY, what=f"no {service} API"
         )
-        self._serializer = _Serializer(door.who, service)
+        self._serializer = _Serializer(server.who, service)
 
     def call(self, method: str, path: str, params: Mapping[str, Any]) -> Any:
         """Return ``data`` of the answer."""
@@ -568,8 +589,11 @@ class _Line(KeptConnection):
         raise _Refused(status, text)
 
     def meaning(self, error: Exception, path: str = "") -> SiteError:
-        """Return the error to raise about the site. Errors of our own code are raised as they are."""
-        who = self.door.who
+        """Translate an error of a request to ``path``, or of connecting if that is empty, into the SiteError to raise.
+
+        A refused token's secret is read again at the next call. Errors of our own code are raised as they are.
+        """
+        who = self.server.who
         if isinstance(error, _Refused):
             if error.status == HTTPStatus.UNAUTHORIZED:
                 self.token.forget()
@@ -598,11 +622,11 @@ class _Line(KeptConnection):
         super().close()
 
 
-class _DirectLine(_Line):
-    """A line whose requests are function calls. It reads replies and errors as any other line does."""
+class _DirectConnection(_Connection):
+    """A connection whose requests are function calls. It reads replies and errors as any other does."""
 
-    def __init__(self, door: _Door, token: _Token, service: str, connection: ApiConnection) -> None:
-        super().__init__(door, token, service)
+    def __init__(self, server: _Server, token: _Token, service: str, connection: ApiConnection) -> None:
+        super().__init__(server, token, service)
         self._connection = connection
 
     def reopen(self) -> None:

@@ -59,7 +59,7 @@ class Bench:
         self.node = Node("pve1", self.ssh, None, self.clock, (), bmc_address=("bmc1", 623))
         self.node.pdu = ForeignPdu()
         monkeypatch.setattr(self.ssh, "_once", self._command)
-        monkeypatch.setattr(self.api, "_reach", lambda *_: (self.api._line(0), 0))
+        monkeypatch.setattr(self.api, "_connect_anew", lambda *_: (self.api._connection_to(0), 0))
         monkeypatch.setattr(self.api, "_send", lambda *_: Reply(self.reply, "pve1", self.clock.now(), self.clock.now()))
         self.log = self.new_log()
 

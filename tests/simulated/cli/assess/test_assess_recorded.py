@@ -56,7 +56,7 @@ def assessed(state: str) -> Assessment:
     stamps = [status["manager_status"]["timestamp"], *(lrm["timestamp"] for lrm in status["lrm_status"].values())]
     clock.began = max(stamps) * SECOND - clock.now().mono
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(pve_api._Line, "call", call)
+        patch.setattr(pve_api._Connection, "call", call)
         trust = Trust(fingerprints=("00:" * 31 + "00",))
         with by_token(("recorded.invalid", 8006), "look@pve!only", lambda: "unused", trust, clock) as way:
             return assess_cluster(way, silent)
