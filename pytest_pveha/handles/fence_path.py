@@ -160,14 +160,14 @@ class FencePath:
                 or f"{self._commands.program or words[0]} ended with status {status} and said nothing we know"
             )
         return BmcReply(
-            power,
-            silent,
-            missing,
-            "" if power else trouble,
-            refused,
-            result.asked_at,
-            result.answered_at,
-            least,
+            power=power,
+            silent=silent,
+            missing=missing,
+            trouble="" if power else trouble,
+            refused=refused,
+            asked_at=result.asked_at,
+            answered_at=result.answered_at,
+            least=least,
             succeeded=status == 0,
         )
 

@@ -301,11 +301,11 @@ def unseen(hidden: Mapping[str, frozenset[access.Right]]) -> str:
 
 def _backup(row: JsonObject, volume: re.Match[str]) -> Backup:
     return Backup(
-        volume[0],
-        f"{_KINDS[volume['kind']]}:{volume['number']}",
-        row.count("ctime"),
-        row.count("size"),
-        row.part("verification").word("state", ""),
-        row.word("encrypted", ""),
-        row.truth("protected", False),
+        volume=volume[0],
+        sid=f"{_KINDS[volume['kind']]}:{volume['number']}",
+        taken=row.count("ctime"),
+        size=row.count("size"),
+        verification=row.part("verification").word("state", ""),
+        key=row.word("encrypted", ""),
+        protected=row.truth("protected", False),
     )

@@ -227,17 +227,17 @@ def _pool(row: JsonObject, profiles: Mapping[str, JsonObject]) -> Pool:
     if not 0 < min_size <= size:
         raise ProtocolError(f"{row.where}: min_size {min_size} and size {size} contradict each other")
     return Pool(
-        row.count("pool"),
-        row.word("pool_name"),
-        size,
-        min_size,
-        row.count("crush_rule"),
-        row.count("pg_num"),
-        needed,
-        erasure,
-        "rbd" in row.part("application_metadata").values,
-        row.count("quota_max_bytes", 0),
-        row.count("quota_max_objects", 0),
+        id=row.count("pool"),
+        name=row.word("pool_name"),
+        size=size,
+        min_size=min_size,
+        rule=row.count("crush_rule"),
+        pg_num=row.count("pg_num"),
+        needed=needed,
+        erasure=erasure,
+        for_rbd="rbd" in row.part("application_metadata").values,
+        quota_bytes=row.count("quota_max_bytes", 0),
+        quota_objects=row.count("quota_max_objects", 0),
     )
 
 

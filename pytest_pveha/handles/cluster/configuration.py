@@ -114,9 +114,9 @@ def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
     The keys are paths and unit names. Our own units are left out.
     """
     corosync_hash = answers.of(_OWN).split()[0]
-    corosync_state = (
-        corosync_hash[:12] if not proxmox else SAME if corosync_hash == answers.of(_CLUSTERS).split()[0] else OTHER
-    )
+    corosync_state = corosync_hash[:12]
+    if proxmox:
+        corosync_state = SAME if corosync_hash == answers.of(_CLUSTERS).split()[0] else OTHER
     # a timer, path or socket is "running" only while the unit that it started does (systemctl --state=help)
     services = (words for words in _columns(answers.of(_UNITS)) if words[0].endswith(".service"))
     running = {words[0] for words in services if words[3:4] == [_RUNNING]}

@@ -226,11 +226,22 @@ def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], .
     connected = tuple(nic for nic in bridged if nic.is_connected)
     links = {link: _ETHERNET_MTU if nic.mtu is None else nic.mtu for nic in connected for link in nic.links}
     return Hardware(
-        tuple(drives), tuple(devices), frozenset(bridges), frozenset(networks), files, cores,
-        cpu_type, needed_features(cpu), machine if re.search(r"-\d", machine) else "", frozenset(mapped),
-        host_paths(config, raw), inherited_features(cpu), _count(config, "balloon", 0) * 2**20,
-        config.get("hugepages", ""), frozenset(mtus),
-        _cpu_limit(config) or _count(config, "cores", 0),
+        drives=tuple(drives),
+        devices=tuple(devices),
+        bridges=frozenset(bridges),
+        networks=frozenset(networks),
+        files=files,
+        processors=cores,
+        processor=cpu_type,
+        features=needed_features(cpu),
+        machine=machine if re.search(r"-\d", machine) else "",
+        mapped=frozenset(mapped),
+        paths=host_paths(config, raw),
+        inherited=inherited_features(cpu),
+        balloon=_count(config, "balloon", 0) * 2**20,
+        huge_pages=config.get("hugepages", ""),
+        mtus=frozenset(mtus),
+        cpu_limit=_cpu_limit(config) or _count(config, "cores", 0),
         not_live=tuple(key for key in ("amd-sev", "intel-tdx", "ivshmem") if config.get(key)),
         vnc_clipboard="clipboard=vnc" in config.get("vga", "").split(","),
         links=links,
@@ -238,7 +249,7 @@ def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], .
         gateways=frozenset(_gateways(config)),
         system=_system(config),
         config=config,
-    )  # fmt: skip
+    )
 
 
 def disks_of(config: Mapping[str, str]) -> dict[str, Drive]:

@@ -141,14 +141,14 @@ def parse_bond(node: str, name: str, text: str) -> Bond:
         if lacp and not aggregator_part and "has no active aggregator" not in head:
             raise KeyError("which links are in use, as it does to root")
         return Bond(
-            name,
-            lacp,
-            _value(head, "MII Status") == "up",
-            tuple(_member(part, lacp=lacp) for part in member_parts),
-            any(float(_value(head, f"{way} Polling Interval (ms)", "0")) > 0 for way in ("MII", "ARP")),
-            _value(head, "LACP rate") if lacp else "",
-            int(_value(aggregator_part, "Aggregator ID")) if lacp and aggregator_part else None,
-            not lacp or _value(aggregator_part, "Partner Mac Address", _NOBODY) != _NOBODY,
+            name=name,
+            lacp=lacp,
+            up=_value(head, "MII Status") == "up",
+            members=tuple(_member(part, lacp=lacp) for part in member_parts),
+            watched=any(float(_value(head, f"{way} Polling Interval (ms)", "0")) > 0 for way in ("MII", "ARP")),
+            rate=_value(head, "LACP rate") if lacp else "",
+            aggregator=int(_value(aggregator_part, "Aggregator ID")) if lacp and aggregator_part else None,
+            partner=not lacp or _value(aggregator_part, "Partner Mac Address", _NOBODY) != _NOBODY,
         )
     except (KeyError, ValueError) as error:
         raise ProtocolError(

@@ -360,14 +360,14 @@ def _session(fields: Mapping[str, str], disks: list[str]) -> IscsiSession:
         raise KeyError("Portal")
     ends = (fields.get(key, "").strip("[]") for key in ("Iface Netdev", "Iface IPaddress"))
     return IscsiSession(
-        int(fields["SID"]),
-        fields["Target"].split(" ")[0],
-        (portal[1], int(portal[2])),
-        next((end for end in ends if end not in ("", "default", "<empty>")), ""),
-        fields["Iface Transport"] == "tcp",
-        fields["iSCSI Session State"] == "LOGGED_IN",
-        fields["Recovery Timeout"],
-        tuple(disks),
+        number=int(fields["SID"]),
+        target=fields["Target"].split(" ")[0],
+        portal=(portal[1], int(portal[2])),
+        source=next((end for end in ends if end not in ("", "default", "<empty>")), ""),
+        filtered=fields["Iface Transport"] == "tcp",
+        logged_in=fields["iSCSI Session State"] == "LOGGED_IN",
+        recovery=fields["Recovery Timeout"],
+        disks=tuple(disks),
     )
 
 

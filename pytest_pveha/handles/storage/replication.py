@@ -151,16 +151,16 @@ def _status(row: JsonObject) -> Status:
     if "last_sync" not in row.values:
         raise ProtocolError(f"{row.where}: has no time of the last replication")
     return Status(
-        row.word("id"),
-        row.count("guest"),
-        row.name("target"),
-        row.count("last_sync"),
-        row.count("last_try", 0),
-        row.count("next_sync", 0),
-        row.count("fail_count", 0),
-        row.word("error", ""),
-        bool(row.count("pid", 0)),
-        row.truth("disable", False),
-        row.word("schedule", "") or _SCHEDULE,
-        0.0 if row.count("fail_count", 0) else row.number("duration", 0.0),
+        id=row.word("id"),
+        vmid=row.count("guest"),
+        target=row.name("target"),
+        last_sync=row.count("last_sync"),
+        last_try=row.count("last_try", 0),
+        next_sync=row.count("next_sync", 0),
+        fail_count=row.count("fail_count", 0),
+        error=row.word("error", ""),
+        running=bool(row.count("pid", 0)),
+        disabled=row.truth("disable", False),
+        schedule=row.word("schedule", "") or _SCHEDULE,
+        duration=0.0 if row.count("fail_count", 0) else row.number("duration", 0.0),
     )

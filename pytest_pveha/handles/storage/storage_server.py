@@ -158,7 +158,7 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
     nfs_servers = [(node, storages.nfs_server(node, mount)) for node, mount in hung_mounts if mount.is_nfs]
     limits = [(server.gives_up, node, server.why) for node, server in nfs_servers if server.gives_up is not None]
     limits += [(seconds, node, why) for node, lun in lost for seconds, why in _patience(lun)]
-    first_to_fail = min(limits, key=lambda limit: limit[0], default=None)
+    soonest = min(limits, key=lambda limit: limit[0], default=None)
     in_qemu = _in_qemu(defined, servers | {(host, SERVED[ISCSI]) for host in hosts if machine})
     hung_storages = {name, *in_qemu, *_on_luns(defined, sans, paused)}
 
@@ -171,19 +171,19 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
         node for node, mount in hung_mounts if mount.target == "/"
     }
     return Served(
-        name,
-        storage.type,
-        tuple(sorted(servers)),
-        tuple(dict.fromkeys(sid for sid, _, _ in drives)),
-        first_to_fail[0] if first_to_fail else None,
-        f"{first_to_fail[1]} fails requests ({first_to_fail[2]})" if first_to_fail else "no node fails requests",
-        {sid: node for sid, node, _ in drives},
-        luns,
-        {node: image for _, node, drive in drives if (image := _image(storage, drive))},
-        any(volume.lun == lun for node, lun in lost for volume in sans[node].volumes),
-        tuple(sorted(boots)),
-        neighbours,
-        in_qemu,
+        name=name,
+        type=storage.type,
+        servers=tuple(sorted(servers)),
+        guests=tuple(dict.fromkeys(sid for sid, _, _ in drives)),
+        gives_up=soonest[0] if soonest else None,
+        gives_up_by=f"{soonest[1]} fails requests ({soonest[2]})" if soonest else "no node fails requests",
+        homes={sid: node for sid, node, _ in drives},
+        luns=luns,
+        images={node: image for _, node, drive in drives if (image := _image(storage, drive))},
+        under_lvm=any(volume.lun == lun for node, lun in lost for volume in sans[node].volumes),
+        boots=tuple(sorted(boots)),
+        neighbours=neighbours,
+        in_qemu=in_qemu,
     )
 
 
