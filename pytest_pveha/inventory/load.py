@@ -258,8 +258,6 @@ def _merged(base: Any, extra: Any) -> Any:
                 for key, value in extra.items()
             },
         }
-    if isinstance(extra, Mapping):
-        return {key: _merged(None, value) for key, value in extra.items()}
     return tuple(_merged(None, item) for item in extra) if isinstance(extra, list | tuple) else extra
 
 
