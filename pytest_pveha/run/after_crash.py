@@ -96,7 +96,7 @@ class CrashedRuns:
             if not is_sealed(run.folder):
                 continue
             if self._only is None:
-                self._tell_steps(run)
+                self._print_next_steps(run)
                 register.remove(run.folder)
             else:
                 register.keep_untold(run.folder)
@@ -110,15 +110,16 @@ class CrashedRuns:
         UnsealedRuns(inventory.key).remove(run.folder)
 
     def _close_journal(self, inventory: InventoryFile, site: Site, run: UnsealedRun, lines: list[Line]) -> None:
-        own = [line for line in lines if not is_by_healer(line)]
+        """Append the run's final checks, if it never made them, and the line that closes it as crashed."""
+        by_the_run = [line for line in lines if not is_by_healer(line)]
         why = f"it crashed or its disk was full, and {self._healer} judged its finished tests afterwards"
         with Journal.reopen(run.folder / JOURNAL, site.clock, by=self._by) as journal:
-            if not any(snapshot.as_ == "left" for _, snapshot in of_kind(own, SnapshotLine)):
+            if not any(snapshot.as_ == "left" for _, snapshot in of_kind(by_the_run, SnapshotLine)):
                 self._tell(f"{run.folder}: making up for the checks at the end of the run")
                 observer = Observer(site, journal.write, requested=requested_of_ha(lines))
                 recall(observer, lines)
                 _last_look(inventory, observer, lines).write_to(journal.write)
-            unchecked = unchecked_tests(own, run.plan.get("tests", ()))
+            unchecked = unchecked_tests(by_the_run, run.plan.get("tests", ()))
             RunClose(CRASHED, why=why, unchecked=unchecked or None).write_to(journal.write)
 
     @property
@@ -126,7 +127,7 @@ class CrashedRuns:
         return "“pveha heal”" if self._only is None else "its supervisor"
 
     def _seal(self, inventory: InventoryFile, run: UnsealedRun) -> None:
-        """Seal the run, unless something is lacking that a later heal may have."""
+        """Judge the run, write its reports and seal it. If its measures or its key are missing, only say so."""
         folder = run.folder
         lines = read(folder / JOURNAL, tolerant_tail=True)
         if not _is_closed(lines):
@@ -154,13 +155,13 @@ class CrashedRuns:
         for line in _results(run, verdict):
             self._tell(line)
         if self._only is not None:  # the supervisor's log is in the folder, and ends with the seal
-            self._tell_steps(run)
+            self._print_next_steps(run)
         for line in files.seal_run(folder):
             self._tell(line)
         if is_sealed(folder):
             self.sealed.append(folder)
 
-    def _tell_steps(self, run: UnsealedRun) -> None:
+    def _print_next_steps(self, run: UnsealedRun) -> None:
         steps = environment_of(run.folder, ()).get("next") or ()
         for step in steps:
             self._tell(f"next: {step['text']}")
@@ -216,13 +217,13 @@ def _gate(lines: Sequence[Line]) -> dict[str, list[Finding]]:
     return findings
 
 
-def _left(verdict: Verdict) -> list[str]:
+def _unaccepted(verdict: Verdict) -> list[str]:
     """Return the verdicts of the tests that count and weren't accepted."""
     return [test.verdict for test in verdict.tests if "::" in test.id and test.verdict not in ("accepted", *UNCOUNTED)]
 
 
 def _next_steps(run: UnsealedRun, verdict: Verdict) -> Sequence[NextStep]:
-    steps = run.rest if _left(verdict) else run.signing
+    steps = run.rest if _unaccepted(verdict) else run.signing
     if verdict.verdict == "rejected":
         return [replace(step, text=f"Correct what has failed. {step.text}") for step in steps]
     return steps
@@ -232,7 +233,7 @@ def _results(run: UnsealedRun, verdict: Verdict) -> list[str]:
     passed = [test for test in verdict.tests if "::" in test.id and test.verdict == "accepted"]
     lines = [
         f"{run.folder} was cut off by a crash or a full disk, so we have judged it now: {verdict.verdict}",
-        f"tests that passed before, and count: {len(passed)}; tests that are left: {len(_left(verdict))}",
+        f"tests that passed before, and count: {len(passed)}; tests that are left: {len(_unaccepted(verdict))}",
     ]
     for test in verdict.tests:
         if test.verdict in ("rejected", "dirty"):

@@ -63,7 +63,7 @@ class AnnouncedTargets:
         if not self._in_a_row or fault.spares_guests:
             return
         self._check_guest(fault)
-        if fault.reach.act.undone_by:
+        if fault.reach.act.undone_by:  # a short cut, which ends before any watchdog expires
             return
         effect = fault.effect
         nodes = fault.reach.nodes | fault.reach.guests.emptied
@@ -82,6 +82,7 @@ class AnnouncedTargets:
         self._hit_nodes |= nodes
 
     def _check_guest(self, fault: Fault) -> None:
+        """Refuse a fault that is aimed at another guest than the announced one. A restore stops no guest."""
         planned = self._footprint.guest
         if not planned or fault.hits != "sid" or fault.family == "restore":
             return
@@ -100,6 +101,7 @@ class AnnouncedTargets:
             )
 
     def _check_nodes(self, fault: Fault, nodes: frozenset[str]) -> None:
+        """Refuse the fault if it hits other nodes than announced, or more than the whole test may hit."""
         footprint, targets = self._footprint, self._targets()
         if footprint.resets_all_nodes:
             return

@@ -103,7 +103,7 @@ def approved(
 def _signed(
     raw: bytes, signature: str, allowed: str, inventory: InventoryFile, sealing_key: Callable[[], Path | None]
 ) -> Approved:
-    """Return the approval if its signer isn't the one who seals the evidence."""
+    """Verify the signature. Raises BadSignature also if the approver's key or identity seals the evidence."""
     try:
         names = sshsig.signers(raw, signature, allowed, namespace=NAMESPACE)
     except BadSignature as error:
@@ -112,18 +112,19 @@ def _signed(
     identity, signer = names[0], inventory.model.evidence.signer
     try:
         key = sealing_key()
-        same = key is not None and sshsig.public_key(key) == parts.key_blob
+        is_same_key = key is not None and sshsig.public_key(key) == parts.key_blob
     except (PvehaError, OSError) as error:
         raise EvidenceError(f"can't tell whether the approver and the signer are different people: {error}") from None
-    if same or (signer is not None and any(sshsig.matches(name, signer) for name in names)):
+    if is_same_key or (signer is not None and any(sshsig.matches(name, signer) for name in names)):
         raise BadSignature(
-            f"approved by {identity} with {'the key' if same else 'the identity'} that also seals the evidence; "
+            f"approved by {identity} with {'the key' if is_same_key else 'the identity'} that also seals the evidence; "
             "a second person must approve, with a key of their own"
         )
     return Approved(raw, signature, identity, parts.fingerprint)
 
 
 def _objections(plan: RunPlan, inventory: InventoryFile, tests: Sequence[PlanEntry], now: datetime) -> Iterator[str]:
+    """Yield why the approved plan doesn't cover this cluster, window, inventory or these tests."""
     consent = inventory.model.consent
     assert consent is not None
     if plan.cluster != consent.cluster:
@@ -146,11 +147,11 @@ def not_covered(plan: RunPlan, inventory_sha256: str, tests: Sequence[PlanEntry]
             f"the inventory was changed since the plan was made: its checksum is {inventory_sha256}, "
             f"the approved plan's {plan.inventory_sha256}; {_AGAIN}"
         )
-    left = Counter(_agreed(test) for test in plan.tests)
-    left.subtract(_agreed(test) for test in tests if test.destructive)
-    if strange := [test.id for test in tests if test.destructive and left[_agreed(test)] < 0]:
+    approvals_left = Counter(_agreed(test) for test in plan.tests)
+    approvals_left.subtract(_agreed(test) for test in tests if test.destructive)
+    if excess := [test.id for test in tests if test.destructive and approvals_left[_agreed(test)] < 0]:
         yield (
-            f"{', '.join(dict.fromkeys(strange))}: not in the approved plan, or it says now that it breaks something "
+            f"{', '.join(dict.fromkeys(excess))}: not in the approved plan, or it says now that it breaks something "
             f"else; leave out what was not approved, or {_AGAIN}"
         )
 

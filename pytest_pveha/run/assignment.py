@@ -69,9 +69,9 @@ class Staging:
         """How long the trials take: all at the beginning, and some around each evacuation."""
         at_first = 0.0 if self.awaits_repair else sum(trial.seconds() for trial in self.trials)
         if self.update:
-            return at_first + self.wait + sum(self.proof_seconds(one.node) for one in self.emptied)
-        nodes = [one.node for one in self.emptied if one.guests]
-        if not self.reuses_trials:
+            return at_first + self.wait + sum(self.proof_seconds(evacuation.node) for evacuation in self.emptied)
+        nodes = [evacuation.node for evacuation in self.emptied if evacuation.guests]
+        if not self.reuses_trials:  # they run again before each evacuation but the first
             nodes += nodes[1:]
         return at_first + sum(map(self.seconds_before_return, nodes))
 

@@ -53,16 +53,16 @@ def wait_for_backups(
         StopAsked: the run is to end.
     """
     clock = observer.site.clock
-    until = clock.deadline(max(0.0, (LONGEST if left is None else left) - takes))
+    deadline = clock.deadline(max(0.0, (LONGEST if left is None else left) - takes))
     while True:
-        job = _due_if_told(observer, longest(takes))
+        job = _due_if_readable(observer, longest(takes))
         running = _running(observer)
         if job is None and not running:
             return
         name = f"backup job {job}" if job is not None else f"the backup on {running}"
         begins = 0.0 if job is None else job.begins
-        waits = max(0.0, begins - clock.now().utc / SECOND)
-        if waits >= until.remaining():
+        seconds_to_start = max(0.0, begins - clock.now().utc / SECOND)
+        if seconds_to_start >= deadline.remaining():
             _refuse(name)
 
         def ended(observer: Observer, begins: float = begins) -> Answer:
@@ -74,12 +74,12 @@ def wait_for_backups(
             return no(f"it runs on {running}") if running else yes("no backup runs")
 
         try:
-            wait_until(Condition(f"{name} has ended", ended), until.remaining(), observer, every=5.0, seldom=60.0)
+            wait_until(Condition(f"{name} has ended", ended), deadline.remaining(), observer, every=5.0, seldom=60.0)
         except (NotMet, CantTell):
             _refuse(name)
 
 
-def _due_if_told(observer: Observer, within: float) -> BackupJob | None:
+def _due_if_readable(observer: Observer, within: float) -> BackupJob | None:
     """Return None also if the cluster refuses to tell its jobs. Raises Unreachable if it twice gives no answer."""
     try:
         with observer.tolerating("we ask for the backup jobs again", Unreachable):

@@ -49,7 +49,7 @@ def final_checks(baseline: Baseline | None, *, ended_normally: bool) -> FinalChe
 
 
 def ask_again(checks: RepeatedChecks, *, patient: bool) -> FinalChecks:
-    """Ask these checks a last time. Only if they get time to pass do their findings count."""
+    """Run the readiness checks a last time. Only with ``patient`` do they get time to pass, and report findings."""
     overall, unreported = checks.at_the_end(patient=patient)
     failures = [overall.saw] if overall.verdict == "no" else []
     if not patient:
@@ -86,7 +86,7 @@ def _audited(lines: Sequence[Line]) -> list[Finding]:
 def sort_losses(
     comparison: at_the_end.WhatDiffers, lines: Sequence[Line], levels: Levels
 ) -> tuple[at_the_end.WhatDiffers, list[Finding]]:
-    """Return the comparison with only those losses that fail the run, and the losses that no test has reported."""
+    """Return the comparison without the losses that only warn, and the losses that no test has reported yet."""
     reported = {(finding.subject, finding.fields.get("item")): finding for finding in _audited(lines)}
     failing, unexplained, late = {}, list(comparison.unexplained), []
     for row, finding in comparison.lost.items():

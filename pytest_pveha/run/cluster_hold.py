@@ -46,10 +46,10 @@ class ClusterHold:
         self._site = site
         self._run = run
         self._lease: ClusterLease | None = None
-        self._clear = False
+        self._nodes_are_clean = False
         self._ours = True
         """Whether the last question found the lease to be ours."""
-        self._written = self._asked = 0
+        self._renewed_at = self._asked_at = 0
         """When the lease was last written, and when a node was last asked about it (mono ns)."""
 
     def take(self, continued: str | None = None) -> None:
@@ -71,14 +71,14 @@ class ClusterHold:
                 self._break_lease_of(continued)
             lease.take()
             self._lease = lease
-            self._written = self._asked = site.clock.now().mono
-        if self._clear:
+            self._renewed_at = self._asked_at = site.clock.now().mono
+        if self._nodes_are_clean:
             return
-        left = sorted(set(remembered(site)) - {self._run, continued})
-        self._clear = not left
-        if left:
+        unhealed_runs = sorted(set(remembered(site)) - {self._run, continued})
+        self._nodes_are_clean = not unhealed_runs
+        if unhealed_runs:
             raise SiteDirty(
-                f"site {self._inventory.name}: its nodes remember run {', '.join(left)}, which left something "
+                f"site {self._inventory.name}: its nodes remember run {', '.join(unhealed_runs)}, which left something "
                 f"unhealed, so nothing new may be broken. Type: "
                 f"pveha heal --inventory {shell_word(self._inventory.path)}"
             )
@@ -98,12 +98,12 @@ class ClusterHold:
         if self._lease is None:
             return None
         clock = self._site.clock
-        age = (clock.now().mono - self._written) / SECOND
+        age = (clock.now().mono - self._renewed_at) / SECOND
         only_look = self._in_force() and age < RUNS_FOR / 2
         pause = RENEW if only_look and self._ours else AGAIN
-        if age < RENEW or clock.now().mono - self._asked < pause * SECOND:
+        if age < RENEW or clock.now().mono - self._asked_at < pause * SECOND:
             return None
-        self._asked, self._ours = clock.now().mono, False
+        self._asked_at, self._ours = clock.now().mono, False
         try:
             self._lease.renew(self._site.cluster.shunned, only_look=only_look)
         except SiteBusy as busy:
@@ -115,7 +115,7 @@ class ClusterHold:
             return None
         self._ours = True
         if not only_look:
-            self._written = self._asked
+            self._renewed_at = self._asked_at
         return None
 
     def enter(self, run: run_list.ListedRun) -> str:

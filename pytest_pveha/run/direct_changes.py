@@ -109,7 +109,7 @@ class DirectChanges:
 
     @contextmanager
     def guarded(self) -> Iterator[None]:
-        """While open, the rule holds."""
+        """Wrap each method in ``CHANGING`` with the check while the block runs, and restore it afterwards."""
         nodes = self._observer.site.nodes
         drivers: dict[type, set[type]] = {
             Bmc: {type(node.bmc) for node in nodes if node.bmc is not None},
@@ -121,7 +121,7 @@ class DirectChanges:
                     for name, change in methods.items():
                         method = getattr(kind, name)
                         restore.callback(setattr, kind, name, method)
-                        setattr(kind, name, self._asking(method, f"{listed.__name__}.{name}", change))
+                        setattr(kind, name, self._guarded_method(method, f"{listed.__name__}.{name}", change))
             yield
 
     def undo(self) -> None:
@@ -129,12 +129,14 @@ class DirectChanges:
         undos, self._undos = self._undos, []
         undo_all(self._observer, undos)
 
-    def _asking(self, method: Callable[..., Any], name: str, change: ChangeRule) -> Callable[..., Any]:
+    def _guarded_method(self, method: Callable[..., Any], name: str, change: ChangeRule) -> Callable[..., Any]:
+        """Return a wrapper that checks and records a test's call before it calls the method."""
+
         @wraps(method)
         def asking(handle: object, *values: Any, **named: Any) -> Any:
-            if _is_a_tests(inspect.currentframe()):
+            if _is_called_by_a_test(inspect.currentframe()):
                 arguments = inspect.signature(method).bind(handle, *values, **named).arguments
-                self._before(name, change, self._target(handle, arguments), arguments)
+                self._admit(name, change, self._target(handle, arguments), arguments)
             return method(handle, *values, **named)
 
         return asking
@@ -145,7 +147,7 @@ class DirectChanges:
         target = self._nodes.get(id(handle)) or next(filter(None, named), "")
         return target.name if isinstance(target, Node) else str(target)
 
-    def _before(self, name: str, change: ChangeRule, target: str, arguments: Arguments) -> None:
+    def _admit(self, name: str, change: ChangeRule, target: str, arguments: Arguments) -> None:
         """Refuse the call, or put the run on the register and the call's undo into the journal."""
         observer = self._observer
         if self.declared is None:
@@ -164,12 +166,12 @@ class DirectChanges:
         self._undos += [undo] if undo else []
 
 
-def _is_a_tests(guard: FrameType | None) -> bool:
+def _is_called_by_a_test(guard: FrameType | None) -> bool:
     """Return whether the call that this frame guards comes from outside of this package, and from no fault."""
     modules = []
     while guard is not None and (guard := guard.f_back) is not None:
         module = str(guard.f_globals.get("__name__"))
         if module.partition(".")[0] not in sys.stdlib_module_names:  # such as ExitStack, which only passes calls on
             modules.append(module)
-    ours = not modules or (modules[0].partition(".")[0] == _PACKAGE and ".suites." not in modules[0])
-    return not ours and not any(module.startswith(_FOR_FAULTS) for module in modules)
+    caller_is_ours = not modules or (modules[0].partition(".")[0] == _PACKAGE and ".suites." not in modules[0])
+    return not caller_is_ours and not any(module.startswith(_FOR_FAULTS) for module in modules)

@@ -120,7 +120,7 @@ class Evacuations:
         return (emptied.shutdowns.keys() & emptied.clean_stops) - self._granted_stops(emptied)
 
     def assuming(self, node: str, allowed: Allowance) -> Evacuation:
-        """Return how that node would be emptied with that allowance."""
+        """Return how the node would be emptied if these guests may stop. ``refusals`` reports a failed read."""
         self._facts.read_ahead(node)
         model = self._inventory.model
         services = [service.members for service in model.services.values()]
@@ -129,14 +129,15 @@ class Evacuations:
             usable = software.keys() - self._inventory.never_touch
             targets = [target for target in usable if node not in software or self._may_take(node, target)]
             reserved = {target: self._for_test_guests(node, target) for target in targets}
-            alike = [target for target in targets if software[target] == software.get(node)]
+            # we prefer targets with the same software, and an update fills only a few of them
+            preferred = [target for target in targets if software[target] == software.get(node)]
             if self._inventory.updating:
-                alike = self._roomiest([target for target in alike if target != node] or [*{*targets} - {node}])
+                preferred = self._roomiest([target for target in preferred if target != node] or [*{*targets} - {node}])
                 # production may stay away from an updated node for days, so no guest of a target makes room
-                own_guests = {sid for sid, home in self._facts.state.running.items() if home == node}
-                allowed = replace(allowed, for_memory=allowed.for_memory & own_guests)
-            own = {guest.sid for guest in self._own}
-            return evacuation(self._facts, node, reserved, own, services, alike, allowed)
+                guests_of_node = {sid for sid, home in self._facts.state.running.items() if home == node}
+                allowed = replace(allowed, for_memory=allowed.for_memory & guests_of_node)
+            test_guests = {guest.sid for guest in self._own}
+            return evacuation(self._facts, node, reserved, test_guests, services, preferred, allowed)
         except SiteError as error:
             self._unread[node] = error
             return Evacuation(node)
@@ -174,6 +175,7 @@ class Evacuations:
         return [finding for guest in locked if (finding := stale_lock(guest, tasks))]
 
     def _impossible(self, emptied: Evacuation) -> Iterator[Finding]:
+        """Yield the obstacles that no consent removes."""
         node = emptied.node
         if node in self._unread:
             yield MOVES_UNKNOWN(node, str(self._unread[node]))
@@ -183,10 +185,10 @@ class Evacuations:
             yield NO_ROOM(node, guests=sorted(emptied.no_room), gib=round(sum(emptied.no_room.values()) / 2**30, 1))
 
     def _ungranted(self, emptied: Evacuation) -> Iterator[Finding]:
-        """Without a consent no fault runs, so no move is ungranted yet."""
-        strangers = [sid for sid in (*emptied.guests, *emptied.kept) if not permitted(self._inventory, sid)]
-        if strangers and self._inventory.model.consent is not None:
-            yield MOVES_NOT_GRANTED(emptied.node, guests=strangers)
+        """Yield the moves and stops that the consent lacks. Without a consent, only stops are reported."""
+        unpermitted = [sid for sid in (*emptied.guests, *emptied.kept) if not permitted(self._inventory, sid)]
+        if unpermitted and self._inventory.model.consent is not None:
+            yield MOVES_NOT_GRANTED(emptied.node, guests=unpermitted)
         granted = self._granted_stops(emptied)
         if stops := sorted(emptied.clean_stops - granted):
             reasons = "; ".join(f"{sid}: {emptied.stops[sid]}" for sid in stops)
@@ -198,6 +200,7 @@ class Evacuations:
         return granted if consent is None else consent.clean_stops
 
     def _granted_stops(self, emptied: Evacuation) -> set[str]:
+        """Return the guests that may stop cleanly: by the plan's options, by the consent, or on a simulated site."""
         asked_for = emptied.clean_stops & self._inventory.asked_for.shut_down
         if (consent := self._inventory.model.consent) is not None:
             return asked_for.union(consent.clean_stops)

@@ -39,12 +39,14 @@ def is_first_loss(run: Run, last: Set[str | None]) -> bool:
     """
     if not will_ask(run.declared, run.asked.history):
         return False
-    names = {fault.__name__ for fault in by_kind().values() if loses_a_node(fault)}
-    types = {plan.fault: plan.type for _, plan in of_kind(run.journal.lines, FaultPlan)}
-    hit = {
-        line.test for line, injected in of_kind(run.journal.lines, FaultInject) if types.get(injected.fault) in names
+    loss_types = {fault.__name__ for fault in by_kind().values() if loses_a_node(fault)}
+    type_of_fault = {plan.fault: plan.type for _, plan in of_kind(run.journal.lines, FaultPlan)}
+    tests_with_loss = {
+        line.test
+        for line, injected in of_kind(run.journal.lines, FaultInject)
+        if type_of_fault.get(injected.fault) in loss_types
     }
-    return bool(hit) and hit <= last
+    return bool(tests_with_loss) and tests_with_loss <= last
 
 
 def refused(run: Run, terminal: Terminal, verdicts: Sequence[str], left: int) -> str | None:

@@ -50,7 +50,7 @@ class RunFolder(ResultFiles):
             config.option.self_contained_html = True
 
     def _claim(self, option: str, ours: Path) -> Path | None:
-        """Return the path of a report: the one that the command line names, otherwise ours."""
+        """Return the report's path from the command line, or else set the option to ``ours``; None without a plugin."""
         if not hasattr(self._config.option, option):
             return None
         given = getattr(self._config.option, option)

@@ -62,8 +62,8 @@ def find_guests(written: Inventory, site: Site) -> Found:
         if not row.template and not is_test_guest(written, row):
             is_replicated = GuestId.of(sid).vmid in replicated
             found[sid] = FoundGuest(_state(wanted.get(sid), row), row.name, row.node, row.tags, row.pool, is_replicated)
-    asked = _without_probes(written, found, wanted.keys())
-    for sid, responds in in_parallel(asked, lambda sid: _has_agent(site, rows[sid])).items():
+    to_ping = _without_probes(written, found, wanted.keys())
+    for sid, responds in in_parallel(to_ping, lambda sid: _has_agent(site, rows[sid])).items():
         found[sid] = replace(found[sid], agent=responds)
     # HA also names the guests that our token may not see, and the checks then say what it lacks
     found |= {sid: FoundGuest(UNDER_HA) for sid in wanted.keys() - rows.keys() if wanted[sid] == "started"}
@@ -109,6 +109,7 @@ def _replicated(written: Inventory, site: Site) -> set[int]:
 
 
 def _has_agent(site: Site, row: GuestRow) -> bool:
+    """Return whether the VM's guest agent responds now. A container needs none, so it counts as having one."""
     if GuestId.of(row.sid).is_container:
         return True
     agent = site.inside(row.sid, row.node)

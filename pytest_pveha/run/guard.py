@@ -142,7 +142,7 @@ class Guard:
         return survey
 
     def spare(self, fault: Fault) -> None:
-        """Confirm, by the nodes' own process tables, that the fault reaches no production guest that must be spared.
+        """Refuse a fault that would hit a protected production guest, and remember the guests that it may crash.
 
         Raises:
             PreflightRefused: it does.
@@ -154,16 +154,16 @@ class Guard:
         if isinstance(fault, GuestMoved) and fault.alive and GuestId.of(fault.sid).is_vm:
             return  # a live migration stops nothing
         nodes = site.nodes.named(reach.nodes | reach.guests.emptied)
-        there = {sid for node in nodes for sid in self._observer.processes(node).ages}
+        running_there = {sid for node in nodes for sid in self._observer.processes(node).ages}
         frozen = reach.guests.hung if isinstance(fault, StorageCut) else ()
-        reached = there.union(reach.guests.down, frozen) - inventory.own_ids
+        reached = running_there.union(reach.guests.down, frozen) - inventory.own_ids
         protected = reached
         if self.may_crash:
             protected = reached & self._crashed
         if protected:
             guests = ", ".join(sorted(protected))
             why = f"{fault.kind} would reach {guests}, and {MODES[inventory.production]} in this run"
-            if self.emptied in nodes and protected <= there:
+            if self.emptied in nodes and protected <= running_there:
                 why += f" ({who_brought(self._observer, protected)})"
             raise refusal(PRODUCTION_THERE, why)
         self._crashed |= reached
@@ -210,6 +210,7 @@ class Guard:
         open_ended = reach.sides or reach.quorum.intended or reach.act.undone_by
         if not reach.nodes or orderly or open_ended or not self._observer.site.cluster.proxmox:
             return
+        # after a fault of its daemons, a node stays a member until its watchdog resets it
         lives_on = ha_timers.RESET if fault.family == "process" and not isinstance(fault, KernelCrash) else 0.0
         gone = {node for other in active_faults for node in other.nodes} - reach.nodes
         try:
@@ -229,7 +230,7 @@ class Guard:
                 wait_until(_resynced(name), within, self._observer, every=5.0)
 
     def _survey(self, reach: Reach) -> SiteSurvey:
-        """Return a survey of the site. HA services that are on their way get a minute to arrive first."""
+        """Return a survey of the site. If HA services are only moving or starting, first wait up to a minute."""
         survey = SiteSurvey(self._observer, self.terms, reach)
         if survey.unsettled and PASSING.issuperset(survey.unsettled.values()):
             with contextlib.suppress(NotMet, CantTell):  # the interlock says why

@@ -59,7 +59,7 @@ def interlock_check(inventory: InventoryFile) -> Check:
 
 
 def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
-    """Return the answer to these objections. Work that passes is only mentioned.
+    """Turn the interlock's objections into the check's answer. Those that end by themselves are only mentioned.
 
     Args:
         consented: faults are planned here. What stands in the way of the run alone is then a warning.
@@ -70,7 +70,9 @@ def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     lasting = [finding for finding in objections if cause_of(finding) in (ObjectionKind.SITE, ObjectionKind.UNKNOWN)]
     if lasting:
         raise carrying(PreflightRefused(f"the safety check would refuse: {in_words(lasting, len(lasting))}"), *lasting)
-    if consented and (ours := [finding for finding in objections if cause_of(finding) is ObjectionKind.RUN]):
-        return wrong(*(WILL_REFUSE(why.subject, why.details, why=why.headline).advising(why.remedy) for why in ours))
+    if consented and (about_the_run := [finding for finding in objections if cause_of(finding) is ObjectionKind.RUN]):
+        return wrong(
+            *(WILL_REFUSE(why.subject, why.details, why=why.headline).advising(why.remedy) for why in about_the_run)
+        )
     later = f"; a fault would have to wait, or be refused: {in_words(objections)}" if objections else ""
     return yes(f"nothing on the cluster stands against the loss of a node{later}")

@@ -199,7 +199,7 @@ def period_of(consent: Consent) -> ConsentPeriod:
 
 
 def _with_guests_in_tests(planned: RunPlan) -> RunPlan:
-    """Return the plan in which each test repeats the guests of its targets, unless they are too many."""
+    """Copy each target's guests into its test. Above ``REPEATED``, only tests of emptied nodes get them."""
     count = 0
     for test in planned.tests:
         count += sum(len(planned.down[name]) for name in test.target_names)
@@ -212,6 +212,7 @@ def _with_guests_in_tests(planned: RunPlan) -> RunPlan:
 
 
 def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[PlannedTest]) -> Iterator[PlanEntry]:
+    """Yield each test's entry with its targets, and track in their order whether the CRM master is still known."""
     master = scene.master  # None once a test may have made another node CRM master
     chooser = NodeChooser()
     event_targets: dict[str, list[str]] = {}
@@ -219,7 +220,7 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Planne
         if subject.declared is None:
             yield _entry(subject, [])
             continue
-        if subject.event in event_targets:  # it has happened by then
+        if subject.event in event_targets:  # tests that judge one event share its targets
             targets = event_targets[subject.event]
         else:
             targets = _choose_targets(inventory, scene, master, subject, chooser)
@@ -397,6 +398,7 @@ def refusals(
 def _refused(
     planned: RunPlan, inventory: InventoryFile, test: PlanEntry, now: datetime, *, hits: bool
 ) -> Iterator[str]:
+    """Yield the consent's objections to each fault of the test, and with ``hits`` to each target and its guests."""
     if not test.breaks and not inventory.simulated:
         yield f"{inventory.path}: {UNSAID}"
     targets: Sequence[Target | None] = test.targets if hits else [None]
@@ -412,9 +414,9 @@ def _refused(
                 site_reset=test.site_reset,
                 combined=test.combined,
             )
-        if target and (hit := [guest.id for guest in planned.guests_down(test, target) if not guest.permitted]):
+        if target and (unpermitted := [guest.id for guest in planned.guests_down(test, target) if not guest.permitted]):
             yield (
-                f"{', '.join(hit)} on {target.name} would go down, and may not: neither `guests:` nor "
+                f"{', '.join(unpermitted)} on {target.name} would go down, and may not: neither `guests:` nor "
                 "`consent.bystanders` names it, or `consent.never_touch` does"
             )
 

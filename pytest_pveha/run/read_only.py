@@ -37,7 +37,7 @@ class _Stay:
         self._ceph_memory: CephMemory | None = None
 
     def site(self, inventory: InventoryFile, *, begin: bool) -> tuple[Site, Pass]:
-        """Return the handles for that inventory, and the pass that the visits can share."""
+        """Connect unless that is done, and return the inventory's handles with the cache of reads that visits share."""
         if self._connection is None:
             with ExitStack() as stack:
                 inventory, clock = _reachable(inventory, stack, begin=begin)

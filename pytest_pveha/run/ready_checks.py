@@ -46,7 +46,7 @@ _TESTS = {
 
 
 def by_test(inventory: InventoryFile, site: Site) -> Iterator[tuple[str, Check]]:
-    """Yield every check of the statement that applies to the site, blocking or not, with its readiness test."""
+    """Yield the test's id and the check, for each check of the configuration that applies to the site."""
     if inventory.model.standby is not None:  # the statement is about HA, and the drill asks a standby's checks itself
         return
     for part, test in _TESTS.items():
@@ -98,9 +98,9 @@ def standby_checks(
     model = inventory.model
     if model.standby is None:
         return
-    without = model.standby.guests.keys() - restorable if restorable else set()
+    unrestorable = model.standby.guests.keys() - restorable if restorable else set()
     for tier in model.standby.tiers:
-        for check in checks_of(observer.site, model.objectives, tier, without):
+        for check in checks_of(observer.site, model.objectives, tier, unrestorable):
             yield CheckResult(check, ask(check.ask, observer))
 
 
@@ -112,6 +112,7 @@ def _answer(check: Check, observer: Observer) -> Answer:
 
 
 def _waived(inventory: InventoryFile, test: str, check: Check) -> Answer | None:
+    """Return "can't tell" with the waiver's reason if the check's test is waived today; else None."""
     today, ids = LiveClock().utc().date(), (f"/suites/{test}", f"/suites/{without_target(test)}")
     for waiver in inventory.model.waivers:
         if f"/{waiver.test}".endswith(ids) and today <= waiver.expires:

@@ -206,7 +206,7 @@ class ResultFiles:
         return lines
 
     def seal_run(self, folder: Path) -> list[str]:
-        """Do the same for the run in that folder, and add it to the site's history."""
+        """Add other plugins' reports, seal the folder, enter it in the history, and point ``latest`` to it."""
         try:
             self._gather(folder)
             lines = self.seal_folder(folder)
@@ -227,11 +227,12 @@ class ResultFiles:
         """Add the files of others to the folder; there are none here."""
 
     def _seal(self, folder: Path) -> list[str]:
+        """Write the manifest, signed if the key works and otherwise unsigned. Return lines that say which."""
         identity = self._inventory.model.evidence.signer
         check, trouble = f"check with: pveha verify {shell_word(folder)}", ""
-        with contextlib.ExitStack() as kept:
+        with contextlib.ExitStack() as stack:
             try:
-                key = kept.enter_context(self._signing_key())
+                key = stack.enter_context(self._signing_key())
             except (PvehaError, OSError) as error:
                 key, trouble = None, str(error)
             try:
@@ -247,6 +248,7 @@ class ResultFiles:
         return [f"NOT SIGNED: {why}", f"the folder has only its checksums, in MANIFEST; {check}"]
 
     def _timestamp(self, folder: Path) -> list[str]:
+        """Have the inventory's authority timestamp the seal, if it names one. Return a line with the result."""
         authority = self._inventory.model.evidence.timestamp
         if authority is None:
             return []

@@ -694,7 +694,7 @@ class Run:
         return left, at_the_end.compare(self.observer, found, left, unrestored_guests, hit)
 
     def _compare_until_healed(self) -> tuple[Snapshot, at_the_end.WhatDiffers]:
-        """Compare the site. A difference that is new since the last healing gets the same treatment as after a test.
+        """Compare the site, and heal it up to ``FINAL_HEALS`` times while it differs. Return the last comparison.
 
         One look decides nothing, because it may meet a colleague's migration or a lost reply.
         """

@@ -57,7 +57,7 @@ class StopRequests:
         return f"the consent's window closes at {consent.not_after.isoformat()}"
 
     def _asked_on_a_node(self) -> str | None:
-        """Ask one node at a time, in turn, and none that a fault may have taken down."""
+        """Look for a ``pveha stop`` on one node, in turn, and return its reason. Skip nodes that may be down."""
         site, clock = self._site, self._site.clock
         names = [name for name in site.nodes.names if name not in site.cluster.shunned]
         if not names or (self._ask_again is not None and not self._ask_again.expired()):

@@ -24,18 +24,19 @@ LINGERS = 10.0
 
 
 def main() -> int:
+    """Wait on stdin for the run's "done". If it dies instead, heal it. Arguments: run folder, inventory, run's pid."""
     signal.signal(signal.SIGTERM, lambda number, frame: None)  # not SIG_IGN, which its own children would inherit
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
-    run_dir, inventory, run = Path(sys.argv[1]), Path(sys.argv[2]), _process(int(sys.argv[3]))
-    _spared()
-    raw = _text(inventory)
+    run_dir, inventory, pidfd = Path(sys.argv[1]), Path(sys.argv[2]), _pidfd_of(int(sys.argv[3]))
+    _avoid_oom_killer()
+    inventory_text = _text(inventory)
     with contextlib.suppress(ConnectionError):  # the run was killed before it heard us
         os.write(0, b"ready\n")
         if sys.stdin.readline().strip() == "done":
             return 0
-    if run is not None:  # a killed process closes its files one by one, and its lock on the site may be the last
-        select.select([run], [], [], LINGERS)
-    return heal(run_dir, inventory, raw, _say)
+    if pidfd is not None:  # a killed process closes its files one by one, and its lock on the site may be the last
+        select.select([pidfd], [], [], LINGERS)
+    return heal(run_dir, inventory, inventory_text, _say)
 
 
 def heal(run_dir: Path, inventory: Path, raw: bytes | None, tell: Callable[[str], None]) -> int:
@@ -62,7 +63,7 @@ def _text(inventory: Path) -> bytes | None:
         return None
 
 
-def _process(run: int) -> int | None:
+def _pidfd_of(run: int) -> int | None:
     """Return a descriptor that becomes readable when the run ends (pidfd_open(2)); None if it has ended."""
     try:
         descriptor = linux.pidfd_open(run)
@@ -74,7 +75,7 @@ def _process(run: int) -> int | None:
     return None
 
 
-def _spared() -> None:
+def _avoid_oom_killer() -> None:
     """Ask the out-of-memory killer to choose other processes first, if this user may (proc(5), oom_score_adj)."""
     with contextlib.suppress(OSError):
         Path("/proc/self/oom_score_adj").write_text("-900")

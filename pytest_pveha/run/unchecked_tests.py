@@ -21,11 +21,11 @@ def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]])
         planned: the destructive tests in its plan.json.
     """
     finished = {line.test for line, _ in of_kind(lines, TestClose) if line.test}
-    unchecked = _before_its_teardown(lines)
+    unchecked = _awaiting_teardown(lines)
     # A node counts as proven by any test of its loss, so all tests of an event must have judged it.
     doubted = {test["event"] for test in planned if test["id"] not in finished}
     if not any(test.get("emptied") for test in planned if test["id"] not in finished):
-        doubted.add(_before_its_trial(lines))  # otherwise the next run begins with that trial on all nodes
+        doubted.add(_awaiting_network_trial(lines))  # otherwise the next run begins with that trial on all nodes
     doubted.discard(None)
     for test in planned:
         if test["id"] in doubted or test["event"] in doubted:
@@ -33,8 +33,8 @@ def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]])
     return sorted(unchecked & finished)
 
 
-def _before_its_teardown(lines: Sequence[Line]) -> set[str]:
-    """Return the site's own test after which the run didn't go on. The teardown of its fixtures may still fail it."""
+def _awaiting_teardown(lines: Sequence[Line]) -> set[str]:
+    """Return the last finished test if the site wrote it and nothing followed, because its teardown may have failed."""
     for line in reversed(lines):
         if line.kind in (TestOpen.KIND, ChangeLine.KIND, SnapshotLine.KIND):
             break
@@ -43,7 +43,7 @@ def _before_its_teardown(lines: Sequence[Line]) -> set[str]:
     return set()
 
 
-def _before_its_trial(lines: Sequence[Line]) -> str | None:
+def _awaiting_network_trial(lines: Sequence[Line]) -> str | None:
     """Return the test or event of the last fault, if the network trial had yet to follow before production's return."""
     trials = {line.test for line, trial in of_kind(lines, Trial) if trial.what == NetworkTrial.name}
     if not trials or all(change.type != Moved.__name__ for change in open_changes(lines)):

@@ -74,6 +74,7 @@ class Watching:
             return run.close("interrupted" if isinstance(error, Interrupted) else "finished", [])
 
     def _watch(self) -> None:
+        """Observe the site during the update and until it is at rest, then repeat the checks unless interrupted."""
         run, command = self._run, self._command
         objectives = Objectives(run.declared, UPDATE)
         for finding in warnings_of(run.versions):
@@ -84,10 +85,10 @@ class Watching:
             self._follow(update)
             update.ended(None if command is None else command.wait())
             self._say(f"watching until the site is at rest, at most {limit(objectives.settle)}; Ctrl-C ends that")
-            waited = self._unless_interrupted(update.settle)
+            has_settled = self._unless_interrupted(update.settle)
             with run.clock.shielded():
-                update.conclude(waited=waited)
-        if not (waited and self._unless_interrupted(update.check_again)):
+                update.conclude(waited=has_settled)
+        if not (has_settled and self._unless_interrupted(update.check_again)):
             update.not_checked()
 
     def _follow(self, update: Update) -> None:

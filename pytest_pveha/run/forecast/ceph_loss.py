@@ -61,15 +61,15 @@ def host_losses(state: ClusterState) -> dict[str, HostLoss]:
         "Only SSH shows Ceph's CRUSH rules; the forecast assumes that each copy is on another host.",
     )
     routes = read_routes(site.nodes.named(state.online), maps.osd_map) if maps else CephRoutes()
-    holders = {host for host, osds in daemons.osds.items() if osds}
-    up = {host for host in holders if state.membership.online.get(host, True)}
+    osd_hosts = {host for host, osds in daemons.osds.items() if osds}
+    online_hosts = {host for host in osd_hosts if state.membership.online.get(host, True)}
     losses = {}
-    for host in sorted((holders | daemons.mons.keys()) - {""}):
+    for host in sorted((osd_hosts | daemons.mons.keys()) - {""}):
         osds = daemons.osds.get(host, ())
-        effect = _by_sizes(pools, up, host) if maps is None else _by_maps(maps, osds)
-        left = len(set(status.quorum).difference(daemons.mons.get(host, ())))
+        effect = _by_sizes(pools, online_hosts, host) if maps is None else _by_maps(maps, osds)
+        mons_left = len(set(status.quorum).difference(daemons.mons.get(host, ())))
         cuts = tuple(routes.cut_by([host]))
-        losses[host] = HostLoss(len(osds), left, status.mons, effect.blocked, effect.lost, effect.rebuilds, cuts)
+        losses[host] = HostLoss(len(osds), mons_left, status.mons, effect.blocked, effect.lost, effect.rebuilds, cuts)
     return losses
 
 
@@ -92,6 +92,7 @@ def _by_maps(maps: CephMap, osds: tuple[int, ...]) -> _Effect:
 
 
 def _by_sizes(pools: Mapping[str, PoolSize], hosts: set[str], host: str) -> _Effect:
+    """Estimate the effect of losing ``host`` from the pools' sizes, with at most one copy on each of ``hosts``."""
     if host not in hosts:
         return _Effect(blocked=frozenset(), lost=frozenset(), rebuilds=True)
     copies_left = {name: min(pool.size, len(hosts)) - 1 for name, pool in pools.items()}

@@ -100,6 +100,7 @@ def what_if(site: Site, measured: MeasuredTimes = _UNMEASURED, rto: Mapping[str,
 def _node(
     state: ClusterState, node: str, ceph: HostLoss | None, measured: MeasuredTimes, rto: Mapping[str, float]
 ) -> FailureRow:
+    """Return the row for the node's failure: its guests' fates, and the guests that stop with quorum or with Ceph."""
     title = f"{node} fails"
     if node not in state.online:
         return FailureRow("node", node, title, (f"{node} is offline already.",))
@@ -119,8 +120,8 @@ def _node(
     guests = [replace(guest, rto=rto.get(guest.sid)) for guest in (*guests, *stopped)]
     said += sentences(guests)
     unprotected = bool(guests) and not state.manager.services
-    single = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
-    return FailureRow("node", node, title, tuple(said or ["No guest runs there."]), single, tuple(guests))
+    single_point = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
+    return FailureRow("node", node, title, tuple(said or ["No guest runs there."]), single_point, tuple(guests))
 
 
 def _stopped_by_resets(state: ClusterState, without_quorum: Sequence[str]) -> list[TimedOutcome]:
@@ -147,11 +148,13 @@ def _resets(state: ClusterState, nodes: Sequence[str]) -> Iterator[str]:
 
 
 def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Iterator[FailureRow]:
+    """Yield a row for the failure of each corosync link."""
     reached = None
     if len(links) > 1:
         without = "Only SSH shows whether each corosync link is up; the forecast assumes that it is."
         reached = state.over_ssh(corosync.links, without)
     offline = len(state.membership.online) - len(state.online)
+    # a link is down if it misses more peers than are offline
     down = {link for link, peers in (reached or {}).items() if list(peers.values()).count(False) > offline}
     for link in links:
         yield _link(state, link, [other for other in links if other != link], down)
@@ -179,6 +182,7 @@ def _link(state: ClusterState, link: int, others: Sequence[int], down: Collectio
 
 
 def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]) -> FailureRow:
+    """Return the row for the storage's failure. A shared one is a single point, unless it is Ceph or redundant."""
     name = storage.name
     users = _stopped(state, {sid for sid in state.running if name in state.storages_of(sid)}, f"a disk is on {name}")
     title = f"storage {name} fails" if storage.shared else f"storage {name} fails on a node"
@@ -186,12 +190,12 @@ def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]
     if not users:
         return FailureRow("storage", name, title, ("No running guest has a disk on it.",))
     if not storage.shared:
-        said = about(names, "{guests} stops if that is its node.", "Of {guests}, those on that node stop.")
+        effect = about(names, "{guests} stops if that is its node.", "Of {guests}, those on that node stop.")
         return FailureRow(
-            "storage", name, title, (said, "HA moves no guest, because the node lives."), guests=tuple(users)
+            "storage", name, title, (effect, "HA moves no guest, because the node lives."), guests=tuple(users)
         )
-    said = about(names, "{guests} stops, and HA can't help.", "{guests} stop, and HA can't help.")
-    single, server = False, state.storages.get(storage.base, storage)
+    effect = about(names, "{guests} stops, and HA can't help.", "{guests} stop, and HA can't help.")
+    single_point, server = False, state.storages.get(storage.base, storage)
     if storage.type in CEPH_TYPES:
         why = (
             "It is on the nodes' own Ceph."
@@ -201,10 +205,10 @@ def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]
     elif state.site.served.get(name) or state.site.served.get(server.name):
         why = "The inventory declares its server redundant."
     else:
-        single = True
+        single_point = True
         system = f"the server {server.server}" if server.server else "one storage system"
         why = f"It depends on {system}; Proxmox VE can't see whether that is redundant."
-    return FailureRow("storage", name, title, (said, why), single, tuple(users))
+    return FailureRow("storage", name, title, (effect, why), single_point, tuple(users))
 
 
 def _on_ceph(state: ClusterState, loss: HostLoss) -> set[str]:
@@ -218,6 +222,7 @@ def _on_ceph(state: ClusterState, loss: HostLoss) -> set[str]:
 
 
 def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> FailureRow:
+    """Return the row for the failure of Ceph's daemons on that host."""
     said = []
     if not loss.has_quorum:
         said.append(f"Ceph stops: only {loss.mons_left} of {loss.mons} monitors are left.")
@@ -244,6 +249,7 @@ def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> FailureRow:
 
 
 def _quorum_device(state: ClusterState) -> Iterator[FailureRow]:
+    """Yield the row for the quorum device's failure, if the cluster has one."""
     device, votes = state.device, state.votes
     if device is None:
         return

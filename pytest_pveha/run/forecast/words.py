@@ -53,6 +53,7 @@ def _names(outcomes: Iterable[TimedOutcome]) -> list[str]:
 
 
 def _restarts(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
+    """Yield the sentences about restarting guests. Too many groups of target nodes are merged."""
     restarting = [outcome for outcome in outcomes if outcome.fate == "restarts"]
     groups = _groups(restarting, lambda outcome: (outcome.nodes, outcome.responds is None))
     summed_up = len(groups) > MOST_SENTENCES
@@ -90,6 +91,7 @@ def _restart_of(group: Sequence[TimedOutcome], *, summed_up: bool) -> str:
 
 
 def _data_loss(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
+    """Yield a sentence for each group of replicated guests, with the most data that one of them loses."""
     losing = [outcome for outcome in outcomes if outcome.loses is not None]
     for group in _groups(losing, _kept_interval):
         most = max(outcome.loses or 0 for outcome in group)
@@ -113,6 +115,7 @@ def _kept_interval(outcome: TimedOutcome) -> float | None:
 
 
 def _down(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
+    """Yield the sentences about guests that stay down, grouped by fate and reason."""
     for fate, (one, several) in _DOWN.items():
         groups = _groups((outcome for outcome in outcomes if outcome.fate == fate), lambda outcome: outcome.why)
         shown = groups if len(groups) <= MOST_SENTENCES else groups[: MOST_SENTENCES - 1]

@@ -37,7 +37,7 @@ class PreflightAnswer:
 
     @classmethod
     def of(cls, what: str, finding: Finding, *, blocks: bool = True, only: tuple[str, ...] = ()) -> PreflightAnswer:
-        """Return the answer that tells this finding and its remedy."""
+        """Return the answer that reports this finding and its remedy. A finding that doesn't count only warns."""
         cause = cause_of(finding)
         unknown = finding.verdict == "inconclusive" or cause is ObjectionKind.UNKNOWN
         text = finding.details if finding.details and what in finding.headline else finding.text  # not the title twice

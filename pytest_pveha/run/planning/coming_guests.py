@@ -27,14 +27,14 @@ def scene_with(scene: PlanScene, own: Sequence[OwnGuest]) -> PlanScene:
 
 def lacked(asked: TargetSurvey, own: Sequence[OwnGuest], need: Need, target: str) -> Finding | None:
     """Return why the target won't have what is needed once these test guests run; None if it will."""
-    here = [guest for guest in own if guest.node == target]
-    if need is needs.no_ha_guests and here:
+    on_target = [guest for guest in own if guest.node == target]
+    if need is needs.no_ha_guests and on_target:
         return replace(NOT_APPLICABLE(why=f"{target} isn't idle, because it gets a test guest"), subject=target)
     met_by_test_guests = {
-        needs.ha_guests: bool(here),
-        needs.guests_to_migrate: bool(here),
-        needs.ha_guests_elsewhere: len(own) > len(here),
-        needs.replicas: any(guest.replicas for guest in here),
+        needs.ha_guests: bool(on_target),
+        needs.guests_to_migrate: bool(on_target),
+        needs.ha_guests_elsewhere: len(own) > len(on_target),
+        needs.replicas: any(guest.replicas for guest in on_target),
     }
     if met_by_test_guests.get(need) or any(guest.sid == target for guest in own):
         return None

@@ -22,9 +22,9 @@ def as_yaml(consent: ProposedConsent | None) -> list[str]:
     """Return the block's lines. Approver and ticket are empty, so that the inventory is refused until they are set."""
     if consent is None:
         return ["# No consent can allow this plan, because it has no target outside of consent.never_touch."]
-    lines = ["consent:", *_occasion(consent), *_faults(consent), *_guests(consent), *_first_loss(consent)]
+    lines = ["consent:", *_who_and_when(consent), *_faults(consent), *_guests(consent), *_first_loss(consent)]
     if consent.present is not None:
-        lines += _kept(consent.present)
+        lines += _inherited_limits(consent.present)
     return lines
 
 
@@ -34,7 +34,7 @@ def approved(block: str, approver: str, ticket: str) -> str:
     return "\n".join(filled.get(line, line) for line in block.splitlines())
 
 
-def _occasion(consent: ProposedConsent) -> Iterator[str]:
+def _who_and_when(consent: ProposedConsent) -> Iterator[str]:
     yield "  destructive: true"
     yield f"  cluster: {_text(consent.cluster)}"
     yield f"  node_digest: {consent.node_digest}"
@@ -60,6 +60,7 @@ def _faults(consent: ProposedConsent) -> Iterator[str]:
 
 
 def _guests(consent: ProposedConsent) -> Iterator[str]:
+    """Yield the YAML lines that say what may happen to production guests."""
     if consent.production is not None:
         yield f"  production: {consent.production}  # {MODES[consent.production]}"
     if consent.clean_stops:
@@ -81,6 +82,7 @@ def _guests(consent: ProposedConsent) -> Iterator[str]:
 
 
 def _first_loss(consent: ProposedConsent) -> Iterator[str]:
+    """Yield the line ``after_first_loss``, with a comment unless the present consent has chosen the value."""
     if consent.after_first_loss is None:
         return
     line = f"  after_first_loss: {consent.after_first_loss}"
@@ -92,7 +94,8 @@ def _first_loss(consent: ProposedConsent) -> Iterator[str]:
         yield f"{line}  # or ask, if somebody watches the run"
 
 
-def _kept(present: Consent) -> Iterator[str]:
+def _inherited_limits(present: Consent) -> Iterator[str]:
+    """Yield the YAML lines that the new consent takes over from the present one."""
     if present.never_touch.guests or present.never_touch.nodes:
         yield "  never_touch:"
         yield f"    guests: {_list(present.never_touch.guests)}"

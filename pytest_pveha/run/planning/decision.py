@@ -102,7 +102,7 @@ class DecisionFacts:
         return {node: self.history.agenda.node_turns.get(node, 0) for node in self.inventory.model.nodes}
 
     def decide(self, test: SuiteTest, targets: Sequence[str], earlier: Sequence[EarlierResult]) -> Decision:
-        """Decide about a destructive test.
+        """Decide whether a destructive test is refused, skips itself or runs, after these earlier results.
 
         Args:
             targets: what it hits, or the nodes among which the run will choose.
@@ -119,7 +119,7 @@ class DecisionFacts:
         return self._decide_about_faults(test, targets, stops)
 
     def _decide_about_faults(self, test: SuiteTest, targets: Sequence[str], stops: Sequence[Finding]) -> Decision:
-        """Ask the interlock about each way that the test may go, and its faults about each target.
+        """Decide by the objections to each choice of nodes (a way), and by the faults' own to each target.
 
         The test is only skipped or refused if that holds for every way, or for every target.
         """
@@ -137,7 +137,7 @@ class DecisionFacts:
                 return Decision(skipped=_each_once(filter(_rules_out, chain(*choices))))
         objections = _each_once(filterfalse(_rules_out, chain(*against_ways, *against_targets)))
         if _all_refused(against_ways) or _all_refused(against_targets):
-            return Decision(refused=tuple(filter(_lasts, objections)))
+            return Decision(refused=tuple(filter(_is_lasting, objections)))
         return Decision(doubts=objections, predicted=self._predicted(test, possible))
 
     def fits(self, judging: Sequence[SuiteTest]) -> Fits:
@@ -145,6 +145,7 @@ class DecisionFacts:
         return cache(lambda node: self._fit(judging, node))
 
     def _fit(self, judging: Sequence[SuiteTest], node: str) -> Fit:
+        """Return how well the node suits these tests, which judge one event. The worst reason decides."""
         test = judging[0]
         if test.barred_from(node):
             return Fit.BARRED
@@ -171,11 +172,11 @@ class DecisionFacts:
         possible = ways(test, [node], self.scene, self.osds_on)
         against_ways = [self._against(way, (), asks_interlock=True) for way in possible]
         if _all_refused(against_ways):
-            return _each_once(filter(_lasts, chain(*against_ways)))
+            return _each_once(filter(_is_lasting, chain(*against_ways)))
         return ()
 
     def skips(self, test: SuiteTest, target: str) -> Finding | None:
-        """Return why the test skips itself on that target; None if it doesn't. What refuses it is no such reason."""
+        """Return why the test skips itself on that target; else None. An unsafe target refuses it instead."""
         barred = test.barred_from(target) if test.role else None
         unsuited = barred or self._lack(test, target)
         if place_of(test.role) > 1:  # earlier roles of the test have taken the better nodes
@@ -229,7 +230,7 @@ class DecisionFacts:
         return test.footprint.waits_for_watchdog and not test.pin.emptied and not self.keep_going
 
     def _watchdogs_unproven(self, earlier: Sequence[EarlierResult], stops: Sequence[Finding]) -> list[Finding]:
-        """Return the watchdogs that no test may rely on. A plan counts on no test of them that the consent lacks."""
+        """Return a finding for each untried watchdog. Only watchdog tests that the consent grants are counted on."""
         of_watchdogs = [result for result in earlier if result.test.footprint.tries_watchdog]
         counted_on = [result for result in of_watchdogs if granted(result.test, self.inventory)]
         if not counted_on:
@@ -284,7 +285,7 @@ def _codes(findings: Iterable[Finding]) -> tuple[str, ...]:
 
 def _all_refused(choices: Sequence[Sequence[Finding]]) -> bool:
     """Return whether there are choices, and each has an objection that won't pass by itself."""
-    return bool(choices) and all(any(map(_lasts, against)) for against in choices)
+    return bool(choices) and all(any(map(_is_lasting, against)) for against in choices)
 
 
 def _all_ruled_out(choices: Sequence[Sequence[Finding]]) -> bool:
@@ -296,12 +297,12 @@ def _rules_out(finding: Finding) -> bool:
     return finding.verdict == "not applicable"
 
 
-def _lasts(finding: Finding) -> bool:
+def _is_lasting(finding: Finding) -> bool:
     return cause_of(finding) is not ObjectionKind.PASSING
 
 
 def _each_once(findings: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Return the findings without those that only repeat another one's words about a further subject."""
+    """Return the first finding of each code and text, whatever their subjects."""
     first: dict[tuple[str, str], Finding] = {}
     for finding in findings:
         first.setdefault((finding.code, finding.text), finding)

@@ -59,25 +59,27 @@ class Equipment:
         self._rights: dict[str, list[Finding]] = {}
 
     def lacks(self, needs: Prerequisites, victim: Node, unusable: Collection[str] = ()) -> list[Finding]:
-        """Return what such a fault lacks on that node. A finding of the level ``unknown`` says what wasn't answered.
+        """Return the programs, rights and ways to switch power that such a fault lacks on the victim.
+
+        A finding of the level ``unknown`` says what couldn't be read.
 
         Args:
             unusable: the nodes whose BMCs don't respond to us, or refuse our login. No node tries them again.
         """
         nodes = self._site.nodes.names if needs.on_every_node else (victim.name,)
-        found = list(self._programs(needs.programs, nodes))
+        findings = list(self._programs(needs.programs, nodes))
         switched = needs.switched(self._site, victim)
         by_bmc = [name for name, device in switched.items() if device == "bmc"]
         if any(name in unusable for name in by_bmc):
-            return found
+            return findings
         for name in by_bmc:
-            found += self._read_only(name)
-        only_we_switch = self._site.without_dead_men and by_bmc
-        if switched and not only_we_switch:
-            found += self._rescue(switched)
+            findings += self._read_only(name)
+        needs_no_rescuers = self._site.without_dead_men and by_bmc
+        if switched and not needs_no_rescuers:
+            findings += self._rescue(switched)
             if (peer := needs.peer(self._site, victim)) is not None:
-                found += self._shortfall([peer.name], 1, {victim.name: "bmc"})
-        return list(dict.fromkeys(found))
+                findings += self._shortfall([peer.name], 1, {victim.name: "bmc"})
+        return list(dict.fromkeys(findings))
 
     def without(self, program: Program) -> list[str]:
         """Return the nodes that lack the program, as far as they tell."""
@@ -92,6 +94,7 @@ class Equipment:
         return self._missing[node, program]
 
     def _programs(self, programs: Iterable[Program], nodes: Collection[str]) -> Iterator[Finding]:
+        """Yield a finding for each program that some of these nodes lack, and for each node that doesn't respond."""
         for program in programs:
             lacking = []
             for name in nodes:
@@ -123,7 +126,7 @@ class Equipment:
         return self._shortfall(others, RESCUERS, switched)
 
     def _shortfall(self, peers: list[str], wanted: int, switched: Switched) -> Iterator[Finding]:
-        """Yield why fewer than ``wanted`` of these nodes reach all those devices; nothing if enough do, or all."""
+        """Yield why fewer than ``wanted`` peers can reach all these BMCs and PDUs; nothing if enough can."""
         able = 0
         failed: dict[str, _Failure] = {}
         unanswered: list[Finding] = []
@@ -140,6 +143,7 @@ class Equipment:
                 failed[peer] = failure
             if able == wanted:
                 return
+        # fewer are enough if there are no more peers; those without the optional agent don't count
         needed = min(wanted, able + len(failed) + len(unanswered))
         if able + len(unanswered) >= needed:
             yield from unanswered
@@ -171,13 +175,14 @@ class Equipment:
         return None
 
     def _try(self, peer: Node, victim: str, device: Device) -> _Way:
+        """Let the peer ask the victim's BMC or PDU for the power state, and return what went wrong, if anything."""
         if refused := self._refused.get((victim, device)):  # another failed login may lock the account
             return refused
         commands = self._commands(self._site.nodes[victim], device)
         if not commands.status:
             return _Way()
         program = program_named(commands.status[0][0])
-        with suppress(SiteError):  # the command itself tells, too
+        with suppress(SiteError):  # the command below also reports a missing program
             if program.package and self._is_missing(peer.name, program):
                 return _Way(f"{program} isn't installed", program)
         reply = FencePath(peer, victim, commands, self._site.clock).power_state(round(BMC))
@@ -191,6 +196,7 @@ class Equipment:
         return _Way(reply.trouble, is_doubtful=reads_a_pipe and not reply.silent)
 
     def _commands(self, victim: Node, device: Device) -> NodeCommands:
+        """Return the commands with which another node reads that BMC or PDU. They take the secret from stdin."""
         if device == "bmc":
             return bmc_of(victim).from_a_node(STDIN, self._site.clock.deadline(BMC))
         way = victim.pdu.from_nodes if victim.pdu is not None else None

@@ -81,7 +81,7 @@ def foreseen_gaps(
     decisions: Mapping[str, Decision],
     document: RunPlan,
 ) -> dict[str, Finding]:
-    """Return the id of each such requirement with its reason. Raises SiteError."""
+    """Return why the run won't prove each classic test, node or guest that it misses, by id. Raises SiteError."""
     obstacles = {}
     for name, decision in decisions.items():
         if not decision.runs:
@@ -116,6 +116,7 @@ def _not_taken_over(
 
 
 def _classic_tests(tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]) -> Iterator[tuple[str, Finding]]:
+    """Yield each classic test that applies to the site and that no running test shows, with its first obstacle."""
     for classic in CLASSICS:
         runs = any(classic.is_shown_by(test.id) and test.id not in obstacles for test in tests)
         reasons = [why for name, why in obstacles.items() if classic.is_shown_by(name)]
@@ -127,6 +128,7 @@ def _classic_tests(tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding])
 def _nodes(
     known: DecisionFacts, staging: Staging, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
+    """Yield each node whose power loss this run won't test, with the reason."""
     losses = [test for test in tests if EVENT in test.fixtures]
     not_emptied = {why.subject: why for why in staging.without_turn}
     unfit = {why.subject: why for why in unfit_nodes(known, tests)}
@@ -183,8 +185,9 @@ def _why_not_restored(sid: str, obstacles: Mapping[str, Finding]) -> Finding:
 def _after_crashes(
     observer: Observer, document: RunPlan, obstacles: Mapping[str, Finding], unrestored: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
-    """Yield what stays untimed although production crashes: a recovery counts only if we see the guest respond."""
-    unseen = {guest.sid for guest in observer.site.guests if guest.shows_only_its_process}
+    """Yield the classic tests and VMs whose times this run won't measure, although it crashes production guests."""
+    # a recovery counts only if we see the guest respond
+    process_only = {guest.sid for guest in observer.site.guests if guest.shows_only_its_process}
     crashed: set[str] = set()
     for test in document.tests:
         classic = named_like(test.id)
@@ -193,17 +196,17 @@ def _after_crashes(
         for target in test.targets:
             lost = {guest.id for guest in document.guests_down(test, target)}
             crashed |= lost
-            if lost & unseen:
-                yield classic.id, PROCESS_ONLY(min(lost & unseen))
+            if lost & process_only:
+                yield classic.id, PROCESS_ONLY(min(lost & process_only))
     for sid, why in unrestored.items():
-        if sid in unseen:
+        if sid in process_only:
             yield sid, replace(PROCESS_ONLY(sid), headline="only its process is observed, so its boot can't be timed")
         elif sid not in crashed:
             yield sid, why
 
 
 def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
-    """Yield the VMs that may restart, but that will migrate live."""
+    """Yield the VMs that may restart to time their boot, but won't, each with the reason."""
     routes: dict[str, tuple[str, str]] = {}
     for evacuation in staging.emptied:
         routes |= {sid: (evacuation.node, evacuation.moves[sid]) for sid in evacuation.restarts}

@@ -53,7 +53,7 @@ class NextSteps:
         if present is not None and present.window is not None and not standing:
             sentences.append("Put the standing consent back afterwards.")
         first = self._before_the_run(unsigned=needed(self._inventory), hindered=hindered)
-        sentences.append(first or f"Then run: {self._starting()}")
+        sentences.append(first or f"Then run: {self._run_command()}")
         return " ".join(sentences)
 
     def after_limited_proposal(self) -> str:
@@ -63,7 +63,7 @@ class NextSteps:
         """
         return (
             "The present consent protects some guests, so this plan shows less than the block below grants. Give it "
-            f"`destructive: false` and `bystanders: all` in {self._file}, and run: {self._asking()}"
+            f"`destructive: false` and `bystanders: all` in {self._file}, and run: {self._consent_command()}"
         )
 
     def after_refusal(self, reasons: Sequence[str], now: datetime, *, unsigned: bool, hindered: bool) -> str:
@@ -73,24 +73,24 @@ class NextSteps:
             closed = window_refusal(consent, now)
             if closed and begin < end and all(reason.endswith(closed) for reason in reasons):
                 first = self._before_the_run(unsigned=unsigned, hindered=hindered)
-                return first or f"When the window is open, run: {self._starting()}"
+                return first or f"When the window is open, run: {self._run_command()}"
         return self.ask_for_consent()
 
     def after_grant(self, *, unsigned: bool, hindered: bool) -> str:
         """Say what to do if the consent grants the plan. ``unsigned``: it lacks the second signature."""
-        return self._before_the_run(unsigned=unsigned, hindered=hindered) or self._starting()
+        return self._before_the_run(unsigned=unsigned, hindered=hindered) or self._run_command()
 
     def ask_for_consent(self) -> str:
-        return f"To get a consent for this, run: {self._asking()}"
+        return f"To get a consent for this, run: {self._consent_command()}"
 
     def allow_all(self, offers: Sequence[Offer]) -> str:
-        return f"To allow {'all of ' if len(offers) > 1 else ''}that, run: {self._asking(offers)}"
+        return f"To allow {'all of ' if len(offers) > 1 else ''}that, run: {self._consent_command(offers)}"
 
     def first_consent(self) -> str:
         """Return the command that proposes a consent. Whoever hasn't chosen any tests gets that of an acceptance."""
         if self._purpose != UPDATE and acceptance.is_bare(self._config):
-            return self._planning(ACCEPTANCE, ["--consent"])
-        return self._asking()
+            return self._plan_command(ACCEPTANCE, ["--consent"])
+        return self._consent_command()
 
     @property
     def _file(self) -> str:
@@ -100,14 +100,14 @@ class NextSteps:
         """Say what must happen before a run that the consent grants; empty if nothing must."""
         consent = self._inventory.model.consent
         if hindered:
-            return f"Correct what stands in the way, and plan again: {self._planning_again()}"
+            return f"Correct what stands in the way, and plan again: {self._replan_command()}"
         if not unsigned or consent is None or consent.approval is None:
             return ""
         plan = self._short(self._inventory.file(consent.approval.file)).removesuffix(SUFFIX)
         signing = shlex.join(["pveha", "approve", plan, "--key", "FILE", "--identity", "ID"])
-        return f"Write the plan with `{self._planning_again('--json', plan)}`, and have it signed: {signing}"
+        return f"Write the plan with `{self._replan_command('--json', plan)}`, and have it signed: {signing}"
 
-    def _asking(self, offers: Sequence[Offer] = ()) -> str:
+    def _consent_command(self, offers: Sequence[Offer] = ()) -> str:
         """Return the command that proposes a consent for the session's tests, and accepts these offers."""
         option = self._config.option
         words = ["--standing", option.pveha_plan_standing] if option.pveha_plan_standing else []
@@ -119,16 +119,16 @@ class NextSteps:
         for name, sids in given.items():
             if sids:
                 words += [name, ",".join(dict.fromkeys(sids))]
-        return self._planning(QUICK if self._purpose == QUICK else option.pveha_preset, words)
+        return self._plan_command(QUICK if self._purpose == QUICK else option.pveha_preset, words)
 
-    def _planning_again(self, *words: str) -> str:
+    def _replan_command(self, *words: str) -> str:
         """Return the command that plans the session's tests under the inventory's consent."""
         option = self._config.option
         if self._purpose == UPDATE:
-            return self._planning(None, ["--plan", *words])
-        return self._planning(option.pveha_preset, ["--no-connect", *words] if option.pveha_no_connect else words)
+            return self._plan_command(None, ["--plan", *words])
+        return self._plan_command(option.pveha_preset, ["--no-connect", *words] if option.pveha_no_connect else words)
 
-    def _planning(self, preset: str | None, more: Sequence[str]) -> str:
+    def _plan_command(self, preset: str | None, more: Sequence[str]) -> str:
         """Return a command that plans the session's tests, with these further options."""
         option = self._config.option
         if self._purpose == UPDATE:
@@ -146,13 +146,14 @@ class NextSteps:
             words.append(RESTORE_ALL)
         return shlex.join(["pveha", "plan", self._file, *words, *more, *self._for_pytest()])
 
-    def _starting(self) -> str:
+    def _run_command(self) -> str:
         """Return the command that starts the run which the session plans."""
         if self._purpose == UPDATE:
             return shlex.join([*self._update(), "--", "COMMAND"])
         if typed := os.environ.get(TYPED):
             return self._for_the_rest(shlex.split(typed), "--if-due")
         given = [str(word) for word in self._config.invocation_params.args]
+        # drop the options that only a plan has, with their values
         kept = [
             word
             for before, word in zip(["", *given], given, strict=False)
@@ -161,7 +162,7 @@ class NextSteps:
         return self._for_the_rest(["pytest", *kept], "--pveha-if-due")
 
     def _for_the_rest(self, words: Sequence[str], if_due: str) -> str:
-        """Return the command, with that option if it would otherwise repeat a part of an unfinished acceptance."""
+        """Join the command, and add the option ``if_due`` if an acceptance is begun and nothing limits the run yet."""
         is_limited = if_due in words or self._config.getoption("--pveha-if-due") or self._config.getoption(CONTINUE)
         return shlex.join([*words, if_due] if self._only_due and not is_limited else words)
 

@@ -55,7 +55,7 @@ class Offers:
 
     def to_empty_nodes(self) -> Iterator[Offer]:
         """Yield the shutdowns with which further nodes can be emptied."""
-        for node, evacuation in self._unblocked.items():
+        for node, evacuation in self._with_all_shutdowns.items():
             if evacuation.no_room:
                 continue
             immovable = [] if self.has_all_shutdowns else sorted(self._evacuations.ungranted_shutdowns(node))
@@ -65,46 +65,49 @@ class Offers:
                 yield self._for_memory(evacuation, further)
 
     def shortages(self) -> Iterator[str]:
-        """Yield for each node that no shutdown helps how much memory is missing, and what a crash would cost."""
-        for node, evacuation in self._unblocked.items():
+        """Yield a sentence for each node that can't be emptied even with shutdowns, with the memory that is missing."""
+        for node, evacuation in self._with_all_shutdowns.items():
             if not evacuation.no_room:
                 continue
-            even = " even if the guests without HA are shut down" if evacuation.for_memory else ""
-            missing = f"{gib(sum(evacuation.no_room.values()))} for {self._named(evacuation.no_room)}"
-            text = f"{node} can't be emptied{even}, because the other nodes lack {missing}."
+            even_if = " even if the guests without HA are shut down" if evacuation.for_memory else ""
+            missing = f"{gib(sum(evacuation.no_room.values()))} for {self._described(evacuation.no_room)}"
+            text = f"{node} can't be emptied{even_if}, because the other nodes lack {missing}."
+            # name the alternative: let its guests crash once
             if never_crashes(self.inventory.production):
                 guests = [guest for guest in self._guests.values() if guest.node == node]
-                down = max((self.rates.of_node_fault(guest, [Effect.CRASH]).downtime for guest in guests), default=0)
+                downtime = max(
+                    (self.rates.of_node_fault(guest, [Effect.CRASH]).downtime for guest in guests), default=0
+                )
                 text += (
                     f" With `--production once` its power cut needs no room, but its {counted(len(guests), 'guest')} "
-                    f"would CRASH once, and be down for up to {_minutes(down)}."
+                    f"would CRASH once, and be down for up to {_minutes(downtime)}."
                 )
             yield text
 
     def to_time_boots(self, running: Iterable[SuiteTest]) -> Iterator[Offer]:
-        """Yield the restarts of the VMs that none of these tests restores, or only in hours."""
+        """Yield an offer to restart each HA VM whose boot no restore times, or whose restore takes an hour or more."""
         restored = {test.footprint.guest for test in running if test.footprint.risk is Risk.RESTORE}
         slow = {sid for sid in restored if self.pace.transfer(sid) >= LONG_RESTORE}
         if len(restored) == 1:  # the classic test needs one restore
             slow.clear()
-        wanted = {guest.id for guest in self.inventory.model.ha_guests if GuestId.of(guest.id).is_vm}
-        wanted -= (restored - slow) | self.inventory.may_restart | self.inventory.asked_for.keep_running
-        unblocked = [evacuation for evacuation in self._unblocked.values() if not evacuation.no_room]
-        emptied = {evacuation.node: evacuation for evacuation in (*self.asked.staging.emptied, *unblocked)}
+        untimed_vms = {guest.id for guest in self.inventory.model.ha_guests if GuestId.of(guest.id).is_vm}
+        untimed_vms -= (restored - slow) | self.inventory.may_restart | self.inventory.asked_for.keep_running
+        with_room = [evacuation for evacuation in self._with_all_shutdowns.values() if not evacuation.no_room]
+        emptied = {evacuation.node: evacuation for evacuation in (*self.asked.staging.emptied, *with_room)}
         for node, planned in sorted(emptied.items()):
-            for sid in self._restartable(planned, wanted):
+            for sid in self._restartable(planned, untimed_vms):
                 if sid in slow:
-                    obstacle = f"Restoring {self._named([sid])} may take {_minutes(self.pace.transfer(sid))}."
+                    obstacle = f"Restoring {self._described([sid])} may take {_minutes(self.pace.transfer(sid))}."
                 else:
-                    obstacle = f"No restore of this run can time the boot of {self._named([sid])}."
-                down = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)
-                question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {down}."
+                    obstacle = f"No restore of this run can time the boot of {self._described([sid])}."
+                downtime = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)
+                question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
                 if self.observer.site.guests[sid].shows_only_its_process:
                     obstacle += " Without an agent or a probe, a restart times it only until its address responds."
                 yield Offer(node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=sid in slow)
 
     def _restartable(self, planned: Evacuation, wanted: Collection[str]) -> list[str]:
-        """Return those of the VMs that would restart if they might, and that we can see respond."""
+        """Return those of ``wanted`` that would restart in this evacuation if allowed, and that respond to a probe."""
         candidates = frozenset(planned.moves).intersection(wanted)
         if not candidates:
             return []
@@ -116,15 +119,16 @@ class Offers:
         return [sid for sid in evacuation.restarts if liveness[sid].ways]
 
     def _for_immovable(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
-        reasons = [f"{self._named([sid])} can't leave it: {evacuation.shutdowns[sid]}" for sid in sids]
+        reasons = [f"{self._described([sid])} can't leave it: {evacuation.shutdowns[sid]}" for sid in sids]
         obstacle = f"{evacuation.node} can't be emptied, because {'; '.join(reasons)}."
         question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to about {self._downtime(evacuation, sids)}?"
         return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question)
 
     def _for_memory(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
+        """Return the offer to shut these guests down, so that the node's other guests find room."""
         obstacle = (
             f"{evacuation.node} can't be emptied, because the other nodes lack the memory for its guests. It is enough "
-            f"to do without {self._named(sids)}"
+            f"to do without {self._described(sids)}"
         )
         if evacuation.elsewhere.keys().isdisjoint(sids):
             obstacle += ", which a real failure would stop too."
@@ -134,7 +138,7 @@ class Offers:
         return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question, has_alternatives=True)
 
     def _downtime(self, evacuation: Evacuation, sids: Iterable[str]) -> str:
-        """Return the longest downtime of these guests if their node gets as many tests as any node has now."""
+        """Return these guests' longest downtime in words, if their node's tests take as long as the busiest node's."""
         seconds_on = Counter[str]()
         for test in self.tests:
             if test.pin.emptied:
@@ -150,22 +154,25 @@ class Offers:
         return Evacuations(self.inventory, self.observer.site, self.asked.staging.guests, assume_shutdowns=False)
 
     @cached_property
-    def _unblocked(self) -> dict[str, Evacuation]:
-        """The nodes that lack only shutdowns or memory → how they are emptied if the owner allows all shutdowns."""
-        protected = self.inventory.never_touch | self.inventory.asked_for.keep_running
-        allowed = replace(self._evacuations.allowed, for_memory=frozenset(self._guests) - protected)
-        unblocked = {}
-        for node in self._not_emptied():
+    def _with_all_shutdowns(self) -> dict[str, Evacuation]:
+        """Return each untested node's evacuation as it would be if the owner allowed every shutdown.
+
+        A node is left out if it has an obstacle besides consent and memory, or if a protected guest is in the way.
+        """
+        must_keep_running = self.inventory.never_touch | self.inventory.asked_for.keep_running
+        allowed = replace(self._evacuations.allowed, for_memory=frozenset(self._guests) - must_keep_running)
+        evacuations = {}
+        for node in self._untested_nodes():
             codes = {refusal.code for refusal in self._evacuations.refusals(node)}
             if not codes or codes - NOT_GRANTED - {NO_ROOM.name}:
-                continue
+                continue  # nothing is in the way, or something that no shutdown removes
             evacuation = self._evacuations.assuming(node, allowed)
-            is_protected = self.inventory.never_touch.intersection([*evacuation.guests, *evacuation.kept])
-            if not (evacuation.stuck or is_protected or protected.intersection(evacuation.shutdowns)):
-                unblocked[node] = evacuation
-        return unblocked
+            untouchable = self.inventory.never_touch.intersection([*evacuation.guests, *evacuation.kept])
+            if not (evacuation.stuck or untouchable or must_keep_running.intersection(evacuation.shutdowns)):
+                evacuations[node] = evacuation
+        return evacuations
 
-    def _not_emptied(self) -> list[str]:
+    def _untested_nodes(self) -> list[str]:
         """Return the nodes that neither this run nor a later one would test."""
         if not any(test.pin.emptied for test in self.tests):
             return []
@@ -187,7 +194,8 @@ class Offers:
     def _names(self, sids: Iterable[str]) -> dict[str, str]:
         return {sid: self._guest(sid).name for sid in sids}
 
-    def _named(self, sids: Collection[str]) -> str:
+    def _described(self, sids: Collection[str]) -> str:
+        """Return the guests in words, such as ``db (vm:101, no HA)``."""
         texts = []
         for sid in sids:
             guest = self._guest(sid)

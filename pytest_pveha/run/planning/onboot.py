@@ -19,6 +19,7 @@ class BootChanges(NamedTuple):
 
 
 def changed_by_a_boot(site: Site) -> BootChanges:
+    """Name the guests without HA that a node's boot would leave stopped, or would start although they are off."""
     cluster = site.cluster
     if not cluster.proxmox:
         return BootChanges()

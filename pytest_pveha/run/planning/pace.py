@@ -109,13 +109,13 @@ class Pace:
         return self.restores[subject] + MARKED_RESTORE if subject in self.restores else 0.0
 
     def evacuation(self, moves: Sequence[str], stops: Sequence[str], routes: int = 0) -> float:
-        """Return the seconds in which these guests leave their node, live or by a stop, and later return."""
+        """Return the seconds in which these guests leave and later return. ``routes`` counts their target nodes."""
         workers = 1 if self.one_at_a_time else self.workers
         rounds = ceil(len(moves) / workers)
         transfer = migration_time([self.memory.get(sid, 0) for sid in moves], self.link, self.limit, workers)
         live = transfer + BATCH * rounds
-        beside = -len(moves) % workers  # so many stops fill up the last batch of migrations
-        later_stops = RESTARTS * ceil(len(stops[beside:]) / workers)
+        stops_in_last_batch = -len(moves) % workers  # so many stops fill up the last batch of migrations
+        later_stops = RESTARTS * ceil(len(stops[stops_in_last_batch:]) / workers)
         all_stops = RESTARTS * ceil(len(stops) / workers)
         one_way = max(live + later_stops, all_stops)
         if moves or stops:
@@ -146,13 +146,14 @@ class Pace:
         return max(by_node.values(), default=0.0)
 
     def _added_by_node(self, kinds: set[str], marked: float) -> dict[str, float]:
-        """Return, for each node, the seconds that its boots, migrations and replication add if these faults hit it."""
+        """Return the seconds that each node's boots, migrations and replication add to a test of ``marked`` seconds."""
         with_boot = [kind for kind in kinds if _boots(kind, marked)]
         trips = self._trips(kinds) if with_boot or Maintenance.kind in kinds else 0
         waits_for_replication = kinds in ({PowerCut.kind}, {MainsCut.kind}, {Isolation.kind})
         added = {}
         for node, boot in self.boots.items():
             for_boots = sum(_for_boot(kind, boot) for kind in with_boot)
+            # fast boots save at most half of the marked time
             added[node] = max(for_boots, -marked / 2) + trips * self.migrations.get(node, 0.0)
             if waits_for_replication and node in self.replicating:
                 added[node] += REPLICATIONS
@@ -195,25 +196,32 @@ def migration_time(sizes: Sequence[int], link: float, limit: float, workers: int
         limit: bytes per second of each.
         workers: how many run at a time.
     """
-    lanes = [0] * workers
+    bytes_per_worker = [0] * workers
     for size in sizes:
-        lanes[lanes.index(min(lanes))] += size
-    return max(sum(sizes) / link, max(lanes) / limit)
+        bytes_per_worker[bytes_per_worker.index(min(bytes_per_worker))] += size
+    return max(sum(sizes) / link, max(bytes_per_worker) / limit)
 
 
 def read_pace(site: Site, own: Sequence[OwnGuest] = (), trial_seconds: float = 0.0) -> Pace:
-    """Ask the site. What it doesn't tell adds no time; the readiness checks say why."""
+    """Read the site's times for boots, restores and migrations. What can't be read adds no time."""
     with one_pass(site.clock):
         pace = Pace(site.nodes.each(lambda node: read_boot_time(node, site.clock).estimate))
         with suppress(SiteError):
-            pace = replace(pace, restores=_restores(site) | {guest.sid: _longer(guest.size) for guest in own})
+            pace = replace(
+                pace, restores=_restores(site) | {guest.sid: _extra_restore_seconds(guest.size) for guest in own}
+            )
         with suppress(SiteError):
             if site.cluster.proxmox:
                 pace = replace(_with_migrations(pace, site), policy=site.cluster.ha_options()["shutdown_policy"])
                 pace = replace(pace, one_at_a_time=bool(own) and at_once(site, site.nodes.names) == 1)
-                ours = frozenset(guest.node for guest in own if guest.replicas)
+                with_replicated_test_guests = frozenset(guest.node for guest in own if guest.replicas)
                 setup = _for_test_guests(own) + trial_seconds
-                return replace(pace, replicating=_replicating(site) | ours, own_replicating=ours, setup=setup)
+                return replace(
+                    pace,
+                    replicating=_replicating(site) | with_replicated_test_guests,
+                    own_replicating=with_replicated_test_guests,
+                    setup=setup,
+                )
         return pace
 
 
@@ -224,28 +232,28 @@ def _for_test_guests(own: Sequence[OwnGuest]) -> float:
 
 
 def _restores(site: Site) -> dict[str, float]:
-    """Return ``Pace.restores``. Each guest's first backup counts, and the inventory's storage is asked first."""
+    """Return each guest's and tier's seconds of restore beyond the marks, by the size of the first backup found."""
     if site.backups is None or site.backups.block.restore is None:
         return {}
     preferred = site.backups.block.storage
-    pending_tiers = {guest.sid: guest.tier for guest in site.guests}
+    tier_of_unsized = {guest.sid: guest.tier for guest in site.guests}
     if site.standby is not None:
-        pending_tiers = {sid: guest.tier for sid, guest in site.standby.guests.items()}
-    longer: dict[str, float] = {}
+        tier_of_unsized = {sid: guest.tier for sid, guest in site.standby.guests.items()}
+    extra_seconds: dict[str, float] = {}
     for storage in sorted(site.storages.defined().values(), key=lambda storage: storage.name != preferred):
-        if not (pending_tiers and storage.takes_backups):
+        if not (tier_of_unsized and storage.takes_backups):
             continue
         with suppress(SiteError):
-            for backup in site.storages.backups_on(storage, site.nodes.names, list(pending_tiers)):
-                if (tier := pending_tiers.pop(backup.sid, None)) is not None:
-                    longer[backup.sid] = _longer(backup.size)
-                    longer[tier] = longer.get(tier, 0.0) + max(0.0, longer[backup.sid])
+            for backup in site.storages.backups_on(storage, site.nodes.names, list(tier_of_unsized)):
+                if (tier := tier_of_unsized.pop(backup.sid, None)) is not None:
+                    extra_seconds[backup.sid] = _extra_restore_seconds(backup.size)
+                    extra_seconds[tier] = extra_seconds.get(tier, 0.0) + max(0.0, extra_seconds[backup.sid])
     if site.standby is not None:
-        longer[ALL_TIERS] = sum(longer.get(tier, 0.0) for tier in site.standby.tiers)
-    return longer
+        extra_seconds[ALL_TIERS] = sum(extra_seconds.get(tier, 0.0) for tier in site.standby.tiers)
+    return extra_seconds
 
 
-def _longer(size: int) -> float:
+def _extra_restore_seconds(size: int) -> float:
     return size / (PAYLOAD * ASSUMED) - MARKED_RESTORE
 
 
@@ -256,6 +264,7 @@ def _replicating(site: Site) -> frozenset[str]:
 
 
 def _with_migrations(pace: Pace, site: Site) -> Pace:
+    """Return the pace with the slowest migration link, the cluster's limits, and the migrations that take long."""
     cluster = site.cluster
     vms = [row for row in cluster.guests().values() if row.status == "running" and GuestId.of(row.sid).is_vm]
     network, addresses = migration.network(cluster), cluster.addresses()

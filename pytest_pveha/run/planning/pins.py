@@ -73,15 +73,15 @@ def without_network(test: SuiteTest, own: Sequence[OwnGuest]) -> Finding | None:
 
 def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
     """Return whether the test would stop or freeze production guests, even with one node emptied."""
-    taken = test.footprint
-    if taken.site_reset or taken.storage_loss is StorageLoss.ALL_PATHS:
+    footprint = test.footprint
+    if footprint.site_reset or footprint.storage_loss is StorageLoss.ALL_PATHS:
         return True
-    if taken.storage_loss is StorageLoss.ALL_PATHS_OF_ONE_NODE or _only_migrates_live(test):
+    if footprint.storage_loss is StorageLoss.ALL_PATHS_OF_ONE_NODE or _only_migrates_live(test):
         return False
-    if taken.guest and taken.risk > Risk.RESTORE and not taken.spares_guests:
-        return taken.guest not in inventory.own_ids or taken.hits_a_node
-    one_node = test.role in LED or place_of(test.role) > 0 or bool(taken.node)
-    return taken.hits_a_node and (taken.losses > 1 or not one_node)
+    if footprint.guest and footprint.risk > Risk.RESTORE and not footprint.spares_guests:
+        return footprint.guest not in inventory.own_ids or footprint.hits_a_node
+    has_one_known_node = test.role in LED or place_of(test.role) > 0 or bool(footprint.node)
+    return footprint.hits_a_node and (footprint.losses > 1 or not has_one_known_node)
 
 
 def why_spared(test: SuiteTest, inventory: InventoryFile) -> Finding:
@@ -205,9 +205,9 @@ class Pins:
     """The nodes with the oldest proof that can be tested, until the run has lost one of them."""
     _master: str = field(init=False, default="")
     """The node that is kept for the master's loss."""
-    _now: str = field(init=False, default="")
+    _empty_node: str = field(init=False, default="")
     """The node that is empty after the tests so far."""
-    _had: dict[str, set[str]] = field(init=False, default_factory=dict)
+    _nodes_of_test: dict[str, set[str]] = field(init=False, default_factory=dict)
     """Test → the nodes that it has had in its other roles."""
 
     def give(self, tests: Sequence[SuiteTest]) -> None:
@@ -217,9 +217,13 @@ class Pins:
             test.pin = Pin(emptied=not _crashes_once(test, mode))
             events.setdefault(test.event or test.id, []).append(test)
         nodes = list(self.known.inventory.model.nodes)
-        fits = {name: dict(zip(nodes, map(self.known.fits(one), nodes), strict=True)) for name, one in events.items()}
+        fits = {
+            name: dict(zip(nodes, map(self.known.fits(same_event), nodes), strict=True))
+            for name, same_event in events.items()
+        }
+        # for each node, how many events it doesn't suit well
         misfits = cache(lambda node: len([fit for fit in fits.values() if fit[node] is not Fit.GOOD]))
-        self._due = self._oldest((events[name][0], fit) for name, fit in fits.items())
+        self._due = self._due_nodes((events[name][0], fit) for name, fit in fits.items())
         if self.master_last:
             losses = {judging[0]: fits[name] for name, judging in events.items() if EVENT in judging[0].fixtures}
             self._master = self._last_node(losses)
@@ -228,29 +232,30 @@ class Pins:
             for test in judging:
                 test.pin = pin
         if self.emptied or self.too_costly or any(test.pin.refused for test in tests):
-            self._look_ahead(node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits.values()))
+            self._note_later_turns(node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits.values()))
 
     def within(self, limit: float, tests: Sequence[SuiteTest], downtimes: Downtimes) -> Pins:
         """Pin the tests again until no guest is down for more than ``limit`` seconds, and return the new pins.
 
         If no choice of nodes achieves that, the first one stays, and the run refuses its price as a whole.
         """
-        pins, first = self, {test: test.pin for test in tests}
+        pins, first_pins = self, {test: test.pin for test in tests}
         while costly := pins._above(limit, downtimes(pins)):
-            further = costly.keys() - pins.too_costly.keys()
+            newly_costly = costly.keys() - pins.too_costly.keys()
             pins = replace(self, too_costly={**costly, **pins.too_costly})
             pins.give(tests)
-            if not further or not pins._taken:
+            if not newly_costly or not pins._tested_nodes:
                 for test in tests:
-                    test.pin = first[test]
+                    test.pin = first_pins[test]
                 return self
         return pins
 
     def _above(self, limit: float, downtimes: Mapping[str, float]) -> dict[str, Finding]:
-        """Return a refusal for each node that takes down a guest whose downtime exceeds the limit."""
+        """Return a refusal for each node whose tests keep a guest down for more than ``limit`` seconds."""
         guests: dict[str, list[str]] = {}
         for guest in self.known.scene.guests:
             if guest.node and downtimes.get(guest.id, 0) > limit:
+                # a guest that is shut down to make room counts for the node that needs the room
                 making_room_for = [planned.node for planned in self.emptied if guest.id in planned.elsewhere]
                 guests.setdefault(making_room_for[-1] if making_room_for else guest.node, []).append(guest.id)
         return {
@@ -259,15 +264,15 @@ class Pins:
         }
 
     @property
-    def _taken(self) -> set[str]:
-        return {node for nodes in self._had.values() for node in nodes}
+    def _tested_nodes(self) -> set[str]:
+        return {node for nodes in self._nodes_of_test.values() for node in nodes}
 
     @cached_property
     def _turns(self) -> dict[str, int]:
         return self.known.node_turns
 
-    def _oldest(self, tests: Iterable[tuple[SuiteTest, Mapping[str, Fit]]]) -> set[str]:
-        """Return the first in turn of the nodes whose loss one of these tests can prove."""
+    def _due_nodes(self, tests: Iterable[tuple[SuiteTest, Mapping[str, Fit]]]) -> set[str]:
+        """Return the nodes whose test is most urgent, among those that one of these tests can crash."""
         provable: set[str] = set()
         for test, fit in tests:
             if test.footprint.crashes_a_node:
@@ -288,14 +293,14 @@ class Pins:
                 return max(queue[: len(losses)], key=lambda node: node == master, default="")
         return ""
 
-    def _look_ahead(self, nodes: Iterable[str]) -> None:
-        """Note what the nodes that this run doesn't empty will need for their turns."""
-        never = self.known.inventory.never_touch
-        for node in sorted(set(nodes) - never - {one.node for one in self.emptied}):
+    def _note_later_turns(self, nodes: Iterable[str]) -> None:
+        """Add each node that this run doesn't empty to ``later_turns``, or its obstacle to ``without_turn``."""
+        never_touch = self.known.inventory.never_touch
+        for node in sorted(set(nodes) - never_touch - {planned.node for planned in self.emptied}):
             evacuation, refused = self.evacuations.of(node), self.evacuations.refusals(node)
             if self._asks_for(node):
                 refused = tuple(why for why in refused if why.code not in NOT_GRANTED)
-            if refused and node in self._taken:  # its guests crash, so it has its turn without being emptied
+            if refused and node in self._tested_nodes:  # its guests crash, so it has its turn without being emptied
                 continue
             if node in self.too_costly:
                 self.without_turn.append(self.too_costly[node])
@@ -305,13 +310,15 @@ class Pins:
                 self.later_turns.append(evacuation)
 
     def _pin(self, judging: Sequence[SuiteTest], fit: Fits, misfits: Callable[[str], int]) -> Pin:
+        """Choose the best node for tests of one event, record the choice, and return their pin; or leave them out."""
         test = judging[0]
-        nodes, had = self._candidates(test), self._nodes_had(test)
+        nodes, earlier_nodes = self._candidates(test), self._nodes_had(test)
         if not nodes:
             return self._leave_out(judging, left_out.SPARES_PRODUCTION(mode=self.known.inventory.production))
-        needs_further_node = place_of(test.role) > 1 and bool(had)
+        # a role such as other-2 needs a node that the test hasn't hit yet
+        needs_further_node = place_of(test.role) > 1 and bool(earlier_nodes)
         if needs_further_node:
-            nodes = [name for name in nodes if name not in had and name != self._master] or nodes
+            nodes = [name for name in nodes if name not in earlier_nodes and name != self._master] or nodes
         node = min(nodes, key=lambda name: self._rank(test, name, fit(name), misfits(name)))
 
         refused = self._lasting(self._refusals(test, node), node)
@@ -322,12 +329,13 @@ class Pins:
         pin = Pin(node, self._empties(test, node), refused)
         if refused or fit(node) > Fit.PARTLY:
             return pin
-        had.add(node)
+        earlier_nodes.add(node)
         if node in self._due and test.footprint.crashes_a_node:
             self._due.clear()
-        return self._with_moves(pin, node)
+        return self._note_evacuation(pin, node)
 
     def _rank(self, test: SuiteTest, node: str, fit: Fit, misfits: int) -> _Rank:
+        """Return what speaks against the node for this test. ``misfits`` counts the events that it doesn't suit."""
         scene = self.known.scene
         refused = self._refusals(test, node)
         codes = {why.code for why in refused}
@@ -343,7 +351,7 @@ class Pins:
             had_this_test=takes_every_node(test) and node in self._nodes_had(test),
             is_not_due=node not in self._due,
             fits_only_partly=fit is Fit.PARTLY,
-            new_evacuation=self._empties(test, node) and node != self._now,
+            new_evacuation=self._empties(test, node) and node != self._empty_node,
             nodes_before_it=self._turns[node],
             cost=cost,
             idleness=idleness,
@@ -360,14 +368,14 @@ class Pins:
             effort=self.evacuations.effort(node),
         )
 
-    def _with_moves(self, pin: Pin, node: str) -> Pin:
+    def _note_evacuation(self, pin: Pin, node: str) -> Pin:
         """Note which node is empty for this test, and return its pin with the moves that this takes."""
         if not pin.emptied:
-            self._now = ""
+            self._empty_node = ""
             return pin
-        if node == self._now:
+        if node == self._empty_node:
             return pin
-        self._now = node
+        self._empty_node = node
         evacuation = self.evacuations.of(node)
         self.emptied.append(evacuation)
         return pin_with_moves(pin, evacuation)
@@ -377,9 +385,9 @@ class Pins:
         return Pin()
 
     def _nodes_had(self, test: SuiteTest) -> set[str]:
-        """Return the test's entry of ``_had``. All tests of a power loss share one."""
+        """Return the test's entry of ``_nodes_of_test``. All tests of a power loss share one."""
         name = EVENT if EVENT in test.fixtures else test.of_all_roles
-        return self._had.setdefault(name, set())
+        return self._nodes_of_test.setdefault(name, set())
 
     def _empties(self, test: SuiteTest, node: str) -> bool:
         """Return whether the node is emptied for the test. Guests that have crashed once are spared from then on."""

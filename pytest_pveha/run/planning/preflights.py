@@ -190,24 +190,24 @@ class Preflights:
         self._hardware_in_backups: dict[str, Mapping[str, str]] = {}
 
     def refusals(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
-        """Return why the test's faults would refuse that target; nothing if they wouldn't, or nobody can tell."""
-        own = self._of_its_fault(test, target)
+        """Return why the test's faults would refuse that target: by a dry run, and for a node by what it lacks."""
+        by_dry_run = self._dry_run_refusals(test, target)
         nodes = self._observer.site.nodes
         if target not in nodes:
-            return own
-        unusable = [target] if any(why.code == POWER_CONTROL_UNUSABLE.name for why in own) else []
-        lacking = []
+            return by_dry_run
+        with_unusable_bmc = [target] if any(why.code == POWER_CONTROL_UNUSABLE.name for why in by_dry_run) else []
+        missing_equipment = []
         for kind in _injected_on(nodes[target], test):
-            lacking += self._equipment.lacks(by_kind()[kind].prerequisites, nodes[target], unusable)
-        return tuple(dict.fromkeys([*own, *(why for why in lacking if why.level == "unsafe")]))
+            missing_equipment += self._equipment.lacks(by_kind()[kind].prerequisites, nodes[target], with_unusable_bmc)
+        return tuple(dict.fromkeys([*by_dry_run, *(why for why in missing_equipment if why.level == "unsafe")]))
 
     def hardware_in_backup(self, test: SuiteTest) -> Mapping[str, str]:
         """Return the ``boot_settings`` of the backup that the test would restore; nothing if it can't be read."""
         guest = test.footprint.guest
-        self._of_its_fault(test, guest)  # the dry run reads the backup, unless it has done so before
+        self._dry_run_refusals(test, guest)  # the dry run reads the backup, unless it has done so before
         return self._hardware_in_backups.get(guest, {})
 
-    def _of_its_fault(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
+    def _dry_run_refusals(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
         """Return what the dry run of the test's fault has against that target. Each such question is asked once."""
         maker = next((maker for kind, maker in MAKERS.items() if kind in test.footprint.kinds), None)
         if maker is None or not self._is_of_kind(target, maker.of, test):
@@ -218,7 +218,7 @@ class Preflights:
         subject = "" if maker.of == "cluster" else target
         question = (maker.make, subject, variant)
         if question not in self._found:
-            self._found[question] = tuple(self._ask(*question))
+            self._found[question] = tuple(self._dry_run(*question))
         return self._found[question]
 
     def _is_of_kind(self, target: str, kind: Kind, test: SuiteTest) -> bool:
@@ -229,7 +229,8 @@ class Preflights:
             return target in site.nodes
         return kind == "cluster" or target == test.params.get("served")
 
-    def _ask(self, make: Make, target: str, variant: object) -> Iterator[Finding]:
+    def _dry_run(self, make: Make, target: str, variant: object) -> Iterator[Finding]:
+        """Build the faults without injecting them, and yield their refusals. Also notes a backup's boot settings."""
         dry = _DryRun(self._observer)
         try:
             with make(Faults(dry), target, variant):

@@ -54,17 +54,17 @@ def ask_faults(inventory: InventoryFile, observer: Observer, unusable: Collectio
     site, equipment = observer.site, Equipment(observer.site)
     declared = [fault.prerequisites for fault in granted_faults(inventory)]
     victims = site.nodes.named(name for name in site.nodes.names if grants(inventory, target=name))
-    found: list[Finding] = []
+    findings: list[Finding] = []
     for needs in dict.fromkeys(declared):  # one at a time, so that no BMC is asked by two nodes at once
-        found += chain(*victims.each(partial(equipment.lacks, needs, unusable=unusable)).values())
-    found = _by_program(found)
-    of_programs = [why for why in found if why.code == PROGRAM_MISSING.name]
-    of_ways = [why for why in found if why.code != PROGRAM_MISSING.name]
-    yield from _answers(PROGRAMS, of_programs, "all are installed")
+        findings += chain(*victims.each(partial(equipment.lacks, needs, unusable=unusable)).values())
+    findings = _by_program(findings)
+    about_programs = [why for why in findings if why.code == PROGRAM_MISSING.name]
+    about_power = [why for why in findings if why.code != PROGRAM_MISSING.name]
+    yield from _answers(PROGRAMS, about_programs, "all are installed")
     switched = sorted(_switched_nodes(site, declared, victims).difference(unusable))
-    all_were_asked = not of_programs and not site.without_dead_men
-    if of_ways or (switched and all_were_asked):
-        yield from _answers(WAYS, _by_way(of_ways), f"enough nodes reach the BMC or PDU of {', '.join(switched)}")
+    all_were_asked = not about_programs and not site.without_dead_men
+    if about_power or (switched and all_were_asked):
+        yield from _answers(WAYS, _by_way(about_power), f"enough nodes reach the BMC or PDU of {', '.join(switched)}")
     yield from _vmids_for_restores(declared, observer)
 
 
@@ -98,7 +98,7 @@ def _by_program(findings: Sequence[Finding]) -> list[Finding]:
 
 
 def _by_way(findings: Sequence[Finding]) -> list[Finding]:
-    """Return only one finding for each BMC or PDU that some nodes don't reach."""
+    """Merge the findings about the same BMC or PDU and error into one that names all nodes that don't reach it."""
     alike: dict[tuple[str, str, str], list[Finding]] = {}
     for finding in findings:
         key = finding.fields.get("device", finding.headline), finding.subject, finding.details
@@ -120,12 +120,12 @@ def _answers(what: str, findings: Sequence[Finding], otherwise: str) -> list[Pre
 
 
 def refusing_some(what: str, findings: Iterable[Finding]) -> list[PreflightAnswer]:
-    """Return an answer for each finding. A remedy that several have is told once."""
-    answers, told = [], set()
+    """Return an answer for each finding, which blocks only some tests. Only the first names a shared remedy."""
+    answers, seen_remedies = [], set()
     for finding in findings:
-        answer = PreflightAnswer.of(what, finding.advising("") if finding.remedy in told else finding)
+        answer = PreflightAnswer.of(what, finding.advising("") if finding.remedy in seen_remedies else finding)
         answers.append(replace(answer, refuses_some=True))
-        told.add(finding.remedy)
+        seen_remedies.add(finding.remedy)
     return answers
 
 
@@ -166,12 +166,13 @@ def _without_builder(site: Site, nodes: Collection[str]) -> list[Finding]:
         findings += [program_missing(program, [name]) for program in means.programs]
         if means.other_architecture:
             findings.append(NOT_AMD64(name, f"{name} is {means.other_architecture}"))
-        if len(means.programs) < len(means.lacks):
+        if len(means.programs) < len(means.lacks):  # it lacks more than the programs named above
             findings.append(NO_TOOL(name, f"{name} lacks {', '.join(means.lacks)}"))
     return _by_program(findings)
 
 
 def _too_few_vmids(site: Site, own: Sequence[OwnGuest], trials: Sequence[PlannedTrial]) -> Iterator[Finding]:
+    """Yield a finding for each trial that lacks free VMIDs beside the run's test guests."""
     assert site.test_guests is not None
     first, last = site.test_guests.ids
     needed = {trial.name: len(own) + trial.vmids for trial in trials}

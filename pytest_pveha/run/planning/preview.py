@@ -246,7 +246,7 @@ class Preview:
         return False
 
     def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer], *, hindered: bool) -> bool:
-        """Pass a complete proposal to the ``pveha`` command that started pytest. Return whether that waits for one."""
+        """Write the proposal to the file that the ``pveha`` command names, if there is one. Return whether we did."""
         path = os.environ.get(CONSENT_FILE)
         if not path or self._proposal is None or self._plan_understates_proposal():
             return False
@@ -259,7 +259,7 @@ class Preview:
         return True
 
     def _useful_offers(self, document: RunPlan) -> list[Offer]:
-        """Return the offers, without the restarts of VMs that the record doesn't lack."""
+        """Return the offers, without restarts that neither save time nor close a gap of the acceptance record."""
         gaps = {gap.id for gap in document.stays_unproven or ()}
         useful = []
         for offer in self._findings.offers:

@@ -43,9 +43,9 @@ class Rates:
     guest_boots: Mapping[str, float]
 
     def of_node_fault(self, guest: PlacedGuest, effects: Collection[Effect]) -> Cost:
-        """Return the cost of faults with these effects on the guest's node, including its way home."""
+        """Return what faults with these effects on its node cost the guest. A move counts twice: away and home."""
         cost = Cost()
-        if self._leaves(guest) and Effect.MOVE in effects:
+        if self._can_fail_over(guest) and Effect.MOVE in effects:
             cost += self._move(guest) + self._move(guest)
         else:
             cost += self._worst_shutdown(guest, effects)
@@ -77,8 +77,8 @@ class Rates:
         return worst
 
     def _shutdown(self, guest: PlacedGuest, effect: Effect, handling: Handling) -> Cost:
-        """Return the cost of a node's clean shutdown."""
-        waits_for_node = handling is Handling.FROZEN or not self._leaves(guest)
+        """Return what a node's clean shutdown costs the guest, if HA handles it that way."""
+        waits_for_node = handling is Handling.FROZEN or not self._can_fail_over(guest)
         if handling is Handling.MIGRATED and not waits_for_node:
             return self._move(guest) + self._move(guest)
         if effect is Effect.REBOOT and waits_for_node:
@@ -87,14 +87,14 @@ class Rates:
 
     def _without_node(self, guest: PlacedGuest, away: float, *, frozen: bool = False) -> Cost:
         """Return the cost of a node's absence: HA recovers the guest and it moves home, or it waits for the boot."""
-        if self._leaves(guest) and not frozen:
+        if self._can_fail_over(guest) and not frozen:
             return self._down(guest, away) + self._move(guest)
         return self._down(guest, away + self._node_boot(guest))
 
     def of_site_reset(self, guest: PlacedGuest) -> Cost:
         """Return the cost if all nodes reset, so that HA can't act until they have booted."""
         waits = self._down(guest, FAILOVER + self._node_boot(guest))
-        return Cost(crashes=1) + waits + (self._move(guest) if self._leaves(guest) else Cost())
+        return Cost(crashes=1) + waits + (self._move(guest) if self._can_fail_over(guest) else Cost())
 
     def of_evacuation(self, guest: PlacedGuest, evacuation: Evacuation, seconds: float) -> Cost:
         """Return the cost of keeping the guest off its node, or shut down, for tests that take so long."""
@@ -123,7 +123,7 @@ class Rates:
     def _node_boot(self, guest: PlacedGuest) -> float:
         return self.node_boots.get(guest.node or "", USUAL)
 
-    def _leaves(self, guest: PlacedGuest) -> bool:
+    def _can_fail_over(self, guest: PlacedGuest) -> bool:
         return guest.ha and guest.id not in self.scene.stay_down
 
 
@@ -159,14 +159,15 @@ def _running(sids: Iterable[str], scene: PlanScene) -> list[PlacedGuest]:
 
 def _of_strike(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Cost]:
     """Return what the strike costs each guest, and all guests together."""
-    with_node, all_with_nodes = _with_their_nodes(strike, rates)
-    aimed = {guest.id: rates.of_guest_fault(guest, strike) for guest in _running(strike.guests, rates.scene)}
+    node_costs, node_total = _with_their_nodes(strike, rates)
+    direct_costs = {guest.id: rates.of_guest_fault(guest, strike) for guest in _running(strike.guests, rates.scene)}
+    # combined faults overlap, so only the worse cost counts; other faults add up
     combined = strike.footprint.combined
     costs = {}
-    for sid in with_node.keys() | aimed.keys():
-        by_node, directly = with_node.get(sid, Cost()), aimed.get(sid, Cost())
+    for sid in node_costs.keys() | direct_costs.keys():
+        by_node, directly = node_costs.get(sid, Cost()), direct_costs.get(sid, Cost())
         costs[sid] = by_node | directly if combined else by_node + directly
-    return costs, all_with_nodes + Cost.worst(aimed.values(), 1 if combined else len(aimed))
+    return costs, node_total + Cost.worst(direct_costs.values(), 1 if combined else len(direct_costs))
 
 
 def _with_their_nodes(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Cost]:
@@ -184,5 +185,6 @@ def _with_their_nodes(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Co
             cost += Cost(downtime=round(strike.seconds))
         costs[guest.id] = cost
         of_node[guest.node] = of_node.get(guest.node, Cost()) + cost
+    # guests on an unknown node always count, and of the nodes only the costliest that can be hit
     unplaced = of_node.pop(None, Cost())
     return costs, unplaced + Cost.worst(of_node.values(), strike.count)

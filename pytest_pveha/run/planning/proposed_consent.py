@@ -185,9 +185,9 @@ def _hit(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> se
     has_open_roles = any(test.role and test.role not in hit for test in tests)
     if request.standing or has_open_roles:  # nodes get their roles anew
         hit.update(model.nodes)
-    in_turn = {guest.id for guest in model.ha_guests}
-    if hit & in_turn:  # the next run takes other guests
-        hit |= in_turn
+    ha_guests = {guest.id for guest in model.ha_guests}
+    if hit & ha_guests:  # the next run takes other guests
+        hit |= ha_guests
     return (hit - inventory.own_ids) | {guest.node for guest in plan.test_guests}
 
 
@@ -216,6 +216,7 @@ def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) ->
 def _bystanders(
     inventory: InventoryFile, plan: RunPlan, scene: PlanScene, hit: set[str], request: ConsentRequest
 ) -> tuple[str, ...] | None:
+    """Return the guests that faults or moves may affect and that the consent must name; None without a connection."""
     if _covers_new_guests(inventory, request):
         return ALL
     if not plan.connected:
@@ -244,6 +245,7 @@ def _after_first_loss(inventory: InventoryFile, request: ConsentRequest) -> Lite
 
 
 def _needed_stops(evacuations: Iterable[EmptiedNode]) -> _Stops:
+    """Sort the guests that these evacuations stop by the consent's key that must name them."""
     clean, for_memory, restarts = list[str](), list[str](), list[str]()
     for emptied in evacuations:
         clean += [sid for sid in emptied.stops if sid not in (*emptied.for_memory, *emptied.restarts)]
@@ -253,7 +255,7 @@ def _needed_stops(evacuations: Iterable[EmptiedNode]) -> _Stops:
 
 
 def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: ConsentRequest) -> _Stops:
-    """Return the present entries about stops, and those that the plan's evacuations need besides.
+    """Return the present consent's lists of guests that may stop, plus those that the plan's evacuations need.
 
     A standing consent has names in place of ids, because Proxmox VE gives a retired guest's number to the next one.
     """
@@ -263,9 +265,9 @@ def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: C
     if is_standing and not any(entry.startswith("tag:") for entry in written.clean_stops):
         written = written._replace(clean_stops=(*written.clean_stops, MAY_RESTART))
     lists = []
-    for entries, ids, needed in zip(written, granted, _needed_stops(_evacuations(plan)), strict=True):
-        added = {names.get(sid, sid) for sid in set(needed).difference(ids, inventory.never_touch)}
-        lists.append(tuple(sorted(added.union(entries) - inventory.never_touch)))
+    for written_entries, granted_ids, needed in zip(written, granted, _needed_stops(_evacuations(plan)), strict=True):
+        added = {names.get(sid, sid) for sid in set(needed).difference(granted_ids, inventory.never_touch)}
+        lists.append(tuple(sorted(added.union(written_entries) - inventory.never_touch)))
     return _Stops(*lists)
 
 
@@ -292,9 +294,9 @@ def _max_downtime(inventory: InventoryFile, plan: RunPlan, request: ConsentReque
 
 
 def _window(inventory: InventoryFile, seconds: float, now: datetime) -> tuple[datetime, datetime]:
-    """Return the consent's window if it is still to come and long enough; otherwise one that begins now.
+    """Return the consent's begin and end. A window that is still to come is kept, and extended if it is too short.
 
-    That one is long enough for a run that starts by the next full hour.
+    Any other is replaced by one that begins now, and suffices for a run that starts by the next full hour.
     """
     given = inventory.model.consent
     needed = STEP * ceil(timedelta(seconds=longest(seconds) + WINDOW_END) / STEP)

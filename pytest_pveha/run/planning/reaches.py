@@ -38,53 +38,55 @@ def ways(
     if "room" in test.footprint.targets and len(targets) < len(scene.nodes):
         # if another node must become CRM master first, the targets are several rooms, and only one of them is lost
         choices = [room for room in rooms if set(room) <= set(targets)] or choices
-    found = []
+    all_ways = []
     for chosen in choices:
-        found += _ways(test, chosen, scene, osds_on)
+        all_ways += _ways_for(test, chosen, scene, osds_on)
     if test.pin.emptied:
-        return [_after_evacuation(way) for way in found]
-    return found
+        return [_after_evacuation(way) for way in all_ways]
+    return all_ways
 
 
 def _after_evacuation(way: Way) -> Way:
     return tuple(replace(reach, guests=replace(reach.guests, evacuated=True)) for reach in way)
 
 
-def _ways(test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn) -> list[Way]:
+def _ways_for(test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn) -> list[Way]:
+    """Return the ways for one choice of targets, by what the test takes away: a guest, nodes, or less."""
     footprint = test.footprint
     if footprint.guest and footprint.families == ("guest",):
-        return [(_beside(guests=GuestLoss(down=frozenset({footprint.guest}))),)]
+        return [(_without_node_loss(guests=GuestLoss(down=frozenset({footprint.guest}))),)]
     if footprint.shuts_down or footprint.loses_a_node:
         return _node_losses(test, targets, scene)
     if QdeviceLoss.kind in footprint.kinds:
-        return [(_beside(quorum=QuorumLoss(device=True)),)]
-    return [(_part_of(node, test, scene, osds_on),) for node in targets] or [(NOTHING,)]
+        return [(_without_node_loss(quorum=QuorumLoss(device=True)),)]
+    return [(_partial_loss(node, test, scene, osds_on),) for node in targets] or [(NOTHING,)]
 
 
 def _node_losses(test: SuiteTest, targets: Sequence[str], scene: PlanScene) -> list[Way]:
-    """Return the ways of a test that takes nodes away."""
+    """Return the ways of a test that takes nodes away: one for each node, pair or group that the run may choose."""
     footprint = test.footprint
     is_of_group = "room" in footprint.targets or "feed" in footprint.targets
     if is_of_group or side_size(footprint.targets.get("minority", "")) > 1:
         if len(targets) < len(scene.nodes):  # the group is known, and is lost at once
-            return [(_loss(test, *targets),)]
-        return [(_loss(test, node),) for node in targets]
+            return [(_node_loss(test, *targets),)]
+        return [(_node_loss(test, node),) for node in targets]
     if footprint.side or footprint.node or footprint.guest:
         if footprint.losses > 1:
             pairs = product(targets, scene.nodes)
-            return [(_loss(test, first), _loss(test, second)) for first, second in pairs if second != first]
-        return [(_loss(test, node),) for node in targets]
+            return [(_node_loss(test, first), _node_loss(test, second)) for first, second in pairs if second != first]
+        return [(_node_loss(test, node),) for node in targets]
     if footprint.site_reset:
-        return [(_loss(test, *targets, may_lose_quorum=True),)]
+        return [(_node_loss(test, *targets, may_lose_quorum=True),)]
     if Maintenance.kind in footprint.kinds:  # every node in turn
-        return [tuple(_loss(test, node) for node in targets)]
-    return [(_loss(test, node, may_lose_quorum=Partition.kind in footprint.kinds),) for node in targets]
+        return [tuple(_node_loss(test, node) for node in targets)]
+    return [(_node_loss(test, node, may_lose_quorum=Partition.kind in footprint.kinds),) for node in targets]
 
 
-def _loss(test: SuiteTest, *nodes: str, may_lose_quorum: bool = False) -> Reach:
-    """Return the reach of the test's fault if it takes these nodes away."""
+def _node_loss(test: SuiteTest, *nodes: str, may_lose_quorum: bool = False) -> Reach:
+    """Describe for the interlock what the test's fault does if it takes these nodes away."""
     kinds = test.footprint.kinds
     privileges = []
+    # a test that only shuts nodes down cleanly does so through the API, which needs this privilege
     if kinds <= {*_SHUTDOWNS, Maintenance.kind}:
         privileges = [(f"/nodes/{node}", "Sys.PowerMgmt") for node in nodes]
     return Reach(
@@ -95,22 +97,24 @@ def _loss(test: SuiteTest, *nodes: str, may_lose_quorum: bool = False) -> Reach:
     )
 
 
-def _part_of(node: str, test: SuiteTest, scene: PlanScene, osds_on: OsdsOn) -> Reach:
-    """Return the reach of faults that leave the node running."""
+def _partial_loss(node: str, test: SuiteTest, scene: PlanScene, osds_on: OsdsOn) -> Reach:
+    """Return what a fault takes that leaves the node running: its HA guests, one OSD, or its Ceph network."""
     kinds = test.footprint.kinds
     if Maintenance.kind in kinds:
-        return _beside(guests=GuestLoss(emptied=frozenset({node})))
+        return _without_node_loss(guests=GuestLoss(emptied=frozenset({node})))
     if kinds & {OsdKilled.kind, OsdLost.kind}:
-        return _beside(ceph=CephLoss(osds=frozenset(osds_on(node)[:1])))
+        return _without_node_loss(ceph=CephLoss(osds=frozenset(osds_on(node)[:1])))
     if CephNetworkCut.kind in kinds:
         cuts_clients = scene.one_ceph_network or test.params.get("network") == PUBLIC
         cut_off = frozenset([node] if cuts_clients else [])
         guests = frozenset(guest.id for guest in scene.guests if guest.node in cut_off)
-        return _beside(ceph=CephLoss(osds=frozenset(osds_on(node)), mons=cut_off), guests=GuestLoss(down=guests))
+        return _without_node_loss(
+            ceph=CephLoss(osds=frozenset(osds_on(node)), mons=cut_off), guests=GuestLoss(down=guests)
+        )
     return NOTHING
 
 
-def _beside(
+def _without_node_loss(
     *, quorum: QuorumLoss = NOTHING.quorum, guests: GuestLoss = NOTHING.guests, ceph: CephLoss = NOTHING.ceph
 ) -> Reach:
     """Return the reach of a fault that takes no node away."""

@@ -42,18 +42,20 @@ def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
     if not site.cluster.proxmox:
         return
     yield from _expiry(inventory, site)
-    yield _line("may read the site, and heal it", site, partial(_always, site))
-    yield _line("sees the guests' disks and devices", site, partial(_hardware, site))
+    yield _rights_answer("may read the site, and heal it", site, partial(_for_every_test, site))
+    yield _rights_answer("sees the guests' disks and devices", site, partial(_hardware, site))
     vms = [guest for guest in site.guests if GuestId.of(guest.sid).is_vm]
     if probed := [guest for guest in vms if guest.agent]:
-        yield _line("may ask the guests' agents", site, partial(_on, probed, AGENT_ASKED))
+        yield _rights_answer("may ask the guests' agents", site, partial(_on_guests, probed, AGENT_ASKED))
     if on_nodes := _for_faults(inventory, site):
-        yield _line("may shut nodes down cleanly", site, lambda: on_nodes, blocks=False)
+        yield _rights_answer("may shut nodes down cleanly", site, lambda: on_nodes, blocks=False)
     if canaries := [guest for guest in vms if guest.canary]:  # containers are reached over SSH
-        yield _line("may count the canaries' writes", site, partial(_on, canaries, AGENT_USED), blocks=False)
+        yield _rights_answer(
+            "may count the canaries' writes", site, partial(_on_guests, canaries, AGENT_USED), blocks=False
+        )
         yield from _windows_canaries(site, canaries)
     if inventory.model.test_guests is not None:
-        yield _line("may use test guests", site, partial(_for_test_guests, inventory, site))
+        yield _rights_answer("may use test guests", site, partial(_for_test_guests, inventory, site))
     if site.backups is not None and site.standby is None:
         yield from _backup_lines(observer, site.backups)
 
@@ -72,18 +74,20 @@ def _expiry(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer]:
         yield from (PreflightAnswer.of(f"{_OURS} outlasts the tests", finding) for finding in carried_by(error))
 
 
-def _line(what: str, site: Site, needed: Callable[[], Iterable[Right]], *, blocks: bool = True) -> PreflightAnswer:
-    return answer_to(f"{_OURS} {what}", lambda: _needed(site, frozenset(needed())), blocks=blocks)
+def _rights_answer(
+    what: str, site: Site, needed: Callable[[], Iterable[Right]], *, blocks: bool = True
+) -> PreflightAnswer:
+    return answer_to(f"{_OURS} {what}", lambda: _check_held(site, frozenset(needed())), blocks=blocks)
 
 
-def _needed(site: Site, needed: frozenset[Right]) -> Answer:
+def _check_held(site: Site, needed: frozenset[Right]) -> Answer:
     held = site.cluster.privileges_on((path for path, _ in needed), site.cluster.guests())
     if missing := lacking(held, needed):
         return no(missing)
     return yes(", ".join(sorted({privilege.partition("|")[0] for _, privilege in needed})) or "nothing is needed")
 
 
-def _always(site: Site) -> Iterator[Right]:
+def _for_every_test(site: Site) -> Iterator[Right]:
     """Yield the rights for a fault that reaches every node, and those to see each node and guest.
 
     PVE's lists omit guests that our token may not see, but the inventory and HA name them.
@@ -122,6 +126,7 @@ def _for_test_guests(inventory: InventoryFile, site: Site) -> Iterator[Right]:
 
 
 def _hardware(site: Site) -> Iterator[Right]:
+    """Yield the rights to see the storages and mapped devices that the inventory's guests use."""
     rows = site.cluster.guests()
     homes = {sid: rows[sid].node for sid in site.guests.sids if sid in rows}  # the answer before reports the others
     for hardware in site.cluster.hardware_of(homes).values():
@@ -131,7 +136,7 @@ def _hardware(site: Site) -> Iterator[Right]:
             yield f"/mapping/{kind}/{name}", _SEES_MAPPING
 
 
-def _on(guests: Iterable[Guest], privilege: str) -> set[Right]:
+def _on_guests(guests: Iterable[Guest], privilege: str) -> set[Right]:
     return {(_path(guest.sid), privilege) for guest in guests}
 
 
@@ -150,26 +155,26 @@ def _backups(observer: Observer, backups: Backups) -> Answer:
 
 
 def _restores(observer: Observer, backups: Backups) -> Answer:
-    """Check each guest's newest backup: the rights for a restore depend on the configuration in the backup."""
+    """Check that our token may restore each guest's newest backup. The rights depend on the configuration in it."""
     site = observer.site
-    terms = backups.block.restore
-    assert terms is not None
+    restore = backups.block.restore
+    assert restore is not None
     rows = site.cluster.guests()
     refused: dict[str, list[str]] = {}
     count = 0
     for guest in protected(observer):
-        node = terms.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
+        node = restore.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
         storage = backups_with(site, guest.sid)
         node = node_with_newest(site, storage, guest.sid, node)
         if not (newest_first := storage.of(guest.sid, node)):
             continue  # ask_backups() reports guests without a backup
         newest = newest_first[0]
-        copy = str(GuestId(GuestId.of(guest.sid).kind, str(terms.ids[0])))
+        copy_id = str(GuestId(GuestId.of(guest.sid).kind, str(restore.ids[0])))
         if newest.key and not storage.key_on(site.nodes[node]):
             raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
         settings = backups.settings(newest, node)
-        inside = AGENT_USED if guest.canary or terms.runs_programs(guest.sid) else AGENT_ASKED
-        if why := not_restorable(site, settings, copy, terms.storage, inside, [node]):
+        agent_privilege = AGENT_USED if guest.canary or restore.runs_programs(guest.sid) else AGENT_ASKED
+        if why := not_restorable(site, settings, copy_id, restore.storage, agent_privilege, [node]):
             refused.setdefault(why, []).append(guest.sid)
         count += 1
     if refused:

@@ -35,7 +35,7 @@ COPIES = "Restored copies have a storage"
 
 
 def ask_evacuations(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest]) -> list[PreflightAnswer]:
-    """Return each node's obstacle if no node can be emptied. One is enough for a run, and its plan names the others."""
+    """Return each node's obstacle if none can be emptied; nothing if one can, which is enough for a run."""
     consent = inventory.model.consent
     if not empties_nodes(inventory.production) or not any(map(loses_a_node, granted_faults(inventory))):
         return []
@@ -51,6 +51,7 @@ def ask_evacuations(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest
 
 
 def _obstacles(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest]) -> list[Finding]:
+    """Return the first obstacle of each granted node; nothing as soon as one node can be emptied."""
     evacuations, obstacles = Evacuations(inventory, site, own), []
     for node in site.nodes.names:
         if not grants(inventory, target=node):
@@ -65,7 +66,7 @@ def _obstacles(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest]) ->
 
 
 def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer]:
-    """Yield why the interlock would refuse every restore. Whether a certain guest fits, the plan says."""
+    """Yield an answer if the storage for restored copies is inactive or nearly full on every node."""
     terms = site.backups.block.restore if site.backups is not None else None
     if terms is None or GuestRestored not in granted_faults(inventory):
         return

@@ -53,11 +53,12 @@ class Strikes:
         A test's roles ``other-2``, ``other-3``, … go to nodes that it hasn't had (``roles.cast``), so they join the
         strike of its earlier role.
         """
-        in_turn: dict[str, Strike] = {}
+        joined_by_test: dict[str, Strike] = {}
         for test, subject in tests:
             if not (self.new_consent or granted(test, self.inventory, on_any_target=True)):
                 continue
             strike, place = self._strike(test, subject), place_of(test.role)
+            # it hits only test guests, so production feels nothing but Ceph's stalls
             if test.pin.emptied or test.footprint.guest in self.inventory.own_ids:
                 stalls = strike.stalls * (test.footprint.in_a_row or 1)
                 yield replace(strike, nodes=frozenset(), guests=frozenset(), stalls=stalls)
@@ -65,13 +66,13 @@ class Strikes:
             if (rounds := self._rounds(test)) > 1:
                 yield from self._in_a_row(strike, rounds)
                 continue
-            earlier = in_turn.get(test.of_all_roles)
+            earlier = joined_by_test.get(test.of_all_roles)
             takes_turns = place > 0 and strike.count <= 1 and not strike.guests
             if not takes_turns or (earlier and place == 1):
                 yield strike
             else:
-                in_turn[test.of_all_roles] = earlier.joined(strike) if earlier else strike
-        yield from in_turn.values()
+                joined_by_test[test.of_all_roles] = earlier.joined(strike) if earlier else strike
+        yield from joined_by_test.values()
 
     def _rounds(self, test: SuiteTest) -> int:
         """Return how many faults in a row the price counts for the test.
@@ -94,6 +95,7 @@ class Strikes:
         return [strike] * rounds
 
     def _strike(self, test: SuiteTest, subject: PlannedTest) -> Strike:
+        """Return the nodes and guests that the test may hit within the consent, and how many nodes at most."""
         assert test.declared is not None
         footprint, model = test.footprint, self.inventory.model
         nodes, count = self._nodes(test, subject) if footprint.on_nodes else ([], 0)

@@ -45,7 +45,7 @@ class RecoveredGuest:
 
 
 def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Staging) -> Iterator[Finding]:
-    """Yield a finding for each need that stays unseen. Raises SiteError."""
+    """Yield a finding for each network, hardware or storage that the run won't see work. Raises SiteError."""
     guests = list(_recovered(cluster, inventory))
     if not any(isinstance(trial, NetworkTrial) for trial in staging.trials):
         yield from without_network_trial(guests)
@@ -60,6 +60,7 @@ def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Sta
 
 
 def _recovered(cluster: ClusterState, inventory: InventoryFile) -> Iterator[RecoveredGuest]:
+    """Yield each watched production guest that HA would restart if its node were lost."""
     watched = {guest.sid: guest for guest in cluster.site.guests if guest.sid not in inventory.own_ids}
     for node in cluster.online:
         for sid, outcome in cluster.failover(LostParts(frozenset({node}))).items():

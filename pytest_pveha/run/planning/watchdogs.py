@@ -12,7 +12,7 @@ from pytest_pveha.terms.run_plan import RunPlan
 
 
 def to_come_first(selected: Sequence[SuiteTest], others: Sequence[SuiteTest]) -> list[SuiteTest]:
-    """Return those of the other tests that try the watchdogs for which the selected ones wait."""
+    """Return the watchdog tests among ``others`` that must run first, because selected tests rely on a watchdog."""
     roles = {test.role for test in selected if test.footprint.waits_for_watchdog}
     if not roles:
         return []
@@ -28,19 +28,19 @@ def counted_on(tests: Sequence[SuiteTest], inventory: InventoryFile) -> list[Sui
 
 
 def untried(document: RunPlan, tests: Sequence[SuiteTest], history: History) -> Iterator[str]:
-    """Yield a sentence if one of these tests, which will run in this order, waits for an untried watchdog."""
+    """Yield a warning if a test relies on a production node's watchdog that no earlier test or run has tried."""
     targets = {test.id: set(test.target_names) for test in document.tests}
     hosts = _production_hosts(document)
-    trying = [test for test in tests if test.footprint.tries_watchdog]
+    watchdog_tests = [test for test in tests if test.footprint.tries_watchdog]
     may_be_tried: set[str] = set()
-    for test in trying:
+    for test in watchdog_tests:
         may_be_tried |= targets[test.id] & hosts
     tried = set(history.agenda.tried_watchdogs)
-    if len({test.role for test in trying}) >= len(may_be_tried):  # each role takes another node
+    if len({test.role for test in watchdog_tests}) >= len(may_be_tried):  # each role takes another node
         tried |= may_be_tried
     at_risk: set[str] = set()
     for test in tests:
-        if test in trying and len(targets[test.id]) == 1:
+        if test in watchdog_tests and len(targets[test.id]) == 1:
             tried |= targets[test.id]
         elif test.footprint.waits_for_watchdog and not test.pin.emptied:
             at_risk |= (targets[test.id] & hosts) - tried

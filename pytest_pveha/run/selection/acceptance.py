@@ -85,16 +85,17 @@ def with_own_faults(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
 
 
 def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection[str]) -> list[SuiteTest]:
-    """Return the tests with the ids ``due``, and a power loss for each of ``nodes``. One of those is the CRM master's.
+    """Return the tests with the ids ``due``, plus power losses until there is one for each of ``nodes``.
 
-    Tests that cost nothing stay too: readiness tests, and those that judge the same events.
+    Readiness tests stay too, and so do tests that judge a kept event. Sets ``due_nodes`` of the kept tests, so that
+    only ``nodes`` get their roles.
     """
-    steps = {event_of(test) for test in tests if test.id in due or test.only_looks}
+    kept_events = {event_of(test) for test in tests if test.id in due or test.only_looks}
     power_losses = _power_losses(tests)
-    for power_loss in power_losses:
-        if len(steps.intersection(power_losses)) < len(nodes):
-            steps.add(power_loss)
-    kept = [test for test in tests if event_of(test) in steps]
+    for power_loss in power_losses:  # the CRM master's comes first
+        if len(kept_events.intersection(power_losses)) < len(nodes):
+            kept_events.add(power_loss)
+    kept = [test for test in tests if event_of(test) in kept_events]
     for test in kept:
         if test.role and test.footprint.hits_a_node:
             test.due_nodes = frozenset(nodes)
@@ -102,7 +103,7 @@ def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection
 
 
 def _power_losses(tests: Sequence[SuiteTest]) -> list[str]:
-    """Return the steps that are the event ``power_loss``: first the CRM master's, then by the number of their role."""
+    """Return the ids of the ``power_loss`` events: first the CRM master's, then by the number of their role."""
     places = {event_of(test): place_of(test.role) for test in tests if EVENT in test.fixtures}
     return sorted(places, key=lambda step: places[step])
 
@@ -110,7 +111,7 @@ def _power_losses(tests: Sequence[SuiteTest]) -> list[str]:
 def restores_last(
     tests: Sequence[SuiteTest], takes: Callable[[SuiteTest], float], *, one_first: bool
 ) -> list[SuiteTest]:
-    """Return the ordered tests with the restores at their end, the longest last. Production is at home for those.
+    """Move the restores to the end, the longest last, and pin them so that production is at home by then.
 
     Args:
         one_first: the shortest restore keeps its place, because no node may be lost before a restore has passed.

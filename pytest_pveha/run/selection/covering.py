@@ -57,10 +57,11 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
         # riskier tests follow the master's loss, when the node that is left may have become master
         elif test.footprint.risk is Risk.NODE and POWER & test.footprint.kinds:
             other_cuts.add(test.id)
+    # one for each node besides the master that no other test cuts off
     needed = max(1, nodes - 1 - len(other_cuts))
-    if any(1 < place <= needed for _, place in power_losses):  # the master may be one of the busy nodes
+    if any(1 < role_number <= needed for _, role_number in power_losses):  # the master may be one of the busy nodes
         needed = max(1, min(needed, busy() - 1))
-    return [test for test, place in power_losses if place > needed]
+    return [test for test, role_number in power_losses if role_number > needed]
 
 
 def takes_every_node(test: SuiteTest) -> bool:

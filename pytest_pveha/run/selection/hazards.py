@@ -99,13 +99,13 @@ def hazards(test: SuiteTest, earlier: Sequence[EarlierResult], sharing: Sharing)
 
     A reason whose subject is a guest stops only the faults that take this guest down.
     """
-    found: dict[str, Finding] = {}
+    first_by_subject: dict[str, Finding] = {}
     with_findings = [result for result in earlier if result.findings]
     for result in with_findings:
-        if test.event is None or test.event != result.test.event:  # otherwise the fault is over already
+        if test.event is None or test.event != result.test.event:  # a shared event has happened already
             for why in _against(test, result, sharing):
-                found.setdefault(why.subject, why)
-    return list(found.values())
+                first_by_subject.setdefault(why.subject, why)
+    return list(first_by_subject.values())
 
 
 def still_failed(earlier: Sequence[EarlierResult], history: History) -> list[EarlierResult]:
@@ -182,6 +182,7 @@ def _disproved(finding: Finding, footprint: Footprint) -> Premise:
     is_advice = not finding.counts or (code is not None and code.level == "warning")  # a site may have raised it
     if is_advice or finding.verdict not in ("rejected", "invalid"):
         return Premise.NOTHING
+    # TESTED stands for all that the test tries, and IF_TRIED limits the premises to those
     premises = Premise.TESTED if code is None else code.disproves
     if Premise.IF_TRIED in premises:
         premises &= footprint.tries
@@ -241,7 +242,7 @@ def watchdogs_unproven(
 def watchdogs_failed(test: SuiteTest, earlier: Sequence[EarlierResult], history: History) -> list[Finding]:
     """Return a finding for each node whose watchdog has failed in an earlier run, and hasn't been seen to work since.
 
-    The hang or cut that found it may be repeated, because the quick preset has no other test of a watchdog.
+    The hang or cut that found the failure may itself run again, because the quick preset has no other such test.
     """
     failures = _failed_watchdogs(history)
     repaired: set[str] = set()
@@ -249,18 +250,18 @@ def watchdogs_failed(test: SuiteTest, earlier: Sequence[EarlierResult], history:
         footprint = result.test.footprint
         if (footprint.tries_watchdog or footprint.waits_for_watchdog) and result.verdict == "accepted":
             repaired.update(result.nodes)
-    found = []
+    findings = []
     for node in sorted(failures.keys() - repaired):
         failed_test, finding = failures[node]
-        if _kills_a_daemon(failed_test) or without_target(failed_test) != without_target(test.id):
+        if _is_watchdog_test(failed_test) or without_target(failed_test) != without_target(test.id):
             verdict, words = _in_an_earlier_run(finding), f"the watchdog of {node}"
             why = UNSAFE_AFTER(node, finding.headline, test=failed_test, verdict=verdict, premise=words)
-            found.append(why.advising(_TRY_AGAIN.format(node=node)))
-    return found
+            findings.append(why.advising(_TRY_AGAIN.format(node=node)))
+    return findings
 
 
 def _failed_watchdogs(history: History) -> dict[str, _Failure]:
-    """Return, by node, the last failure of each watchdog that no later test of the history has seen to work."""
+    """Return each node's last watchdog failure, unless the same test or the watchdog's own was accepted there since."""
     failures: dict[str, _Failure] = {}
     for run in history.oldest_first:
         for test_id, targets in run.targets.items():
@@ -270,12 +271,12 @@ def _failed_watchdogs(history: History) -> dict[str, _Failure]:
                     failures |= dict.fromkeys(named or targets, _Failure(plain(test_id), finding))
             if plain(test_id) in run.accepted:
                 for node in failures.keys() & targets:
-                    if _kills_a_daemon(test_id) or without_target(test_id) == without_target(failures[node].test_id):
+                    if _is_watchdog_test(test_id) or without_target(test_id) == without_target(failures[node].test_id):
                         del failures[node]
     return failures
 
 
-def _kills_a_daemon(test: str) -> bool:
+def _is_watchdog_test(test: str) -> bool:
     return without_target(test).endswith(f"::{WATCHDOG}")
 
 

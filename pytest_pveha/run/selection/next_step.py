@@ -11,7 +11,7 @@ from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 
 
 def next_emptied(step: Sequence[SuiteTest], later: Sequence[SuiteTest], given_up: Collection[str]) -> Pin | None:
-    """Return the pin of the node that is emptied next, if that node should take this classic test as well.
+    """Return the pin of the next emptied node, for a classic test whose own node couldn't be emptied; else None.
 
     No guest moves more often for that. Power losses stay, because each node has its own.
 
@@ -38,7 +38,7 @@ def notice_of_next_node(tests: Sequence[SuiteTest]) -> Iterator[str]:
 
 
 def pass_on_evacuation(skipped: SuiteTest, later: Sequence[SuiteTest]) -> None:
-    """Let the node's next step count the time of the moves that the skipped one would have made."""
+    """Copy the skipped test's moves into the pins of the next event on its node, which now has to make them."""
     pin = skipped.pin
     if not (pin.moves or pin.stops):
         return

@@ -28,14 +28,14 @@ def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[Su
         accepted: test → when an earlier run accepted it last (UTC).
     """
     given = list(tests)
-    oldest: dict[str, str] = {}
-    first: dict[str, int] = {}
+    last_accepted: dict[str, str] = {}
+    first_place: dict[str, int] = {}
     risks: dict[str, Risk] = {}
     for place, test in enumerate(given):
         event = event_of(test)
         when = accepted.get(plain(test.id), "")
-        oldest[event] = min(when, oldest.get(event, when))
-        first.setdefault(event, place)
+        last_accepted[event] = min(when, last_accepted.get(event, when))
+        first_place.setdefault(event, place)
         risks[event] = max(test.footprint.risk, risks.get(event, Risk.NOTHING))
 
     def turn(test: SuiteTest) -> _Turn:
@@ -44,8 +44,8 @@ def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[Su
             risk=risks[event],
             storage_loss=footprint.storage_loss,
             relies_on_all_it_tries=footprint.tries in footprint.relies_on,
-            last_accepted=oldest[event],
-            place=first[event],
+            last_accepted=last_accepted[event],
+            place=first_place[event],
         )
 
     return sorted(given, key=turn)
@@ -76,13 +76,13 @@ def nights(
     events: dict[str, list[SuiteTest]] = {}
     for test in in_order(tests, accepted):
         events.setdefault(event_of(test), []).append(test)
-    plans: list[list[SuiteTest]] = []
+    all_nights: list[list[SuiteTest]] = []
     seconds_left = 0.0
     for event in sorted(events.values(), key=turn):
         needed = takes(event[0])
-        if not plans or needed > seconds_left:
-            plans.append([])
+        if not all_nights or needed > seconds_left:
+            all_nights.append([])
             seconds_left = within
-        plans[-1] += event
+        all_nights[-1] += event
         seconds_left -= needed
-    return [in_order(night, accepted) for night in plans]
+    return [in_order(night, accepted) for night in all_nights]

@@ -25,21 +25,21 @@ def outside(tests: Sequence[SuiteTest], *, restore_all: bool = False) -> list[Su
 
 def _inside(tests: Sequence[SuiteTest], *, restore_all: bool) -> set[SuiteTest]:
     """Return the tests that the preset takes: each with its first target, or with ``restore_all`` every restore."""
-    first: dict[str, SuiteTest] = {}
+    first_target: dict[str, SuiteTest] = {}
     for test in tests:
-        first.setdefault(test.place, test)
+        first_target.setdefault(test.place, test)
     classics: set[SuiteTest] = set()
-    more: set[SuiteTest] = set()
+    extras: set[SuiteTest] = set()
     for classic in CLASSICS:
-        if applicable := [first[place] for place in classic.tests if place in first]:
+        if applicable := [first_target[place] for place in classic.tests if place in first_target]:
             classics.add(applicable[0])
-        more.update(first[place] for place in classic.besides if place in first)
+        extras.update(first_target[place] for place in classic.besides if place in first_target)
     for test in tests:
-        if restore_all and test.footprint.risk is Risk.RESTORE and first[test.place] in classics:
-            more.add(test)
+        if restore_all and test.footprint.risk is Risk.RESTORE and first_target[test.place] in classics:
+            extras.add(test)
         if "standby_tier" in test.params or "standby_drill" in test.params:  # a standby has no classic test
-            more.add(test)
-    return classics | more
+            extras.add(test)
+    return classics | extras
 
 
 def covers(asked: Sequence[SuiteTest], every: Sequence[SuiteTest]) -> bool:

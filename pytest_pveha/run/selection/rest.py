@@ -48,7 +48,7 @@ def left_by(run: Path, site: str) -> set[str]:
 
 
 def command(arguments: Sequence[str], run: Path) -> str:
-    """Return the command that was typed, for what the run in that folder has left.
+    """Return the typed command with ``--pveha-continue=RUN`` in place of any earlier one.
 
     Args:
         arguments: pytest's arguments, which count if ``pveha`` didn't start the run.

@@ -65,7 +65,7 @@ def within_budget(
 
     Args:
         known: guest → the seconds of its last restore. One that was never timed counts like the slowest one.
-        longer: returns the seconds that the size of such a guest's backup adds to the usual time; that is its least.
+        longer: returns the seconds that the size of a guest's backup adds to a usual restore; 0 if none.
     """
     slowest = max(known.values(), default=GuestRestored.takes)
 

@@ -162,7 +162,7 @@ class SuiteTest:
 
     @property
     def _stops_vital_unit(self) -> bool:
-        """Whether the test stops a service without which its node resets itself."""
+        """Whether the test stops a service without which its node resets itself, by its marks or its code."""
         marked = self._marked
         if marked is None or ServiceStopped.kind not in (*marked.breaks, *marked.may):
             return False

@@ -98,6 +98,7 @@ class _Source:
         self._inventory = inventory
 
     def problem_with(self, node: ast.expr) -> str | None:
+        """Return the mistake if the expression names an unknown guest or node, or an invalid duration; else None."""
         if isinstance(node, ast.Subscript) and (key := self._text(node.slice)) is not None:
             if self._is_fixture(node.value, "guests"):
                 return self._unknown_guest(key)
@@ -113,6 +114,7 @@ class _Source:
         return _unknown(key, "HA guest", [guest.id for guest in self._inventory.tested])
 
     def _bad_duration(self, call: ast.Call) -> str | None:
+        """Return the parser's error if a call on the fixture ``run`` has an invalid duration; else None."""
         if not isinstance(call.func, ast.Attribute) or not self._is_fixture(call.func.value, "run"):
             return None
         method = call.func.attr

@@ -67,18 +67,19 @@ def _ssh_login(words: Sequence[str]) -> list[str]:
 
 
 def _ssh_failure(program: str, login: Sequence[str]) -> str:
-    """Log in without a session, because the key may have a forced command that updates the node."""
-    shared = _ended([program, "-O", "check", *login], LOGS_IN)
+    """Return ssh's error if it can't log in; else empty. It opens no session, which could run a forced command."""
+    shared = _run_within([program, "-O", "check", *login], LOGS_IN)
     if shared is not None and shared.returncode == 0:  # the command will use that open connection
         return ""
-    ended = _ended([program, "-N", "-o", "ControlPath=none", "-o", "ClearAllForwardings=yes", *login], LOGS_IN)
+    ended = _run_within([program, "-N", "-o", "ControlPath=none", "-o", "ClearAllForwardings=yes", *login], LOGS_IN)
     return _last_line(ended) if ended is not None and ended.returncode == _SSH_ERROR else ""
 
 
 def _ansible_failure(words: Sequence[str]) -> str:
+    """Return why the playbook will fail: it prompts, can't list its hosts, or has none; else empty."""
     if prompts := [word for word in words if word in _PROMPTS]:
         return f"{prompts[0]} asks for a password, and the command has no terminal"
-    if (ended := _ended([*words, "--list-hosts"], LISTS)) is None:
+    if (ended := _run_within([*words, "--list-hosts"], LISTS)) is None:
         return ""
     if ended.returncode:
         return _last_line(ended)
@@ -86,7 +87,7 @@ def _ansible_failure(words: Sequence[str]) -> str:
     return "no play has a host, so Ansible would do nothing; check its -i" if counts and not any(counts) else ""
 
 
-def _ended(words: Sequence[str], within: float) -> subprocess.CompletedProcess[str] | None:
+def _run_within(words: Sequence[str], within: float) -> subprocess.CompletedProcess[str] | None:
     """Run the words as the command will run. Return None if they haven't ended in time."""
     try:
         return subprocess.run(

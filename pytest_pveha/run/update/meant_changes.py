@@ -29,7 +29,7 @@ def is_retirement(change: Change) -> bool:
 
 
 def explain(observer: Observer, node: str, found: configuration.Configured) -> None:
-    """Put the retired units and the new network file down to the command that has just ended. Raises SiteError.
+    """Record retired units and a new network file as the update command's work, and not as losses. Raises SiteError.
 
     The node's trials then show whether its new network works.
     """
@@ -44,7 +44,7 @@ def explain(observer: Observer, node: str, found: configuration.Configured) -> N
 
 
 def _is_new_network(change: Change) -> bool:
-    """A file that lacks a bridge or an address of the old one is a loss, whoever has written it."""
+    """Return whether the change is a new interfaces file that keeps all bridges and addresses of the old one."""
     before, after = change.before, change.after
     if change.item != NETWORK or not isinstance(before, Digest) or not isinstance(after, Digest):
         return False
@@ -52,13 +52,13 @@ def _is_new_network(change: Change) -> bool:
 
 
 def _bridges_and_addresses(interfaces: Digest) -> set[str]:
-    """Addresses come without their prefix length, which Proxmox takes from `netmask` when it writes the file anew."""
-    found, name = set(), ""
+    """Return the bridges and addresses in an interfaces file, without prefix lengths, which Proxmox may rewrite."""
+    items, interface = set(), ""
     for key, value, *_ in (words for words in map(str.split, interfaces.lines) if len(words) > 1):
         if key == "iface":
-            name = value
+            interface = value
         if key == "address":
-            found.add(value.partition("/")[0])
-        elif key.startswith("bridge") or (key == "iface" and name.startswith("vmbr")):
-            found.add(name)
-    return found
+            items.add(value.partition("/")[0])
+        elif key.startswith("bridge") or (key == "iface" and interface.startswith("vmbr")):
+            items.add(interface)
+    return items

@@ -69,7 +69,7 @@ def _size(observer: Observer, node: str) -> NodeSize:
 
 
 def _lost_storages(observer: Observer, before: NodeBefore) -> list[str]:
-    """A storage that no guest uses, or that colleagues have removed from the cluster since, isn't lost."""
+    """Name the storages that the node had and lacks now, except unused ones and those removed from the cluster."""
     defined = observer.site.storages.defined()
     wanted = [name for name in before.storages if name in defined]
     active = at_hand(observer, [before.node])
@@ -86,7 +86,7 @@ def _lost_configuration(observer: Observer, before: NodeBefore) -> list[str]:
 
 
 def _readiness_findings(observer: Observer, levels: Levels) -> Iterator[Finding]:
-    """Yield what the checks find that a reboot can affect. An update is meant to make the versions differ."""
+    """Yield the findings of the checks that a reboot can affect, except ``versions``: those differ on purpose."""
     site = observer.site
     checks = []
     for part, is_present in PARTS.items():

@@ -93,6 +93,7 @@ class NodeSteps:
         return Condition(f"{name} is as before the update", ask, code=STILL_DAMAGED, fields=fields, limit=REPORTS)
 
     def _run_command(self) -> None:
+        """Run the user's command as a fault, wait for its end and for any reboot by it, and expect its success."""
         name, fault, clock = self._node.name, self._fault, self._scenario.site.clock
         ended = Condition(
             f"the update of {name} has ended", fault.ended, closely=True, limit=STALLED, progress=fault.healing_marks
@@ -131,7 +132,7 @@ class NodeSteps:
                 rollout.command_never_began(name)
 
     def _explain_changes(self) -> None:
-        """Ask for a minute, because what isn't explained now fails the node after its reboot."""
+        """Record what the command changed on purpose. Retry for a minute, or the changes would fail the node later."""
         name, observer, found = self._node.name, self._scenario.observer, self._rollout.run.found_by_test
 
         def explained(observer: Observer) -> Answer:
@@ -143,7 +144,7 @@ class NodeSteps:
             wait_until(Condition(f"{name} tells its configuration", explained), RETRY_FOR, observer, every=5.0)
 
     def _reboot(self) -> None:
-        """A reboot by the command doesn't count if another kernel waits, because it may have come before apt."""
+        """Reboot the node, unless the command has done that and the node runs the kernel of its next boot."""
         name, boot_id = self._node.name, self._node.boot_id()
         if boot_id != self._fault.boot_id and not self._rollout.waiting_kernel(name):
             return
@@ -155,7 +156,7 @@ class NodeSteps:
             self._await_ceph()
 
     def _without_rebuild(self) -> ExitStack:
-        """Keep Ceph from rebuilding the node's OSDs. That isn't HEALTH_OK, so the user's command must not see it."""
+        """Set noout on the node's OSDs until the stack closes. The user's command must not see that health warning."""
         held = ExitStack()
         if self._scenario.site.has_ceph:
             noout = OsdNooutSet.of(self._scenario.observer, self._node.name)

@@ -69,7 +69,7 @@ def require_evidence(
 
 
 def _gaps(trial: PlannedTrial, results: Sequence[Trial], nodes: Iterable[str]) -> Iterator[str]:
-    """Yield where the whole trial has shown nothing."""
+    """Yield a reason if the trial has passed on no node, and for each node on which none of its results passed."""
     is_declined = trial.consent != GUEST_TRIALS and not trial.seconds()  # the inventory keeps it off all bridges
     if results and not is_declined and not any(result.outcome == Trial.PASSED for result in results):
         yield f"the {trial.name} trial has passed on no node: {results[0].detail}"
@@ -82,7 +82,7 @@ def _gaps(trial: PlannedTrial, results: Sequence[Trial], nodes: Iterable[str]) -
 
 
 def unshown(node: str, baseline: Sequence[Trial], required: Iterable[Trial], now: Sequence[Trial]) -> str:
-    """Say what the node must show and hasn't; empty if it is proven. A result that is missing or unknown is no proof.
+    """Return which required trials no longer pass on the node, in words; empty if all do. Unknown is no pass.
 
     Args:
         required: the baseline's results that guests still depend on.

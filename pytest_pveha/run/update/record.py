@@ -42,9 +42,9 @@ class UpdateRecord:
         nodes = {row.node: row for _, row in of_kind(lines, NodeUpdate)}
         baselines = [baseline for _, baseline in of_kind(lines, UpdateBaseline)]
         if not baselines:
-            return _reconstructed(folder, cls(UpdateBaseline(tuple(nodes)), nodes, {}, _left(folder, lines)))
+            return _reconstructed(folder, cls(UpdateBaseline(tuple(nodes)), nodes, {}, _left_in_force(folder, lines)))
         before = {row.node: row for _, row in of_kind(lines, NodeBefore)}
-        return cls(baselines[-1], nodes, before, _left(folder, lines))
+        return cls(baselines[-1], nodes, before, _left_in_force(folder, lines))
 
     @property
     def lines(self) -> list[LineData]:
@@ -124,8 +124,9 @@ def _updates(site: Path) -> Iterator[Path]:
             yield journal.parent
 
 
-def _left(folder: Path, lines: list[Line]) -> TakenOver | None:
-    """Return what keeps production off a node. To accept an unproven node's changes leaves them in force."""
+def _left_in_force(folder: Path, lines: list[Line]) -> TakenOver | None:
+    """Return the node that the run keeps production off, with the changes that do so; None if there is none."""
+    # changes that somebody has accepted for an unproven node are still in force
     accepted = {line.seq for line, change in of_kind(lines, ChangeLine) if change.state == ChangeLine.ACCEPTED}
     in_force = left_in(line for line in lines if line.seq not in accepted)
     node = next((change.node for change in in_force if isinstance(change, Unproven)), "")
@@ -153,6 +154,7 @@ def _first_run(newest: Path) -> list[Line]:
     lines: list[Line] = []
     for folder in dropwhile(lambda folder: folder != newest, _updates(newest.parent)):
         lines = read_with_heals(folder)
+        # each node's first state in this run; only an update's first run begins with all waiting
         at_first = {row.node: row.state for _, row in of_kind(reversed(lines), NodeUpdate)}
         if set(at_first.values()) == {WAITING}:
             break

@@ -53,21 +53,21 @@ class Rollout:
         self._write(*self.record.lines)
 
     def fix_baseline(self, nodes: Collection[str]) -> None:
-        """Record what the trials have shown on the old software.
+        """Record the trials' results on the old software, and the checks that fail before the first command.
 
         Raises:
             PreflightRefused: that can't prove these nodes.
         """
-        run, known = self.run, self.record.baseline
+        run, baseline = self.run, self.record.baseline
         today = [result for _, result in of_kind(run.journal.lines, Trial)]
-        trials = proof.merged(known.trials, today, self.record.in_state(WAITING, CURRENT))
+        trials = proof.merged(baseline.trials, today, self.record.in_state(WAITING, CURRENT))
         if not self._earlier.awaits_repair:
             places = [Placement.of(place) for place in run.found.guests.values()]
             busy = {place.node for place in places if place.state == "running"}
             waiting = [node for node in nodes if self.record.state(node) in (WAITING, CURRENT)]
             proof.require_evidence(run.asked.staging.trials, trials, waiting, busy)
-        failing = known.failing if self._has_begun else self._failing_checks()
-        self.record = replace(self.record, baseline=replace(known, trials=trials, failing=failing))
+        failing = baseline.failing if self._has_begun else self._failing_checks()
+        self.record = replace(self.record, baseline=replace(baseline, trials=trials, failing=failing))
         self._write(self.record.baseline)
 
     @property
@@ -84,10 +84,10 @@ class Rollout:
     # --- one node ------------------------------------------------------------------------------------------------
 
     def command_begins(self, node: str) -> None:
-        """Keep production off the node from now on, whatever becomes of this process. Raises SiteError."""
+        """Record the node's packages and state, mark it unproven, and keep production off it. Raises SiteError."""
         run, row = self.run, self.record.nodes[node]
-        original = row.before or {}
-        self._installed[node] = installed = {**software.every_version(run.site.nodes[node]), **original}
+        before_earlier_runs = row.before or {}
+        self._installed[node] = installed = {**software.every_version(run.site.nodes[node]), **before_earlier_runs}
         if row.state in (WAITING, CURRENT):
             before = node_facts.read_before(run.observer, run.found_by_test, node)
             self.record = replace(self.record, before={**self.record.before, node: before})
@@ -95,8 +95,8 @@ class Rollout:
         if node not in run.stage.servicing.distrusted:
             self._untouched[node] = row
         self.run.stage.servicing.distrust(node)
-        main = {part: installed.get(part, "") for part in MAIN_PARTS}
-        self._set(NodeUpdate(node, UNPROVEN, {**main, **original}))
+        main_versions = {part: installed.get(part, "") for part in MAIN_PARTS}
+        self._set(NodeUpdate(node, UNPROVEN, {**main_versions, **before_earlier_runs}))
 
     def command_never_began(self, node: str) -> None:
         """Leave the node as trusted or distrusted as it was."""
@@ -107,7 +107,7 @@ class Rollout:
         self._set(row)
 
     def note_versions(self, node: str) -> None:
-        """Record what has changed on the node, if it tells."""
+        """Record the old and new versions of the main packages and of all changed ones. A failed read is tolerated."""
         with self.run.observer.tolerating(f"the versions of {node} remain unknown", SiteError):
             old, new = self._installed[node], software.every_version(self.run.site.nodes[node])
             parts = [part for part in old.keys() | new.keys() if old.get(part) != new.get(part) or part in MAIN_PARTS]
@@ -136,7 +136,7 @@ class Rollout:
         return node_facts.losses(run.observer, record.before[node], record.baseline.failing, run.declared.levels)
 
     def prove(self, node: str) -> None:
-        """Run the node's trials, and let HA start its test guest.
+        """Run the node's trials, end its maintenance, let HA start its test guest, and record each result as its proof.
 
         Raises:
             PreflightRefused: it doesn't show all that the baseline asks of it.

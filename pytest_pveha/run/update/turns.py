@@ -109,15 +109,16 @@ def _needs_turn(node: str, present: Mapping[str, NodeSoftware], request: UpdateR
 
 
 def _turn(node: str, known: DecisionFacts, present: Mapping[str, NodeSoftware], request: UpdateRequest) -> _Turn:
+    """Return the node's sort key. The shorter its guests' RTOs, the later its turn."""
     model, earlier = known.inventory.model, request.earlier
-    there = _production_on(node, known)
-    rtos = [model.objectives.tiers[guest.tier].rto for guest in model.guests if guest.tier and guest.id in there]
+    production = _production_on(node, known)
+    rtos = [model.objectives.tiers[guest.tier].rto for guest in model.guests if guest.tier and guest.id in production]
     return _Turn(
         has_production_back=earlier.left is None or earlier.left.node != node,
         is_sound=earlier.state(node) not in TO_REPAIR,
         age=routes.age(present[node].software),
         urgency=-min(rtos, default=math.inf),
-        guests=len(there),
+        guests=len(production),
         is_master=node == known.scene.master,
     )
 
@@ -146,16 +147,17 @@ def with_nodes(
     updates = {test.params["node"]: test for test in tests if is_update(test)}
     losses = [test for test in tests if not is_update(test) and (new_consent or granted(test, known.inventory))]
     losses.sort(key=lambda test: test.role == "crm-master")
+    # how many nodes --fence asks for; earlier runs of this update have had theirs
     fences = {FIRST: 1, EVERY: len(losses)}.get(request.fence, 0)
     losses = losses[len(request.earlier.in_state(DONE)) : fences]  # the acceptance record keeps one result for a role
-    given: dict[SuiteTest, str] = {}
+    node_of_test: dict[SuiteTest, str] = {}
     for node in nodes:
         if node not in updates:
             continue
-        given[updates[node]] = node
+        node_of_test[updates[node]] = node
         if losses and not losses[0].barred_from(node):
-            given[losses.pop(0)] = node
-    return given
+            node_of_test[losses.pop(0)] = node
+    return node_of_test
 
 
 def refuse_together(tests: Sequence[SuiteTest]) -> None:
