@@ -135,7 +135,7 @@ class CrashedRuns:
         if missing := lacking(lines):
             self._tell(f"{folder} isn't sealed yet: {missing}. Then heal again")
             return
-        files = ResultFiles(inventory, folder.parents[1], _signing_key(run, inventory), "")
+        files = ResultFiles(inventory, folder.parents[1], _signing_key(run, inventory), typed="")
         if not self._unsigned and (trouble := files.why_unsigned()):
             self._tell(f"{folder} isn't sealed yet, so its tests don't count: {trouble}")
             self._tell("Make the key usable, and heal again. `pveha heal --accept` seals the run without a signature")
@@ -202,8 +202,8 @@ def _last_look(inventory: InventoryFile, observer: Observer, lines: list[Line]) 
     if not has_changed_site:
         comparison = closing.as_work_of_others(comparison)
     comparison, late_losses = closing.sort_losses(comparison, lines, inventory.levels)
-    line = closing.compared_line(left, comparison, [], checks)
-    findings = [*late_losses, *closing.final_warnings(comparison, ())]
+    line = closing.compared_line(left, comparison, leftovers=[], checks=checks)
+    findings = [*late_losses, *closing.final_warnings(comparison, leftovers=())]
     return replace(line, findings=findings, unwatched_ends=sorted(running_guests(found)))  # nobody counted their stops
 
 

@@ -65,7 +65,8 @@ def _resynced(storage: str) -> Condition:
         found = storages.asked(observer.site, storage)
         if found is None:
             return yes("its command ended with status 0")
-        return (no if cause_of(found) is ObjectionKind.PASSING else never)(found.details)
+        may_recover = cause_of(found) is ObjectionKind.PASSING
+        return no(found.details) if may_recover else never(found.details)
 
     return Condition(f"storage {storage} is healthy", ask)
 

@@ -44,7 +44,8 @@ class PreflightAnswer:
         saw = f"{text}. {finding.remedy}" if finding.remedy else text
         verdict: Verdict = "cant_tell" if unknown else "no"
         passes = cause is ObjectionKind.PASSING
-        return cls(verdict, what, saw, blocks and finding.counts, only, not finding.counts, passes, finding=finding)
+        blocks = blocks and finding.counts
+        return cls(verdict, what, saw, blocks, only, warns=not finding.counts, passes=passes, finding=finding)
 
     def __str__(self) -> str:
         return f"{self.what}: {self.saw}"

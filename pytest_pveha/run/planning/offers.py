@@ -75,9 +75,8 @@ class Offers:
             # name the alternative: let its guests crash once
             if never_crashes(self.inventory.production):
                 guests = [guest for guest in self._guests.values() if guest.node == node]
-                downtime = max(
-                    (self.rates.of_node_fault(guest, [Effect.CRASH]).downtime for guest in guests), default=0
-                )
+                crash_costs = [self.rates.of_node_fault(guest, [Effect.CRASH]) for guest in guests]
+                downtime = max((cost.downtime for cost in crash_costs), default=0)
                 text += (
                     f" With `--production once` its power cut needs no room, but its {counted(len(guests), 'guest')} "
                     f"would CRASH once, and be down for up to {_minutes(downtime)}."
@@ -164,8 +163,9 @@ class Offers:
         evacuations = {}
         for node in self._untested_nodes():
             codes = {refusal.code for refusal in self._evacuations.refusals(node)}
-            if not codes or codes - NOT_GRANTED - {NO_ROOM.name}:
-                continue  # nothing is in the way, or something that no shutdown removes
+            beyond_shutdowns = codes - NOT_GRANTED - {NO_ROOM.name}
+            if not codes or beyond_shutdowns:  # it needs no shutdown, or none would help
+                continue
             evacuation = self._evacuations.assuming(node, allowed)
             untouchable = self.inventory.never_touch.intersection([*evacuation.guests, *evacuation.kept])
             if not (evacuation.stuck or untouchable or must_keep_running.intersection(evacuation.shutdowns)):

@@ -199,7 +199,8 @@ class Preflights:
         missing_equipment = []
         for kind in _injected_on(nodes[target], test):
             missing_equipment += self._equipment.lacks(by_kind()[kind].prerequisites, nodes[target], with_unusable_bmc)
-        return tuple(dict.fromkeys([*by_dry_run, *(why for why in missing_equipment if why.level == "unsafe")]))
+        certain = [why for why in missing_equipment if why.level == "unsafe"]  # an unanswered question refuses nothing
+        return tuple(dict.fromkeys([*by_dry_run, *certain]))
 
     def hardware_in_backup(self, test: SuiteTest) -> Mapping[str, str]:
         """Return the ``boot_settings`` of the backup that the test would restore; nothing if it can't be read."""

@@ -89,9 +89,11 @@ def _node_loss(test: SuiteTest, *nodes: str, may_lose_quorum: bool = False) -> R
     # a test that only shuts nodes down cleanly does so through the API, which needs this privilege
     if kinds <= {*_SHUTDOWNS, Maintenance.kind}:
         privileges = [(f"/nodes/{node}", "Sys.PowerMgmt") for node in nodes]
+    # beside other kinds, an isolation only stands in for a power cut
+    splits_cluster = Partition.kind in kinds or kinds == {Isolation.kind}
     return Reach(
         frozenset(nodes),
-        quorum=QuorumLoss(intended=may_lose_quorum, splits=Partition.kind in kinds or kinds == {Isolation.kind}),
+        quorum=QuorumLoss(intended=may_lose_quorum, splits=splits_cluster),
         guests=GuestLoss(moved_by_operator=test.by_operator),
         act=Act(privileges=frozenset(privileges)),
     )
