@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests.guest_devices import Hardware
@@ -38,7 +39,7 @@ Coming = Mapping[str, Collection[str]]
 """Guest → the nodes on which it may start."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Memory:
     """Some nodes and their guests; the fields are those of ``model.FailoverState``."""
 
@@ -94,7 +95,15 @@ class Memory:
         return sum(guest.memory for guest in self._on(node))
 
     def _on(self, node: str) -> list[GuestRow]:
-        return [self.guests[sid] for sid, home in self.running.items() if home == node and sid in self.guests]
+        return self._by_node.get(node, [])
+
+    @cached_property
+    def _by_node(self) -> dict[str, list[GuestRow]]:
+        by_node: dict[str, list[GuestRow]] = {}
+        for sid, home in self.running.items():
+            if sid in self.guests:
+                by_node.setdefault(home, []).append(self.guests[sid])
+        return by_node
 
     def _left(self, node: str, reserve: tuple[int, int]) -> int:
         return self.nodes[node][0] + sum(reserve) - sum(map(self._least, self._on(node)))
