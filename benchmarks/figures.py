@@ -1,6 +1,6 @@
 """The project's figures, with the machine's load beside them.
 
-python benchmarks/figures.py [--seeds 20] [--only PART...]
+python benchmarks/figures.py [--seeds 20] [--guests 300] [--only PART...]
 """
 
 from __future__ import annotations
@@ -426,11 +426,11 @@ def plan() -> bool:
     return cost.cpu < 30 and cost.exit_code == 0
 
 
-def acceptance() -> bool:
+def acceptance(guests: int) -> bool:
     """A whole acceptance of a large site, with a restore of each guest."""
-    cost = large.of_run(nodes=16, guests=300)
+    cost = large.of_run(nodes=16, guests=guests)
     say(
-        f"acceptance, 16 nodes and 300 guests: {cost.hours:.1f} simulated hours in {cost.cpu:.0f} s of CPU and "
+        f"acceptance, 16 nodes and {guests} guests: {cost.hours:.1f} simulated hours in {cost.cpu:.0f} s of CPU and "
         f"{cost.megabytes:.0f} MB, including the simulator; exit code {cost.exit_code}; the record is complete: "
         f"{'yes' if cost.is_complete else 'NO'}"
     )
@@ -530,6 +530,7 @@ def main() -> int:
     """Print the figures; 1 if one misses its goal."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=20, help="how many seeds the truth is compared over")
+    parser.add_argument("--guests", type=int, default=300, help="how many guests the large acceptance has")
     parser.add_argument("--only", nargs="*", choices=PARTS, default=PARTS)
     given = parser.parse_args()
     parts: dict[str, Callable[[], bool]] = {
@@ -553,7 +554,7 @@ def main() -> int:
         "reading": lambda: all([reading(3, 30, 15), reading(16, 1000, 60)]),
         "largest": lambda: reading(MOST_NODES, MOST_GUESTS, None, "check"),
         "plan": plan,
-        "acceptance": acceptance,
+        "acceptance": lambda: acceptance(given.guests),
     }
     results = {name: parts[name]() for name in given.only}
     missed = [name for name, good in results.items() if not good]
