@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import resource
 import subprocess
 import sys
@@ -57,8 +58,9 @@ def of_plan(nodes: int, guests: int) -> PlanCost:
 def of_run(nodes: int, guests: int) -> RunCost:
     """Play the acceptance. The oracle holds it to the promises."""
     with lasting_site(site_to_accept(nodes, guests)) as site:
+        site.call(_note_usage_at_forks)
         ended = site.type("run", SITE, "--preset", "acceptance", limit=LIMIT)
-        cpu, megabytes = site.call(_used)
+        cpu, megabytes = site.call(_most_used)
         records = list(site.reports.glob("*/acceptance/*/acceptance.json"))
         assert records, ended.output
         is_complete = json.loads(records[0].read_bytes())["completeness"]["complete"]
@@ -68,6 +70,19 @@ def of_run(nodes: int, guests: int) -> RunCost:
     return RunCost(ended.returncode, is_complete, (last.mono - first.mono) / SECOND / 3600, cpu, megabytes)
 
 
-def _used(_: object) -> tuple[float, float]:
-    used = resource.getrusage(resource.RUSAGE_SELF)
-    return used.ru_utime + used.ru_stime, used.ru_maxrss * 1024 / 1e6
+_USED: list[tuple[float, float]] = []
+"""In the site's process: the CPU seconds and the peak megabytes of each command so far."""
+
+
+def _note_usage_at_forks(_: object) -> None:
+    """After each command the site lives on in a fork, whose own usage begins at zero."""
+
+    def note() -> None:
+        used = resource.getrusage(resource.RUSAGE_SELF)
+        _USED.append((used.ru_utime + used.ru_stime, used.ru_maxrss * 1024 / 1e6))
+
+    os.register_at_fork(before=note)
+
+
+def _most_used(_: object) -> tuple[float, float]:
+    return max(_USED)
