@@ -136,12 +136,19 @@ def _was_only_shut_down(sid: str, stops: Sequence[GuestStops]) -> bool:
 
 
 def _longest_outage(harm: Harm) -> Iterator[str]:
-    """Yield the sentences about the longest outage that surely happened."""
-    if certain := [outage for outage in downtime.ours(harm.outages) if outage.low]:
+    """Yield the sentences about the longest outage that surely happened, and about those of unknown length."""
+    outages = downtime.ours(harm.outages)
+    if certain := [outage for outage in outages if outage.low]:
         longest = max(certain, key=downtime.middle)
-        yield f"The longest outage was that of {longest.guest}: {downtime.length([longest])}."
+        yield f"The longest measured outage was that of {longest.guest}: {downtime.length([longest])}."
         if _was_only_shut_down(longest.guest, harm.stops):
             yield "That was a clean shutdown, and no failover."
+    if untimed := sorted(
+        {outage.guest for outage in outages if outage.high is None and outage.observed != "migration"}
+    ):
+        yield f"We couldn't time the whole outage of {listed(untimed)}."
+        if certain:
+            yield "It may have been longer."
 
 
 def _about_production(harm: Harm) -> Iterator[str]:

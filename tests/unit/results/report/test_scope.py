@@ -30,3 +30,11 @@ def test_a_crash_names_its_guest_and_only_a_shutdown_is_called_no_failover(crash
     stops = [GuestStops(guest="vm:105", crashes=crashes, restarts=1, complete=True)]
     (fact,) = scope.production(scope.Harm(stops, [Outage(guest="vm:105", low=529, high=530)]), {"vm:105": "wiki"})
     assert ("wiki crashed." in fact.note, "no failover" in fact.note) == (named, excused)
+
+
+@pytest.mark.parametrize(("observed", "is_named"), [("process", True), ("migration", False)])
+def test_a_figure_does_not_pose_as_the_longest_beside_an_outage_without_a_measured_end(observed, is_named):
+    outages = [Outage(guest="vm:106", low=1110, high=1110), Outage(guest="vm:105", low=0, high=None, observed=observed)]
+    (fact,) = scope.production(scope.Harm([GuestStops("vm:105")], outages), {"vm:105": "lab", "vm:106": "build"})
+    assert "The longest measured outage was that of build" in fact.note
+    assert ("whole outage of lab. It may have been longer." in fact.note) == is_named
