@@ -11,6 +11,7 @@ from pytest_pveha.judge import (
     endings,
     fault_findings,
     lost_network,
+    own_silences,
     recorded,
     rules,
     slow_phase,
@@ -347,7 +348,7 @@ def _collect_findings(
         findings += fault_findings.of_effect(test, fault)
     for expectation in test.expects:
         if not expectation.topic:  # an expectation with a topic counts only for the tests that claim the topic
-            findings += recorded.of_expectation(expectation)
+            findings += [own_silences.doubted(test, finding) for finding in recorded.of_expectation(expectation)]
     findings += audit_findings
     findings += _findings_of(_missed_claims(claims, audit_findings))
     findings += _journal_damage(test)

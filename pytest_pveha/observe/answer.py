@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from pytest_pveha.errors import NoProxmox
@@ -24,6 +24,8 @@ class Answer:
     """Whether the answer cannot change any more, so that waiting longer is useless."""
     findings: tuple[Finding, ...] = ()
     """What is wrong, if the answer says more than the code of its question: which guest or node, or at which level."""
+    fields: Mapping[str, object] = field(default_factory=dict, compare=False)
+    """More fields for the finding of a wait that ends with this answer."""
 
     def found(self, code: Code, title: str) -> tuple[Finding, ...]:
         """Return the findings of this answer to a check with that code and title; none if the answer is yes."""

@@ -329,7 +329,7 @@ def _given_up_error(condition: Condition, waited: float, answer: Answer, reason:
 def _timeout_error(condition: Condition, waited: float, answer: Answer) -> NotMet | CantTell:
     """Return the error of a wait that ended after ``waited`` seconds: NotMet after a "no", otherwise CantTell."""
     if answer.verdict == "no":
-        missed = not_met(condition.code, condition.name, waited, answer.saw, **condition.fields)
+        missed = not_met(condition.code, condition.name, waited, answer.saw, **condition.fields, **answer.fields)
         message = f"{condition.name}: not within {waited:g} s; last seen: {answer.saw}"
         return carrying(NotMet(message, answer.saw), missed)
     unseen = not_seen(condition.code, condition.name, waited, answer.saw)

@@ -23,7 +23,7 @@ from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.changes import Change, ChangeClues, who_did
 from pytest_pveha.terms.counts import counted, guests_are
-from pytest_pveha.terms.expectations import WHOLE_QUORUM
+from pytest_pveha.terms.expectations import GUESTS_RESPOND, WHOLE_QUORUM
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import ChangeKind
@@ -433,7 +433,7 @@ LASTING = 10.0
 
 
 @expectation(
-    "guests-not-responding",
+    GUESTS_RESPOND,
     "not all guests responded again within {within:duration}",
     "Read each guest's start task, and check its bridge and VLAN on the node where it started",
 )
@@ -467,7 +467,8 @@ def answering(guests: Guests) -> Condition:
                 probe_errors += f"; {guest.sid}: {error}"
 
         if silent:
-            return no(f"no response from {', '.join(silent)}{_ha_states_note(observer, silent)}{probe_errors}")
+            saw = f"no response from {', '.join(silent)}{_ha_states_note(observer, silent)}{probe_errors}"
+            return Answer("no", saw, fields={"silent": silent})
         if just_back:
             return no(f"{', '.join(just_back)} responds for less than {LASTING:g} s")
         if not_probed:

@@ -15,6 +15,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.counts import guests_are
+from pytest_pveha.terms.expectations import FAILBACK
 from pytest_pveha.terms.finding import Premise
 
 
@@ -56,7 +57,7 @@ class Homes:
         return self._where(guests, lambda guest: places.get(guest.sid, frozenset(self.nodes.names)), text)
 
     @expectation(
-        "no-failback",
+        FAILBACK,
         "HA did not move the guests to their preferred nodes within {within:duration}",
         "Check the guests' HA rules and their failback setting, and read their migration tasks",
         disproves=Premise.NOTHING,

@@ -13,6 +13,10 @@ WHOLE_QUORUM: Final = "quorum-whole"
 REBOOT_ENDS: Final = "reboot-unfinished"
 """The code of the condition that a node is back from its reboot."""
 
+GUESTS_RESPOND: Final = "guests-not-responding"
+FAILBACK: Final = "no-failback"
+"""The codes of the conditions that guests respond again, and that they are where their rules prefer."""
+
 COPY_RUNS: Final = "copy-not-running"
 COPY_BOOTS: Final = "copy-not-booting"
 """The codes of the two conditions between which a restored copy boots until it responds."""

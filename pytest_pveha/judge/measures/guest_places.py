@@ -18,6 +18,7 @@ from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.records import FaultRecord, TestFacts, mapping, strings, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure
 from pytest_pveha.logbook.kinds import Seen
+from pytest_pveha.terms.expectations import FAILBACK
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
@@ -211,7 +212,16 @@ def judge_misplaced(test: TestFacts, subject: str, params: Params) -> Measured:
     if not seen:
         raise Inconclusive(f"where {subject} was nobody asked")
     is_elsewhere = int(Placement.of(seen[-1].new).node not in homes)
+    if is_elsewhere:
+        _require_failback_awaited(test)
     return counted(is_elsewhere, is_elsewhere)
+
+
+def _require_failback_awaited(test: TestFacts) -> None:
+    """Raise Inconclusive if the last wait for HA's failback was cut short, so that guests may still be on their way."""
+    waits = [expectation for expectation in test.expects if expectation.code == FAILBACK]
+    if waits and waits[-1].outcome == "cant_tell":
+        raise Inconclusive("we didn't see the end of HA's failback")
 
 
 @Definition(
@@ -236,6 +246,8 @@ def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
     if not _asked_since(test, _heal(test)):
         raise Inconclusive("where the guests were after the heal nobody asked")
     count = sum(len(_final_nodes(test, group)) > 1 for group in groups)
+    if count:
+        _require_failback_awaited(test)
     return counted(count, count)
 
 

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
-from pytest_pveha.judge import scene
+from pytest_pveha.judge import own_silences, scene
 from pytest_pveha.judge.guest_history import silences
 from pytest_pveha.judge.intervals import ValuePeriod, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
@@ -49,7 +49,9 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         longest = max(outages, key=lambda outage: outage.surely_down)
         least = seconds_down(longest.surely_down)
         most = seconds_up(max(outage.period.longest for outage in outages))
-        if least > rto and not touches(longest.period.surely, history.held_up_by_others(test, sid)):
+        if least > rto and (doubt := own_silences.doubt_about(test, sid)):
+            doubts.append(doubt)
+        elif least > rto and not touches(longest.period.surely, history.held_up_by_others(test, sid)):
             yield Breach(sid, 1, f"it didn't respond for at least {least:.0f} s, and its RTO is {rto:g} s")
         elif most > rto:
             doubts.append(f"{sid} may have been down for longer than its RTO of {rto:g} s")

@@ -51,10 +51,13 @@ def _of_qemu(call: Call, guest: Guest) -> dict[str, Any]:
     writes = call.world.points.ask("failed_requests", process.failed, guest, process)
     failed = {"failed_rd_operations": 0, "failed_wr_operations": writes, "failed_flush_operations": 0}
     machine = migratable.running_machine(call.world, guest, call.node)
+    written = 157514 if process.answering else 0
+    if not process.answering and process.booted_at > process.started_at:  # it reboots from inside, as for an update
+        written = 20 * (call.world.timeline.now - process.booted_at) // SECOND
     return {
         "qmpstatus": "paused" if guest.paused else "running",
         "running-machine": machine if "+" in machine else f"{machine}+pve0",
-        "blockstat": {"scsi0": {**failed, "account_failed": 1, "wr_operations": 157514 if process.answering else 0}},
+        "blockstat": {"scsi0": {**failed, "account_failed": 1, "wr_operations": written}},
     }
 
 

@@ -61,7 +61,10 @@ class Silent:
     @property
     def by_hand(self) -> str:
         stop, start = (" ".join(command(self.sid, verb)) for verb in ("stop", "start"))
-        return f"Look at its console. If it is frozen, run `{stop} && {start}` on {self.node}"
+        return (
+            "Look at its console, and let it finish if it boots or installs updates. "
+            f"Only if it is frozen, run `{stop} && {start}` on {self.node}"
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
-from pytest_pveha.staging.moves.liveness import learn
+from pytest_pveha.staging.moves.liveness import AT_WORK, DiskActivity, learn
 from pytest_pveha.staging.moves.move_watch import SELDOM, SLACK, MoveWatch
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.durations import length
@@ -59,6 +59,7 @@ class _Guest:
     boot_limit: float
     arrived: float
     last_good: float
+    disks: DiskActivity
     missed: float = 0.0
     """When it was first seen to fail since then; 0 if it wasn't."""
 
@@ -96,7 +97,8 @@ class LaterWatch:
         # a MoveWatch doesn't follow a restarted guest's process, so a crash since its first response is ours to find
         was_restarted = GuestId.of(watch.move.sid).is_container or watch.move.timed
         arrived = watch.first_good if was_restarted else self._now
-        guest = _Guest(watch.move, watch.node, watch.pid, boot_limit, arrived, watch.last_good)
+        disks = DiskActivity(self._observer, watch.move.sid)
+        guest = _Guest(watch.move, watch.node, watch.pid, boot_limit, arrived, watch.last_good, disks)
         self._guests.setdefault(watch.move.sid, guest)
 
     def forget(self, sid: str) -> None:
@@ -210,8 +212,10 @@ class LaterWatch:
         sid = guest.move.sid
         if sight.state is not _State.UNKNOWN:
             guest.missed = guest.missed or self._now
+        if sight.state is _State.SILENT:
+            guest.disks.look(guest.node)
         if sight.state is _State.WELL:
-            guest.last_good, guest.missed = self._now, 0.0
+            guest.last_good, guest.missed, guest.disks = self._now, 0.0, DiskActivity(self._observer, sid)
         elif sight.state is _State.GONE or excused:
             self.forget(sid)
         elif sight.state is _State.UNKNOWN:
@@ -223,6 +227,8 @@ class LaterWatch:
                 self.forget(sid)
         elif sight.state is not _State.ENDED and waited < guest.boot_limit:
             return False
+        elif sight.state is _State.SILENT and guest.disks.is_at_work:
+            result.unseen.append(f"we can't tell why {sid} is silent on {guest.node}: {AT_WORK}")
         else:
             self.forget(sid)
             result.harmed.append(self._harm(guest, sight))

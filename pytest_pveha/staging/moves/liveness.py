@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from pytest_pveha.clock import READ
+from pytest_pveha.clock import READ, Deadline
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.application import Host
 from pytest_pveha.handles.network.link_latency import echoes
@@ -27,6 +27,11 @@ ADDRESSES = 4
 
 ECHO = 1.5
 """Seconds for the runner's ping."""
+
+BUSY_WRITES, BUSY_SECONDS = 100, 60.0
+"""A VM is at work if it makes so many write requests in so many seconds. A frozen one makes none, an idle one few."""
+
+AT_WORK = "it keeps writing to its disks, so it may be installing updates. Let it finish"
 
 LivenessProbe = Callable[[], bool]
 """Returns whether the guest responds now. Raises SiteError if it can't be asked."""
@@ -52,6 +57,28 @@ class LivenessProbes:
             SiteError: it can't be asked.
         """
         return next((name for name, responds in self.ways.items() if not responds()), "")
+
+
+class DiskActivity:
+    """Tells a silent VM that is still at work from a frozen one. Use a new one for each silence."""
+
+    def __init__(self, observer: Observer, sid: str) -> None:
+        self._observer, self._sid = observer, sid
+        self._writes: int | None = None
+        self._next_look: Deadline | None = None
+        self.is_at_work = False
+        """Whether it has written much between the last two looks."""
+
+    def look(self, node: str) -> None:
+        """Read the VM's count of write requests, if that is due. A container has none."""
+        site = self._observer.site
+        if not GuestId.of(self._sid).is_vm or (self._next_look is not None and not self._next_look.expired()):
+            return
+        self._next_look = site.clock.deadline(BUSY_SECONDS)
+        with self._observer.tolerating(f"we can't tell whether {self._sid} writes to its disks", SiteError):
+            if counts := site.cluster.vm_counts(node).get(self._sid):
+                self.is_at_work = self._writes is not None and counts.writes - self._writes >= BUSY_WRITES
+                self._writes = counts.writes
 
 
 def learn(observer: Observer, sid: str, node: str, target: str = "") -> LivenessProbes:

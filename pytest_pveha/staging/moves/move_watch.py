@@ -10,6 +10,7 @@ from pytest_pveha.handles.cluster.cluster import GuestRow, GuestState, RecentTas
 from pytest_pveha.handles.guests.guest_system import BOOTED, system_state
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
+from pytest_pveha.staging.moves.liveness import AT_WORK, DiskActivity
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Code, Finding
@@ -74,6 +75,7 @@ class MoveWatch:
         self._long_patience: Deadline | None = None
         """When no boot, snapshot or backup explains that silence any more."""
         self._next_look: Deadline | None = None
+        self._disks = DiskActivity(observer, move.sid)
 
     @property
     def is_decided(self) -> bool:
@@ -208,11 +210,15 @@ class MoveWatch:
         A colleague's stop or pause explains any silence. A snapshot, a backup or a reboot only explains one that ends.
         """
         may_be_silent = self._long_patience is not None and not self._long_patience.expired()
+        if self._has_worked:
+            self._disks.look(row.node)
         if row.lock in _SAVING:
             if not may_be_silent:
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {trouble} during its {row.lock}"
         elif self._was_done_by_others(_LASTING):
             self.theirs = True
+        elif self._disks.is_at_work and not may_be_silent:
+            self.unseen = f"we can't tell why {row.sid} is silent on {row.node}: {AT_WORK}"
         elif not (may_be_silent and (self._has_worked or self._was_done_by_others(ChangeKind.SILENT))):
             self._judge_unexplained(row, trouble, may_be_silent=may_be_silent)
 
@@ -256,6 +262,7 @@ class MoveWatch:
         self.last_good = self._clock.now().utc / SECOND
         self.unseen = ""
         self._patience = self._long_patience = None
+        self._disks = DiskActivity(self._observer, self.move.sid)
         self.first_good = self.first_good or self.last_good
         self._settled = self._settled or self._clock.deadline(self._settles)
         if self.works or moving or not self._settled.expired():

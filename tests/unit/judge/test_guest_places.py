@@ -15,7 +15,8 @@ from pytest_pveha.judge import Measure, claims, failed_requests, time_home
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.measures import guest_places
 from pytest_pveha.judge.records import FaultRecord, TestFacts
-from pytest_pveha.logbook.kinds import ClaimLine, Seen
+from pytest_pveha.logbook.kinds import ClaimLine, ExpectLine, Seen
+from pytest_pveha.terms.expectations import FAILBACK
 
 S = 1_000_000_000
 VICTIM = {"node": "n1"}
@@ -120,6 +121,15 @@ def test_times_are_bounded_by_what_was_seen() -> None:
     assert guest_places.judge_time_away(test, "vm:101", VICTIM) == Measured(20.5, 20, 21, "s")
     assert guest_places.judge_time_home(test, "vm:101", VICTIM) == Measured(30.5, 30, 31, "s")
     assert guest_places.judge_time_to_leave(test, "cluster", VICTIM) == Measured(14.5, 14, 15, "s")
+
+
+def test_a_guest_is_misplaced_only_if_we_waited_for_its_failback() -> None:
+    test, homes = facts(*placed("n2", 120, 121)), {"homes": {"vm:101": ["n1"]}}
+    test.expects.append(ExpectLine(outcome="cant_tell", code=FAILBACK))
+    with pytest.raises(Inconclusive, match="failback"):
+        guest_places.judge_misplaced(test, "vm:101", homes)
+    test.expects.append(ExpectLine(outcome="not_met", code=FAILBACK))
+    assert guest_places.judge_misplaced(test, "vm:101", homes) == counted(1, 1)
 
 
 def test_homes_decide_what_is_misplaced() -> None:

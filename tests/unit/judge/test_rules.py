@@ -15,11 +15,12 @@ from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.records import SECOND
 from pytest_pveha.judge.rules import RULES, SINCE, WATCHERS
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.logbook.kinds import SceneGuest, SceneLine, TaskRecord, Took
+from pytest_pveha.logbook.kinds import ExpectLine, SceneGuest, SceneLine, TaskRecord, Took
 from pytest_pveha.logbook.latency import step
 from pytest_pveha.observe.watchers.registry import named
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
+from pytest_pveha.terms.expectations import GUESTS_RESPOND, NOT_MET, not_met
 from tests.support.found import codes, subjects
 from tests.support.journal_builder import (
     HOME,
@@ -489,6 +490,25 @@ def test_short_outages_add_up(outages: list[tuple[float, float]], found: list[st
     """Three are reported, and fifteen seconds in all fail the test. Lost packets don't count."""
     test = beside(*probed("tcp", "vm:103", *outages))
     assert (codes(test), test["verdict"] == "rejected") == (found, "bystander-outage" in found)
+
+
+@pytest.mark.parametrize(
+    ("silent", "since", "reboots", "verdict"),
+    [
+        (["vm:103"], 20, True, "inconclusive"),
+        (["vm:103"], -5, False, "inconclusive"),
+        (["vm:103"], 20, False, "rejected"),
+        (["vm:103", "vm:101"], 20, True, "rejected"),
+    ],
+)
+def test_a_long_silence_that_may_be_a_bystanders_own_doing_rejects_nothing(silent, since, reboots, verdict) -> None:
+    finding = not_met(replace(NOT_MET, name=GUESTS_RESPOND), "they respond", 400, "no response", silent=silent)
+    more = [Entry("expect", ExpectLine("they respond", 400, "not_met", findings=[finding]).to_json(), TEST)]
+    more += probed("tcp", "vm:103", (since, 450))
+    if reboots:
+        more.append(seen("reboots/vm:103", None, "rebooted", 420, 450))
+    run = changed(accepted_run(), "scene", guests=BESIDE | {"vm:103": BESIDE["vm:103"] | {"rto": 360.0}})
+    assert judged([*run[:-3], *more, *run[-3:]])["verdict"] == verdict
 
 
 def test_an_outage_without_an_end_is_not_brief() -> None:

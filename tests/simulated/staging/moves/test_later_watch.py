@@ -1,5 +1,7 @@
 """A guest that we have moved is watched until the run ends. What people do to it on purpose is no harm."""
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_pveha.clock import SECOND
@@ -29,6 +31,17 @@ def test_a_guest_that_freezes_after_its_return_stops_the_run_and_stays_open():
     assert night.end() == ["silent vm:201"]
     silence = [line.data for line in night.lines if line.data.get("what") == "responds/vm:201"][-1]
     assert silence["low"] <= frozen_at <= silence["high"] < frozen_at + 90 * SECOND
+
+
+def test_a_moved_vm_that_installs_updates_for_long_holds_the_run_up_but_is_not_harmed():
+    night = back_home()
+    vm = night.world.guests[201]
+    night.gate.play(30)
+    vm.spec = replace(vm.spec, boot_seconds=1500)
+    night.sim.reboot_guest(vm)
+    with pytest.raises(PreflightRefused, match="can't tell why vm:201 is silent"):
+        night.stage.require_unharmed()
+    assert (night.end(), night.harm) == ([], [])
 
 
 @pytest.mark.slow

@@ -1,5 +1,7 @@
 """Guests reboot and get snapshots while a node is emptied. That is no harm, and it hides none."""
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_pveha.errors import PreflightRefused
@@ -23,6 +25,21 @@ def test_a_vm_that_has_worked_on_its_new_node_may_reboot_while_others_move():
     once(night, lambda: container.config_node != HOME, lambda: night.sim.after(80, lambda: night.sim.reboot_guest(vm)))
     night.empty()
     assert (night.harm, night.told("guest_migrated")) == ([], [201])
+
+
+@pytest.mark.slow
+def test_a_vm_that_installs_updates_for_long_while_others_move_is_not_harmed():
+    night = Night(guest(201), guest(202, kind="ct", boot_seconds=100))
+    vm, container = night.world.guests[201], night.world.guests[202]
+
+    def update():
+        vm.spec = replace(vm.spec, boot_seconds=1500)
+        night.sim.reboot_guest(vm)
+
+    once(night, lambda: container.config_node != HOME, lambda: night.sim.after(80, update))
+    with pytest.raises(PreflightRefused, match="can't tell why vm:201 is silent"):
+        night.empty()
+    assert (night.end(), night.harm) == ([], [])
 
 
 @pytest.mark.slow
