@@ -33,6 +33,7 @@ def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
 
 
 def _out_of_scope(item: pytest.Item, inventory: InventoryFile) -> str | None:
+    """Return the first thing that the test needs and the inventory lacks, apart from redundancy; else None."""
     _refuse_unknown(item)
     needs_no_api = any(mark.kwargs.get("proxmox") is False for mark in item.iter_markers("needs"))
     if not inventory.model.cluster.proxmox and not needs_no_api:
@@ -121,6 +122,7 @@ def within_reach(params: Mapping[str, Any], inventory: InventoryFile) -> set[str
 
 
 def _refuse_unknown(item: pytest.Item) -> None:
+    """Raise pytest.UsageError for an unknown argument of the markers ``roles`` and ``needs``."""
     for marker in item.iter_markers("roles"):
         if unknown := [role for role in marker.args if not ROLE.fullmatch(str(role))]:
             raise pytest.UsageError(
@@ -190,6 +192,7 @@ def ruled_out(item: pytest.Item, inventory: InventoryFile) -> str | None:
 
 
 def _no_second_link(inventory: InventoryFile) -> str | None:
+    """Return why corosync has no independent second link, with the remedy; None if it has one."""
     links = corosync_links(inventory)
     where = "simulator.links" if inventory.simulated else "networks"
     if not links:
