@@ -12,7 +12,6 @@ from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.changes import SiteState, differences
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
-from pytest_pveha.acceptance.incidents import read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.next_runs import NextCommands
 from pytest_pveha.acceptance.questions import questions
@@ -24,7 +23,6 @@ from pytest_pveha.build import build
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, digest
-from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.results import caveat
 from pytest_pveha.results.report.stored_verdict import JudgedTest
@@ -44,7 +42,6 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
     commands = NextCommands(inventory, reports, signing_key)
     if not runs:
         raise _no_runs(site, commands)
-    incidents, unread = read_incidents(reports, DeclaredSite.by(inventory), runs)
     used, master = _used_runs(site), status.master_loss
     return Record(
         at=site.now.isoformat(),
@@ -99,9 +96,9 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
         test_guest_ids=sorted(set[str]().union(*(run.test_guests for run in runs))),
         warnings=_warnings(site),
         reconfigured=_reconfigured(site),
-        incidents=incidents,
+        incidents=site.incidents,
         runs=[_run(run) for run in runs],
-        unusable=[rows.UnusableRun(gap.name, gap.why, gap.verdict) for gap in (*site.gaps, *unread)],
+        unusable=[rows.UnusableRun(gap.name, gap.why, gap.verdict) for gap in (*site.gaps, *site.unusable_incidents)],
     )
 
 

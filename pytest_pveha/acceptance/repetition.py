@@ -376,7 +376,7 @@ def _was_tried(site: Evidence, sid: str, node: str) -> bool:
 
 def _has_seen(site: Evidence, run: SourceRun, sid: str) -> bool:
     """Return whether the run found that guest with its present needs, hardware, place in the start order and RTO."""
-    if sid not in run.production or site.was_different(sid, run):
+    if sid not in run.production or site.was_different(sid, run) or site.setback_since(sid, run):
         return False
     forecast = run.forecasts.get(sid)
     if forecast is None:

@@ -426,6 +426,7 @@ _FINISH_BOOT: Final = (
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
 _OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."
 _OR_PROBE: Final = "Or give it a probe under `guests`, so that the plan can offer to restart it."
+_FIND_CAUSE: Final = "Read its start tasks, and remove the cause before you test it again."
 _NO_PROMISE: Final = "If that is intended, list it under `guests` in the inventory with `ha: false`."
 
 
@@ -592,9 +593,14 @@ class _Guest:
             return self._untimed("Its boot was never timed.")
         if self._timed_in and (old := self.site.why_old(self._timed_in)):
             return self._untimed(f"The time of its boot no longer counts. {old}")
+        if setback := self.site.setback_since(self.sid, self._timed_in or answer.run):
+            untimed = self._untimed("")
+            return replace(untimed, why=words.joined(setback, _FIND_CAUSE, untimed.why))
         failover = self._failover_in
         if forecast.in_time is InTime.UNKNOWN or failover is None:
             return self._after_a_turn("No run that counts has measured a failover.", "Prove a node first.")
+        if setback := self.site.setback_since(self.sid, failover):
+            return self._guest.missing(f"{setback} No run has measured a failover since.", QUICK)
         if forecast.unseen:
             needs, nodes = listed(forecast.unseen), " and ".join(forecast.nodes)
             why = f"No run saw its {needs} work on {nodes}, where HA would start it."
@@ -619,7 +625,9 @@ class _Guest:
         if changed := self.site.changed_hardware(self.sid, forecast.settings):
             return f"The last run was before a change of its {listed(changed)}."
         if self.site.waits_too_long(forecast):
-            return "More guests would start before it than in the last run, so it may miss its RTO."
+            return (
+                "Start tasks, its own or those before it, take longer than the last run knew, so it may miss its RTO."
+            )
         return ""
 
     @cached_property

@@ -84,6 +84,11 @@ class SourceRun:
         stamp = _STAMP.match(self.folder)
         return datetime.fromisoformat(stamp[0] if stamp else self.entry.past.at)
 
+    @cached_property
+    def finished(self) -> datetime:
+        """When the run ended, by the clock that the site's tasks and logs follow."""
+        return datetime.fromisoformat(self.verdict.get("finished") or self.entry.past.at)
+
     @property
     def outcome(self) -> Outcome:
         outcome = Outcome.of(self.entry.past.verdict)

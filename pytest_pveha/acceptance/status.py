@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.corrected_limits import with_present_limits
+from pytest_pveha.acceptance.incidents import read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sources import MissingRun, SourceRun, read_sources
@@ -64,7 +65,7 @@ def read_status(
     if present.is_live and present.checks and runs:  # store this look for the commands that don't connect
         present = _with_open_failures(present, _last_look(reports, inventory), runs)
         _keep(reports, inventory, replace(present, after=runs[-1].folder))
-    return evaluate(_evidence(inventory, runs, gaps, present, now), accepted)
+    return evaluate(_evidence(reports, inventory, runs, gaps, present, now), accepted)
 
 
 def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
@@ -76,11 +77,16 @@ def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | 
     runs = [*(run for run in runs if run.folder != this_run.folder), this_run]
     gaps = [gap for gap in gaps if gap.name not in (this_run.folder, this_run.id)]
     present = _with_open_failures(present, _last_look(reports, inventory), runs)
-    return evaluate(_evidence(inventory, runs, gaps, present, now))
+    return evaluate(_evidence(reports, inventory, runs, gaps, present, now))
 
 
 def _evidence(
-    inventory: InventoryFile, runs: Sequence[SourceRun], gaps: Sequence[MissingRun], present: PresentSite, now: datetime
+    reports: Path,
+    inventory: InventoryFile,
+    runs: Sequence[SourceRun],
+    gaps: Sequence[MissingRun],
+    present: PresentSite,
+    now: datetime,
 ) -> Evidence:
     """Return the evidence with the newest knowledge of the site, and with the runs judged by the present limits."""
     if newer_runs := [run for run in runs if not present.is_newer_than(run.folder)]:
@@ -101,7 +107,8 @@ def _evidence(
         else:
             inventory = inventory.with_found(present.found)
     objectives = as_json(inventory)
-    return Evidence(inventory, [with_present_limits(run, objectives) for run in runs], gaps, present, now)
+    judged = [with_present_limits(run, objectives) for run in runs]
+    return Evidence(inventory, judged, gaps, present, now, *read_incidents(reports, DeclaredSite.by(inventory), runs))
 
 
 def _identity(inventory: InventoryFile) -> list[object]:

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from functools import cache, cached_property
 from typing import Final
 
 from pytest_pveha.acceptance.changes import Versions, is_older
 from pytest_pveha.acceptance.concessions import other_drills, tightened
+from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sources import MissingRun, Result, SourceRun
 from pytest_pveha.acceptance.stored import Json, Setting, Topic, settings_of
 from pytest_pveha.faults.safety.objections import backups, data, guests, ourselves, votes
@@ -199,6 +200,8 @@ class Evidence:
     gaps: Sequence[MissingRun]
     present: PresentSite
     now: datetime
+    incidents: Sequence[Incident] = ()
+    unusable_incidents: Sequence[MissingRun] = ()
 
     @property
     def today(self) -> date:
@@ -458,11 +461,22 @@ class Evidence:
         return changed_settings(then, now.settings) if now else []
 
     def waits_too_long(self, forecast: Forecast) -> bool:
-        """Return whether so many more guests would start before this one that it may miss its RTO."""
+        """Return whether start tasks, its own and those before it, now take so long that it may miss its RTO."""
         now, rto = self._guest_now(forecast.sid), self.rtos.get(forecast.sid)
         if now is None or now.waits is None or forecast.waits is None or forecast.latest is None or rto is None:
             return False
         return forecast.latest <= rto < forecast.latest + (now.waits - forecast.waits)
+
+    def setback_since(self, sid: str, run: SourceRun) -> str:
+        """Return how the guest has failed to come back after that run, as a sentence; empty if it hasn't."""
+        guest = (self.present.guests or {}).get(sid)
+        failed_starts = guest.failed_starts if guest else {}
+        if nodes := {node for node, at in failed_starts.items() if datetime.fromtimestamp(at, UTC) > run.finished}:
+            return f"It failed to start on {_listed(nodes)} after it was tested."
+        for outage in self.incidents:
+            if outage.is_unplanned and sid in outage.rto_missed and datetime.fromisoformat(outage.at) > run.finished:
+                return "It missed its RTO in a real outage after it was tested."
+        return ""
 
     def _guest_now(self, sid: str) -> GuestOutlook | Forecast | None:
         guest = (self.present.guests or {}).get(sid)
@@ -794,7 +808,17 @@ class Evidence:
     def answers(self) -> dict[str, GuestAnswer]:
         """The answer for each guest of the newest run that has forecasts."""
         runs = [run for run in reversed(self.runs) if run.forecasts]
-        return {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
+        return {sid: self._with_present_starts(self._answer(sid, runs)) for sid in runs[0].forecasts} if runs else {}
+
+    def _with_present_starts(self, answer: GuestAnswer) -> GuestAnswer:
+        """Return the answer with what today's start tasks add. If that is too much, the guest needs a run instead."""
+        forecast, guest = answer.forecast, (self.present.guests or {}).get(answer.forecast.sid)
+        if guest is None or guest.outlook is None:
+            return answer
+        forecast = replace(forecast, start_unseen=forecast.start_unseen and guest.outlook.start_unseen)
+        slower, rto = forecast.waiting(guest.outlook.waits), self.rtos.get(forecast.sid)
+        is_in_time = rto is not None and slower.latest is not None and slower.latest <= rto
+        return replace(answer, forecast=slower if is_in_time else forecast)
 
     def _answer(self, sid: str, runs: Sequence[SourceRun]) -> GuestAnswer:
         """Return the guest's newest forecast, with the needs that earlier runs saw work. ``runs`` are newest first."""

@@ -53,6 +53,11 @@ class GuestRecovery:
         return self.boot is not None and self.boot.unfinished
 
     @property
+    def _waits(self) -> float:
+        """The seconds that start tasks add: by the nodes' lists of tasks, or by its copy if that was slower."""
+        return max(self.guest.waits, self.boot.slow_start if self.boot else 0.0)
+
+    @property
     def _surely(self) -> float:
         """The sum of the measured lower bounds. Any node may be CRM master when it fails, so the slower case counts."""
         return self._least_boot + max((timed.low for timed in self.failovers.values()), default=0.0)
@@ -69,7 +74,7 @@ class GuestRecovery:
         failovers = [ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]]
         for role, timed in self.failovers.items():
             failovers.append(timed.high if role == RecoveryTimes.MASTER else timed.high + _ELECTION)
-        return max(failovers) + self.guest.waits + (self.boot.high if self.boot else 0.0)
+        return max(failovers) + self._waits + (self.boot.high if self.boot else 0.0)
 
     @property
     def in_time(self) -> InTime:
@@ -134,7 +139,9 @@ class GuestRecovery:
             row["uses"] = list(guest.uses)
         if guest.settings:
             row["settings"] = dict(guest.settings)
-            row["waits"] = guest.waits
+            row["waits"] = self._waits
+        if guest.start_unseen:
+            row["start_unseen"] = True
         if guest.hosts:
             row["hosts"] = list(guest.hosts)
         return row

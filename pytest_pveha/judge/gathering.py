@@ -320,6 +320,7 @@ def _add_observation(test: TestFacts, data: LineData) -> bool:
             test.turns.append(data)
         case kinds.TasksLine():
             test.tasks, test.failed_tasks = list(data.tasks), list(data.failed)
+            test.task_seconds = list(data.took)
             test.failed_migrations = list(data.failed_migrations)
         case _:
             return False

@@ -249,6 +249,8 @@ class TestFacts:
     forecasts: list[kinds.ForecastLine] = field(default_factory=list)
     tasks: list[TaskRecord] | None = None
     """The tasks that the cluster ran; None if nobody asked."""
+    task_seconds: list[tuple[str, str, float]] = field(default_factory=list)
+    """Type, id and seconds of each that has ended."""
     failed_tasks: list[str] = field(default_factory=list)
     """Those that failed, each with its error."""
     failed_migrations: list[TaskRecord] = field(default_factory=list)

@@ -24,6 +24,8 @@ from pytest_pveha.logbook.kinds import NEVER, RecoveryTimes, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.ha_timers import QUICK_START
+from pytest_pveha.terms.tasks import STARTS
 
 NETWORK_WAIT: Final = 120.0
 """Seconds that a copy may lose because its links are down: the default of systemd-networkd-wait-online(8)."""
@@ -128,6 +130,7 @@ def _range_of(timings: Sequence[Timed]) -> Timed:
         low=min(timed.low for timed in timings),
         high=max(timed.high for timed in timings),
         nodes=sorted({node for timed in timings for node in timed.nodes}),
+        slow_start=max(timed.slow_start for timed in timings),
         ended=has_ended,
         unfinished=not has_ended and any(timed.unfinished for timed in timings),
     )
@@ -253,11 +256,19 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
             ended=has_ended,
             unfinished=bool(states) and not has_ended,
             settings=_pairs(fault.params.get("boot_settings")),
+            slow_start=_slow_start(test, str(fault.params.get("copy"))),
         )
         if fault.params.get("live"):  # a live restore boots while its disks are still being copied
             yield sid, replace(boot, by=Timed.LIVE_COPY, low=0.0)
         else:
             yield sid, replace(boot, by=Timed.COPY, low=max(0.0, boot.low - NETWORK_WAIT))
+
+
+def _slow_start(test: TestFacts, copy: str) -> float:
+    """Return the seconds by which the copy's start task took longer than a quick one."""
+    number = GuestId.of(copy).number
+    took = [seconds for kind, vmid, seconds in test.task_seconds if kind in STARTS and vmid == number]
+    return max([QUICK_START, *took]) - QUICK_START
 
 
 def _marks_reached(test: TestFacts, sid: str) -> dict[str, Span]:

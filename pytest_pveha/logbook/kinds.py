@@ -1068,6 +1068,8 @@ class Timed(Shape):
     earlier. Versions before 0.6 didn't record this."""
     unfinished: Omitted[bool] = False
     """Whether the system said that it was still booting when we stopped waiting. Then ``high`` is no upper bound."""
+    slow_start: Omitted[float] = 0.0
+    """The seconds by which a copy's start task took longer than a quick one."""
 
     @property
     def shows_system(self) -> bool:
@@ -1098,7 +1100,7 @@ class GuestOutlook(Shape):
     """Why it doesn't restart, or may not, as a clause."""
     nodes: Sequence[str] = ()
     waits: float = 0.0
-    """The most seconds by which it starts later than the first guest of its node."""
+    """The most seconds by which it starts later than a first guest with a quick start task."""
     has_nic: bool = True
     serves: bool = True
     """Whether its RTO is about a port or an application, which may respond later than its agent."""
@@ -1111,6 +1113,8 @@ class GuestOutlook(Shape):
     """The virtual hardware of its next start, such as its CPU type."""
     hosts: Omitted[Sequence[str]] = ()
     """The nodes that its HA rules and its replication allow; empty if they are unknown."""
+    start_unseen: Omitted[bool] = False
+    """Whether no node lists a start task of it, and it has a hook script or a device that its copy lacks."""
 
 
 @model

@@ -34,6 +34,7 @@ from pytest_pveha.run.ready_checks import interlock_objections, other_checks, st
 from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import Found, found_from_json, found_to_json
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.left_out import WAIVED
 
 _ARRIVES: Final = 60.0
@@ -77,6 +78,8 @@ class HaGuest:
     identity: str = ""
     outlook: GuestOutlook | None = None
     """What would become of it now; None if that is unknown."""
+    failed_starts: Mapping[str, int] = field(default_factory=dict)
+    """Each other node on which its last start failed → when (epoch s)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,6 +259,7 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
         sids = [sid for sid, state in site.cluster.wanted().items() if keeps_running(state) and sid not in ours]
         known = identities(guest_systems(site, sids))
         cluster = ClusterState(site, after_maintenance=True)
+        starts = cluster.past_starts
         outlooks = outlook(cluster, {}, {}, RecoveryTimes()).guests if with_outlooks else {}
 
         def read(sid: str) -> HaGuest:
@@ -263,6 +267,8 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
                 return HaGuest("", "")
             has_agent = not lacks_agent(site, sid, row.node)
             expected = None if row.lock == "migrate" else outlooks.get(sid)
-            return HaGuest(row.name, row.node, has_agent, known.get(sid, ""), expected)
+            last_starts = {task.node: task for task in starts.get(GuestId.of(sid).number, ())}
+            failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}
+            return HaGuest(row.name, row.node, has_agent, known.get(sid, ""), expected, failed)
 
         return in_parallel(sids, read)

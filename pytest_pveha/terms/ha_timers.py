@@ -48,6 +48,9 @@ STARTED: Final = (0.0, 15.0)
 IDLE: Final = 5.0
 """What an LRM without guests needs to take its lock."""
 
+QUICK_START: Final = 3.0
+"""The seconds of a start task that the time of a failover covers. What a guest needs beyond that comes on top."""
+
 RECOVERED: Final = RESET + MASTER_FENCED[1] + STARTED[1]
 """The longest chain of these timers, from a failure until a guest starts."""
 

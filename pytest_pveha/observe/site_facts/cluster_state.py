@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import TypeVar
 
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS, GuestRow, Manager, Membership, NodeLoad, QuorumDevice
+from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.nodes.zfs_cache import without_cache
 from pytest_pveha.handles.site import Site
@@ -23,7 +24,7 @@ from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.property_strings import options_of
-from pytest_pveha.terms.tasks import STARTS
+from pytest_pveha.terms.tasks import REMOVALS, STARTS
 
 T = TypeVar("T")
 
@@ -157,6 +158,21 @@ class ClusterState:
             if task.type in STARTS and task.took is not None and not task.error:
                 took[task.id] = max(task.took, took.get(task.id, 0))
         return took
+
+    @cached_property
+    def past_starts(self) -> dict[str, list[RecentTask]]:
+        """VMID → its finished start tasks in the nodes' own lists, oldest first. A live migration has one too."""
+        tasks: list[RecentTask] = []
+        for node in self.online:
+            read = partial(self.site.cluster.node_tasks, node, 0)
+            tasks += self.optional(read, f"The tasks of {node} couldn't be read.") or ()
+        starts: dict[str, list[RecentTask]] = {}
+        for task in sorted(tasks, key=lambda task: task.began):
+            if task.type in REMOVALS and not task.error:
+                starts.pop(task.id, None)
+            elif task.type in STARTS and task.took is not None:
+                starts.setdefault(task.id, []).append(task)
+        return starts
 
     @cached_property
     def ha(self) -> HaState:

@@ -170,6 +170,9 @@ def _limits(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
         yield f"The loss of {listed(untested, _MOST_NAMED)} isn't proven by a test."
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
         yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first ping or agent response."
+    copies = {guest.sid: guest.name for guest in proven if guest.boot.by != Timed.RESTART}
+    if unseen := [copies[guest.sid] for guest in site.forecasts if guest.start_unseen and guest.sid in copies]:
+        yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
     yield "An application may need longer to start."
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any
 
@@ -196,6 +196,7 @@ class Forecast:
     """In a record: why it no longer holds."""
     since: str | None = None
     """In a record: the oldest run that it rests on."""
+    start_unseen: bool = False
 
     @classmethod
     def from_json(cls, row: Json) -> Forecast:
@@ -221,12 +222,22 @@ class Forecast:
             hosts=tuple(row.get("hosts", ())),
             settings=row.get("settings", {}),
             waits=row.get("waits"),
+            start_unseen=row.get("start_unseen", False),
             stored=row,
         )
 
     def to_json(self) -> dict[str, Any]:
         row = {**self.stored, "result": self.outcome.value, "in_time": self.in_time.value, "shown": dict(self.shown)}
         return row | ({"since": self.since} if self.stale is None else {"stale": self.stale})
+
+    def waiting(self, seconds: float) -> Forecast:
+        """Return the forecast with at least so many seconds for start tasks. One without ``waits`` stays as it is."""
+        if self.waits is None or self.expected is None or seconds <= self.waits:
+            return self
+        earliest, latest = self.expected
+        expected = earliest, round(latest + seconds - self.waits, 1)
+        stored = {**self.stored, "expected": list(expected), "waits": seconds}
+        return replace(self, expected=expected, waits=seconds, stored=stored)
 
     @property
     def latest(self) -> float | None:

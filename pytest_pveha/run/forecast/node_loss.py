@@ -32,6 +32,8 @@ class TimedOutcome:
     why_unsure: str = ""
     """Why there are several, as a clause."""
     starts: Span | None = None
+    queued: float = 0.0
+    """The part of ``starts`` for which it may wait for a worker."""
     responds: Span | None = None
     """None until a run has measured its boot."""
     overfills: str = ""
@@ -104,17 +106,17 @@ class _Restarts:
         fence = timing.fenced(master=master, noticed=state.ring.settles, lives_on=self._lives_on)
         # an LRM without guests may become idle at any time
         idle = any(not manager.at_work(node) for node in nodes)
-        task = timing.start_task(GuestId.of(outcome.sid).number, state.start_tasks)
+        task = timing.start_task(GuestId.of(outcome.sid).number, {**state.start_tasks, **self._measured.tasks})
         queues = [self._ahead.setdefault(node, []) for node in nodes]
         starts = max(
             timing.started(fence, idle=idle, task=task, ahead=queue, workers=state.workers, measured=self._measured)
             for queue in queues
         )
+        queued = max(timing.queued(queue, state.workers) for queue in queues)
         for queue in queues:
             queue.append(task)
-        return replace(
-            outcome, starts=starts, responds=timing.responding(starts, self._measured.boots.get(outcome.sid))
-        )
+        responds = timing.responding(starts, self._measured.boots.get(outcome.sid))
+        return replace(outcome, starts=starts, queued=queued, responds=responds)
 
 
 def with_data_loss(state: ClusterState, outcome: TimedOutcome) -> TimedOutcome:

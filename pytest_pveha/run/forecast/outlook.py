@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import Final
 
 from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
@@ -10,6 +11,12 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.ha_timers import QUICK_START
+
+_NEWEST: Final = 3
+"""How many of a guest's start tasks count."""
+_NOT_IN_A_COPY: Final = ("hook script", "devices")
+"""The settings that can slow a start down, and that a restored copy starts without."""
 
 
 def outlook(
@@ -23,9 +30,10 @@ def outlook(
     guests = {}
     serving = {guest.sid for guest in state.site.guests if guest.probes or guest.served_slowly}
     disks = set(test_guests.items())
+    took = _start_tasks(state)
     for node in state.online:
-        lost = outcomes(state, [node], MeasuredTimes())
-        waits = _waits(lost)
+        lost = outcomes(state, [node], MeasuredTimes(tasks=took))
+        waits = _waits(lost, took)
         for guest in lost:
             hardware = state.hardware(guest.sid)
             identity = hardware.system.identity if hardware else ""
@@ -33,6 +41,7 @@ def outlook(
             if guest.fate == "not-ha":
                 guests[guest.sid] = GuestOutlook(guest.name, identity=identity, settings=settings)
                 continue
+            differs_from_copy = settings is not None and any(map(settings.get, _NOT_IN_A_COPY))
             uses: list[str] = []
             if hardware:
                 storages = {drive.storage for drive in hardware.drives if not drive.medium}
@@ -53,18 +62,30 @@ def outlook(
                 uses=sorted(uses),
                 settings=settings,
                 hosts=_hosts(state, guest.sid, node),
+                start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in took,
             )
     return OutlookLine(guests, sorted(disks), earlier)
 
 
-def _waits(lost: Iterable[TimedOutcome]) -> dict[str, float]:
-    """Return, for each guest that restarts, how many seconds later it does so than the first one."""
-    latest_starts = {}
+def _start_tasks(state: ClusterState) -> dict[str, int]:
+    """Return VMID → the seconds of the longest of its newest successful start tasks."""
+    took = dict(state.start_tasks)
+    for vmid, tasks in state.past_starts.items():
+        if seconds := [task.took or 0 for task in tasks if not task.error]:
+            took[vmid] = max(seconds[-_NEWEST:])
+    return took
+
+
+def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, float]:
+    """Return, for each guest that restarts, how many seconds later it does so than a first guest with a quick start."""
+    latest_starts, for_tasks = {}, {}
     for guest in lost:
         if guest.starts:
             _, latest_starts[guest.sid] = guest.starts
+            own_task = took.get(GuestId.of(guest.sid).number, 0)
+            for_tasks[guest.sid] = guest.queued + max(0.0, own_task - QUICK_START)
     first = min(latest_starts.values(), default=0.0)
-    return {sid: start - first for sid, start in latest_starts.items()}
+    return {sid: max(start - first, for_tasks[sid]) for sid, start in latest_starts.items()}
 
 
 def _hosts(state: ClusterState, sid: str, home: str) -> list[str]:

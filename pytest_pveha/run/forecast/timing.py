@@ -32,6 +32,8 @@ class MeasuredTimes:
     """Guest → from the start of its process until it responded."""
     start: float = 0.0
     """The most seconds from a fence until the last guest's process ran."""
+    tasks: Mapping[str, int] = field(default_factory=dict)
+    """VMID → the seconds of its start task, also if the cluster's short list has lost it."""
 
 
 def fenced(*, master: bool | None, noticed: float, lives_on: float = 0.0) -> Span:
@@ -54,6 +56,11 @@ def start_task(vmid: str, took: Mapping[str, int]) -> float:
     return max(QUICKEST, took.get(vmid, statistics.median(took.values())) + 2)  # tasks have whole seconds
 
 
+def queued(ahead: Sequence[float], workers: int) -> float:
+    """Return the most seconds for which a guest waits for a worker, behind start tasks of these lengths."""
+    return sum(ahead) / workers if len(ahead) >= workers else 0.0
+
+
 def started(
     fence: Span, *, idle: bool, task: float, ahead: Sequence[float], workers: int, measured: MeasuredTimes
 ) -> Span:
@@ -69,8 +76,7 @@ def started(
     shortest_round, longest_round = ha_timers.STARTED
     if not idle:
         longest_round -= ha_timers.IDLE
-    queued = sum(ahead) / workers if len(ahead) >= workers else 0.0
-    tasks = task + queued
+    tasks = task + queued(ahead, workers)
     return earliest_fence + shortest_round, _up(latest_fence + max(longest_round + tasks, measured.start))
 
 

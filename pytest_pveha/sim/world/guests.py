@@ -252,6 +252,11 @@ class GuestActs:
         seconds = self._rng.uniform(5.5, 8.5) + sending
         if any(job.guest is guest and job.target == target for job in self._replication.jobs.values()):
             seconds += guest.freeze(move.began)  # the migration runs that job first (QemuMigrate.pm, phase1)
+        if starting := guest.spec.start_seconds:  # the target's start task (QemuMigrate.pm, phase2), if it takes time
+            there = self._world.nodes[target]
+            start = self._world.open_task(there, "qmstart" if guest.kind == "vm" else "vzstart", str(guest.vmid), user)
+            self._world.on(there, starting, lambda: self._world.close_task(start, "OK"), f"{guest.sid} starts there")
+            seconds += starting
         self._world.on(node, seconds, lambda: self._switch(move), f"{guest.sid} moves")
         self._report(move, 0.0, sending)
         return task

@@ -246,3 +246,13 @@ def test_a_copy_replaces_a_restart_with_former_hardware() -> None:
     old = RecoveryTimes(boots={DB: Timed(20, 25, by=Timed.RESTART, settings=OLD_CPU)})
     new = RecoveryTimes(boots={DB: Timed(0, 21, by=Timed.COPY, settings=NEW_CPU)})
     assert updated(old, new) == new
+
+
+@pytest.mark.parametrize(("seconds", "added"), [(1, 0), (70, 67)])
+def test_a_copys_slow_start_task_counts(seconds: int, added: int) -> None:
+    def latest(*more: Entry) -> float:
+        entries = journal(RecoveryTimes(), *restore_of(DB, copy="vm:9000"), *more)
+        return verdict(entries)["come_back"]["guests"][0]["expected"][1]
+
+    tasks = Entry("tasks", {"tasks": [], "took": [["qmstart", "9000", seconds], ["qmstart", "7", 200]]}, TEST)
+    assert latest(tasks) == latest() + added

@@ -1,0 +1,81 @@
+"""Slow start tasks lengthen the signed time, and a real failure to come back reopens the guest."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.handles.cluster.tasks import RecentTask
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.run.forecast.node_loss import TimedOutcome
+from pytest_pveha.run.forecast.outlook import _start_tasks, _waits
+from pytest_pveha.terms.completeness import State
+from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.test_changing_site import web_now
+from tests.unit.acceptance.test_completeness import BACKUP, answers, due, open_, spared, turn, turns
+
+__all__ = ["spared"]
+
+TESTED, LATER, RETESTED = "2026-01-03T09:00:00Z", "2026-01-03T20:00:00Z", "2026-01-04T09:00:00Z"
+
+
+def test_the_first_guest_of_a_node_waits_for_its_own_start_task() -> None:
+    first = TimedOutcome("vm:1", "a", "restarts", starts=(120, 280))
+    queued = TimedOutcome("vm:2", "b", "restarts", starts=(120, 350), queued=70)
+    assert _waits([first, queued], {"1": 70, "2": 70}) == {"vm:1": 67, "vm:2": 137}
+    assert _waits([first], {"1": 3}) == _waits([first], {"2": 70}) == {"vm:1": 0}
+
+
+def test_the_newest_good_starts_in_the_nodes_lists_count() -> None:
+    def task(vmid: str, took: int, began: int, kind: str = "qmstart", error: str = "") -> RecentTask:
+        return RecentTask(kind, vmid, "root@pam", took, began=began, error=error)
+
+    lists = {
+        "pve1": [task("1", 200, 1), task("1", 2, 3), task("1", 2, 4), task("1", 300, 5, error="timeout")],
+        "pve2": [task("1", 70, 2), task("2", 90, 1), task("2", 1, 2, "qmdestroy")],
+    }
+    cluster = SimpleNamespace(node_tasks=lambda node, since: lists[node], recent_tasks=lambda since: ())
+    state = ClusterState(SimpleNamespace(cluster=cluster))
+    state.online = list(lists)
+    assert _start_tasks(state) == {"1": 70}
+
+
+@pytest.mark.parametrize(("waits", "within"), [(0, 225), (10, 225), (70, 285)])
+def test_the_signed_time_has_todays_start_tasks(lab: Lab, waits: int, within: int) -> None:
+    turns(lab, **answers(web={"waits": 10}))
+    assert lab.record(guests=web_now(waits=waits))["answer"]["within"] == within
+
+
+@pytest.mark.parametrize("is_unseen", [True, False])
+def test_page_one_names_a_guest_whose_start_was_never_seen(lab: Lab, is_unseen: bool) -> None:
+    copy = {"low": 0, "high": 20, "run": "r0", "by": "copy", "nodes": ["pve2"], "ended": True}
+    turns(lab, **answers(web={"boot": copy, "start_unseen": True}))
+    assert ("web" in lab.record(guests=web_now(start_unseen=is_unseen))["answer"]["limits"]) == is_unseen
+
+
+def failed_on_pve2(at: str) -> dict[str, Any]:
+    failed = {"pve2": int(datetime.fromisoformat(at).timestamp())}
+    return {sid: replace(guest, failed_starts=failed) for sid, guest in web_now().items()}
+
+
+def test_a_failed_start_reopens_the_guest_until_it_is_tested_again(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turns(lab, finished=TESTED)
+    assert open_(lab, guests=failed_on_pve2("2026-01-02T09:00:00Z")) == {}
+    assert open_(lab, "web", guests=failed_on_pve2(LATER)) == {"vm:102": State.MISSING}
+    assert due(lab, "pve1", restore_test("vm:102"), guests=failed_on_pve2(LATER)).reasons
+    turn(lab, "pve1", judged={"finished": RETESTED})
+    assert open_(lab, guests=failed_on_pve2(LATER)) == {}
+
+
+def test_a_missed_rto_in_a_real_outage_reopens_the_guest_until_it_is_tested_again(lab: Lab) -> None:
+    turns(lab, finished=TESTED)
+    lab.incident("1", LATER)
+    assert list(open_(lab)) == ["vm:101"]
+    turn(lab, "pve1", judged={"started": RETESTED, "finished": RETESTED})
+    assert open_(lab) == {}
