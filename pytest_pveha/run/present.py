@@ -225,7 +225,7 @@ def planned_takeovers(inventory: InventoryFile, site: Site) -> Sequence[Takeover
 
 
 def _work_in_progress(observer: Observer) -> str:
-    """Return the passing condition under which a healthy site fails some checks, as a clause; empty without one."""
+    """Return a clause if a node is in maintenance or a guest still migrates after a minute; else empty."""
     if nodes := sorted(observer.site.cluster.manager().maintenance):
         return f"a node is in maintenance ({', '.join(nodes)})"
     if ask(nobody_moves().ask, observer).verdict == "yes":  # a wait would make a plan read the whole site again
@@ -241,6 +241,7 @@ def _work_in_progress(observer: Observer) -> str:
 def _checks(
     inventory: InventoryFile, observer: Observer, takeovers: Sequence[TakeoverTurn], *, is_at_rest: bool
 ) -> Iterator[CheckAnswer]:
+    """Yield the answer of each readiness check. The interlock is asked only if no maintenance or move is under way."""
     for result in (*shared_checks(observer), *other_checks(inventory, observer, interlock=False)):
         yield replace(CheckAnswer.of(result.row), during_work=not is_at_rest)
     for result in standby_checks(inventory, observer, [turn.guest for turn in takeovers]):
@@ -253,11 +254,12 @@ def _checks(
 
 
 def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> dict[str, HaGuest]:
+    """Return the production guests that HA keeps running, by id."""
     with one_pass(site.clock):
         rows = site.cluster.guests()
-        ours = {sid for sid, row in rows.items() if is_test_guest(inventory.written, row)}
-        sids = [sid for sid, state in site.cluster.wanted().items() if keeps_running(state) and sid not in ours]
-        known = identities(guest_systems(site, sids))
+        test_guests = {sid for sid, row in rows.items() if is_test_guest(inventory.written, row)}
+        sids = [sid for sid, state in site.cluster.wanted().items() if keeps_running(state) and sid not in test_guests]
+        identity_of = identities(guest_systems(site, sids))
         cluster = ClusterState(site, after_maintenance=True)
         starts = cluster.past_starts
         outlooks = outlook(cluster, {}, {}, RecoveryTimes()).guests if with_outlooks else {}
@@ -269,6 +271,6 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
             expected = None if row.lock == "migrate" else outlooks.get(sid)
             last_starts = {task.node: task for task in starts.get(GuestId.of(sid).number, ())}
             failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}
-            return HaGuest(row.name, row.node, has_agent, known.get(sid, ""), expected, failed)
+            return HaGuest(row.name, row.node, has_agent, identity_of.get(sid, ""), expected, failed)
 
         return in_parallel(sids, read)

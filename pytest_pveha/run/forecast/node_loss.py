@@ -45,10 +45,10 @@ class TimedOutcome:
 
     @property
     def misses_rto(self) -> bool | None:
-        """Whether the guest is certain to miss its RTO, or to meet it; None if that is open, or it has none."""
+        """True if the guest certainly misses its RTO, False if it certainly meets it, else None."""
         if self.rto is None or self.fate in ("may-stay-down", "no-memory"):
             return None
-        if self.starts is None:
+        if self.starts is None:  # HA doesn't restart it
             return True
         earliest, latest = self.responds or self.starts
         if earliest > self.rto:
@@ -101,9 +101,10 @@ class _Restarts:
         return self._timed(replace(outcome, overfills=" or ".join(guest.nodes) if guest.overcommits else ""))
 
     def _timed(self, outcome: TimedOutcome) -> TimedOutcome:
+        """Add when the guest starts and responds, and queue its start task on each node that may get it."""
         state, manager, nodes = self._state, self._state.manager, outcome.nodes
-        master = manager.master in self._lost if manager.master in state.online else None
-        fence = timing.fenced(master=master, noticed=state.ring.settles, lives_on=self._lives_on)
+        master_is_lost = manager.master in self._lost if manager.master in state.online else None
+        fence = timing.fenced(master=master_is_lost, noticed=state.ring.settles, lives_on=self._lives_on)
         # an LRM without guests may become idle at any time
         idle = any(not manager.at_work(node) for node in nodes)
         task = timing.start_task(GuestId.of(outcome.sid).number, {**state.start_tasks, **self._measured.tasks})
@@ -129,6 +130,7 @@ def with_data_loss(state: ClusterState, outcome: TimedOutcome) -> TimedOutcome:
     if lag is None:
         return outcome
     now = state.site.clock.now().utc / SECOND
+    # a job that fails or has no next run keeps to no schedule, so its last sync counts
     ages = [now - job.last_sync for job in jobs if job.fail_count or lag.interval == float("inf")]
     if lag.interval == float("inf"):
         return replace(outcome, loses=max(ages))

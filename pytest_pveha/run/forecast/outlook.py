@@ -22,7 +22,7 @@ _NOT_IN_A_COPY: Final = ("hook script", "devices")
 def outlook(
     state: ClusterState, rtos: Mapping[str, float], test_guests: Mapping[str, str], earlier: RecoveryTimes
 ) -> OutlookLine:
-    """Return the journal's line. Raises SiteError.
+    """Forecast the loss of each online node, and return the journal's line with each guest's fate. Raises SiteError.
 
     Args:
         test_guests: those that the run will create, each with its storage.
