@@ -1170,7 +1170,8 @@ class ChangeLine(LineData):
 
     def told(self, now: float) -> str:
         """Return what is left at that time (epoch seconds), for people."""
-        down = f" because of us, so far for {length(max(0.0, now - self.down_since))}" if self.down_since else ""
+        cause = "" if self.type == "Silent" else " because of us"  # a guest that runs may be silent by its own doing
+        down = f"{cause}, so far for {length(max(0.0, now - self.down_since))}" if self.down_since else ""
         why = f" ({self.why})" if self.why else ""
         return f"{self.what or self.change}{down}{why}"
 

@@ -29,6 +29,7 @@ def test_a_guest_that_freezes_after_its_return_stops_the_run_and_stays_open():
         night.stage.empty("pve1")
     assert (night.harm, night.stage.harmed_on) == ([("silent-after-move", "vm:201")], {HOME})
     assert night.end() == ["silent vm:201"]
+    assert "vm:201 doesn't respond, so far for" in night.changes.lines[0].told(0)
     silence = [line.data for line in night.lines if line.data.get("what") == "responds/vm:201"][-1]
     assert silence["low"] <= frozen_at <= silence["high"] < frozen_at + 90 * SECOND
 
