@@ -16,6 +16,7 @@ from pytest_pveha.logbook.kinds import ChangeLine, FaultInject, Note, TestOpen, 
 from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.observe.failover.evacuation import NO_ALLOWANCE, Allowance, Evacuation
 from pytest_pveha.observe.observer import View
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
 from pytest_pveha.passes import one_pass
@@ -37,6 +38,7 @@ from pytest_pveha.staging.moves.departure import depart, hold_settings, who_brou
 from pytest_pveha.staging.moves.downtime_limit import DowntimeLimit
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
 from pytest_pveha.staging.moves.move_watch import SELDOM
+from pytest_pveha.staging.moves.mover import SHOWS
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import recover, require_undone, restore_production, start_stopped
 from pytest_pveha.staging.trials.received_frames import lost_by_move
@@ -49,6 +51,9 @@ BETWEEN_MOVES = 300.0
 
 WHILE_WAITING = 60.0
 """Seconds between two checks of a moved guest while the run only watches."""
+
+FURTHER_ROUNDS = 3
+"""How often an evacuation goes on for guests that others have started on its node meanwhile."""
 
 
 class Stage:
@@ -88,8 +93,8 @@ class Stage:
         """The evacuation in force; None while no node is emptied."""
         self._refusals: dict[str, PreflightRefused] = {}
         """Node → why it couldn't be emptied. No node gets a second attempt."""
-        self._intrusions = Counter[str]()
-        """Guest → how often it has turned up on an emptied node."""
+        self._intrusions = Counter[tuple[str, str]]()
+        """Guest and its identity → how often it has turned up on an emptied node."""
         self._allowed = {planned.node: Allowance.of(planned) for planned in staging.emptied}
         """Node → the stops that the plan has announced for it, without the restarts that have had their turn."""
         self._returned_at = 0
@@ -260,6 +265,7 @@ class Stage:
         approve(self._planned_downtime(node))
         try:
             self._evacuate(node)
+            self._evacuate_newcomers(node)
         except StopAsked:
             raise
         except PreflightRefused as error:
@@ -310,6 +316,21 @@ class Stage:
         self._guests.set_shut_down(merged.shutdowns)
         self.return_seconds += (self._site.clock.now().mono - began) / SECOND
 
+    def _evacuate_newcomers(self, node: str) -> None:
+        """Move the guests away that others have started on the node during its evacuation, such as a new CI runner.
+
+        A locked guest is left to the interlock, which waits for its task: a backup also starts a VM that is off.
+        """
+        for _ in range(FURTHER_ROUNDS):
+            newcomers = self._production_on(node)
+            if newcomers:
+                self._observer.pause(SHOWS)  # the evacuation is planned by the cluster's list, which lags
+                rows = self._site.cluster.guests()
+                newcomers = {sid for sid in newcomers & rows.keys() if not rows[sid].lock}
+            if not newcomers:
+                return
+            self._evacuate(node)
+
     def _plan_evacuation(self, node: str) -> Evacuation:
         """Return the moves and shutdowns that empty the node now. Raises PreflightRefused if they aren't allowed."""
         if not grants(self._inventory, target=node):
@@ -338,20 +359,21 @@ class Stage:
     def _intruders_that_stay(self, evacuation: Evacuation) -> list[str]:
         """Count the guests that have turned up on the emptied node, and return those that we won't remove.
 
-        We move such a guest away only once, and never shut it down.
+        We move such a guest away only once, and never shut it down. A new guest under an old number is another guest.
         """
+        identity_of = identities(guest_systems(self._site, evacuation.guests))
         staying = []
         for sid in evacuation.guests:
-            self._intrusions[sid] += 1
-            if self._intrusions[sid] > 1 or sid in evacuation.shutdowns:
+            intruder = (sid, identity_of.get(sid, ""))
+            self._intrusions[intruder] += 1
+            if self._intrusions[intruder] > 1 or sid in evacuation.shutdowns:
                 staying.append(sid)
         return staying
 
     def _merge_evacuation(self, leaving: Evacuation) -> Evacuation:
         """Make ``leaving`` the current evacuation, merged with all earlier moves off its node, and return the result.
 
-        A node is emptied a second time if guests have turned up there between two tests. The return must cover the
-        guests of both times.
+        A node is emptied again if guests have turned up there. The return must cover the guests of each time.
         """
         node = leaving.node
         earlier = self._evacuation
