@@ -23,7 +23,7 @@ from pytest_pveha.hooks.closed_output import Outlet
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
 from pytest_pveha.results.report import results
-from pytest_pveha.results.report.junit import PROPERTY
+from pytest_pveha.results.report.junit import PROPERTY, RESULT
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.terminal import Styled, colour
 from pytest_pveha.results.report.words import short
@@ -491,17 +491,18 @@ class Progress:
         """Make room for what pytest prints, and print why a test of ours was not accepted."""
         self.clear()
         if self._is_ours(report.nodeid) and report.failed and _judged(report):
-            self._print_reason(report.longreprtext, "red")
+            self._print_reason(report, report.longreprtext, "red")
         elif self._is_ours(report.nodeid) and report.skipped and isinstance(report.longrepr, tuple):
-            self._print_reason(report.longrepr[2].removeprefix("Skipped: "))
+            self._print_reason(report, report.longrepr[2].removeprefix("Skipped: "))
 
-    def _print_reason(self, text: str, *styles: str) -> None:
+    def _print_reason(self, report: pytest.TestReport, text: str, *styles: str) -> None:
         """Print why a test didn't pass. ``text`` is ``verdict: reason``; what was just printed isn't repeated."""
         verdict, _, reason = text.partition(": ")
         if reason and verdict in (*WORST_FIRST, *UNCOUNTED):
             text = "for the same reason" if reason == self._last_reason else reason
             if verdict != self._shown_verdict:
-                text = f"{results.word(verdict)}: {text}"
+                word = dict(report.user_properties).get(RESULT, results.word(verdict))
+                text = f"{word}: {text}"
         self._last_reason = reason
         self.prose(f"  {short(text, 500)}", *styles)
 

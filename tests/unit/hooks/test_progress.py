@@ -13,7 +13,7 @@ import pytest
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.judge.caveats import NO_CONTENT
 from pytest_pveha.logbook.journal import Line
-from pytest_pveha.results.report.junit import PROPERTY
+from pytest_pveha.results.report.junit import PROPERTY, properties
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.terms.finding import Finding
 
@@ -203,6 +203,15 @@ def test_a_failure_is_printed_at_once() -> None:
     screen = Screen(isatty=True)
     progress(screen).pytest_runtest_logreport(report("failed", "rejected", "rejected: too late"))
     assert screen.lines == ["  failed: too late"]
+
+
+@pytest.mark.parametrize(("without_fault", "word"), [(True, "can't tell"), (False, "failed")])
+def test_a_log_has_the_reports_word_for_a_dirty_test(without_fault: bool, word: str) -> None:
+    screen, dirty = Screen(isatty=False), report("failed", "dirty", "dirty: vm:101 is away")
+    judged = JudgedTest("one", verdict="dirty", without_fault=without_fault)
+    dirty.user_properties += properties(judged, simulated=True)
+    progress(screen).pytest_runtest_logreport(dirty)
+    assert screen.lines == [f"  {word}: vm:101 is away"]
 
 
 @pytest.mark.parametrize(("isatty", "prefix"), [(True, "  "), (False, "  not proven yet: ")])
