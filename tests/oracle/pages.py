@@ -128,7 +128,10 @@ def _on_the_terminal(page: Page, output: str) -> Iterator[Violation]:
         return
     if page.answer not in summary:
         yield _differ(f"The terminal doesn't end with the answer of {page.name}: {page.answer}")
-    if ("verdict: ACCEPTED" in summary) != page.title.startswith("Accepted"):
+    if re.search("^record: ", _SECTION.split(output)[-1], re.MULTILINE):  # the verdict is the run's; see one_story.py
+        if f"record: {page.title}. " not in summary or "verdict: ACCEPTED" in summary:
+            yield _differ(f"The terminal's lines about record and run don't fit {page.name}: {page.title}.")
+    elif ("verdict: ACCEPTED" in summary) != page.title.startswith("Accepted"):
         yield _differ(f"The terminal's verdict isn't that of {page.name}: {page.title}.")
 
 

@@ -129,7 +129,9 @@ def answer(summary: Summary) -> Iterator[Part]:
 def of_acceptance(
     run: StoredRun, record: Summary, *, left: Sequence[Part], evidence: Sequence[Part], asks_for_a_run: bool
 ) -> list[Part]:
-    """Return the end of a run that has written its record. Results and verdict are the record's.
+    """Return the end of a run that has written its record. The results are the record's.
+
+    The verdict is the one that gives the exit code: the run's if that isn't accepted, and otherwise the record's.
 
     Args:
         left: what the record lacks.
@@ -138,7 +140,12 @@ def of_acceptance(
     """
     of_this_run = summarise(run)
     parts = [Part(Need.NOTES, [Styled(terminal.heading(run))]), *measured(record)]
-    if not run.verdict.is_accepted and of_this_run.sentence != record.sentence:
+    closing = [terminal.verdict_line(record)]
+    if not run.verdict.is_accepted and words.word(of_this_run.verdict) != words.word(record.verdict):
+        shortened = replace(of_this_run, sentence=words.short(of_this_run.sentence, _LONGEST))
+        closing = [Styled(f"record: {record.headline}", terminal.colour(record.verdict))]
+        closing.append(terminal.verdict_line(shortened))
+    elif not run.verdict.is_accepted and of_this_run.sentence != record.sentence:
         sentence = words.short(f"this run: {of_this_run.headline}", _LONGEST)
         parts.append(Part(Need.ALWAYS, [Styled(sentence, terminal.colour(of_this_run.verdict))]))
     parts += [*causes(of_this_run), *left]
@@ -148,4 +155,4 @@ def of_acceptance(
     parts += evidence
     next_steps = record.steps if asks_for_a_run else (*run.environment.steps, *record.steps)
     next_steps = tuple(replace(step, text=words.short(step.text, _LONGEST_STEP)) for step in next_steps)
-    return [*parts, *steps(next_steps), *answer(record), Part(Need.ALWAYS, [terminal.verdict_line(record)])]
+    return [*parts, *steps(next_steps), *answer(record), Part(Need.ALWAYS, closing)]

@@ -122,6 +122,19 @@ def test_a_classic_test_that_an_earlier_run_proved_is_proven_in_a_run_that_could
     assert "earlier run" in with_the_site.note
 
 
+@pytest.mark.parametrize(("rto", "title"), [("5 min", "Accepted so far"), ("2 min", "Rejected")])
+def test_a_run_that_is_not_accepted_ends_with_the_verdict_of_its_exit_code(lab: Lab, rto: str, title: str) -> None:
+    lab.promise(rto).run(**answers())
+    lab.run(test=None)
+    ended = ending(lab)
+    about_the_record, last = ended.terminal.splitlines()[-2:]
+    assert about_the_record.startswith(f"record: {title}. ")
+    assert last.startswith("verdict: NOT PROVEN")
+    assert ended.broken() == set()
+    for true, untrue in [(f"record: {title}", "record: Accepted"), ("verdict: NOT PROVEN", "verdict: ACCEPTED")]:
+        assert ended._replace(terminal=ended.terminal.replace(true, untrue)).broken() == {"pages-differ"}
+
+
 def test_a_run_and_its_record_share_one_look_at_the_site(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     acceptance(lab)
     looks = [PresentSite(), PresentSite(pve=dict.fromkeys(NODES, "9.2.1"))]
