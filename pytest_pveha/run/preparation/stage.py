@@ -301,14 +301,18 @@ class Stage:
             self.require_unharmed()
 
         leaving = self._plan_evacuation(node)
+        # a guest restarts only once, even if its node is emptied again
         if allowed := self._allowed.get(node):
             self._allowed[node] = replace(allowed, restarts=allowed.restarts.difference(leaving.restarts))
         merged = self._merge_evacuation(replace(leaving, restarts=()))  # they come back live
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                await_boot, tried = partial(await_restart, self._observer), self._targets_with_tested_route(node)
-                depart(self._moves, leaving, self._check_before_move, await_boot, tried)
+                await_boot, tested_targets = (
+                    partial(await_restart, self._observer),
+                    self._targets_with_tested_route(node),
+                )
+                depart(self._moves, leaving, self._check_before_move, await_boot, tested_targets)
 
         for stopped in self._changes.of(Stopped):
             self.downtime.stopped(stopped.sid, stopped.since)
