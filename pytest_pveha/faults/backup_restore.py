@@ -631,8 +631,7 @@ def newest_backup(site: Site, backups: Backups, sid: str, node: str) -> Backup:
     if sid in listed.newest:
         return listed.newest[sid]
     if same_vmid:
-        foreign = f"{same_vmid[0].volume} is another guest's, and no backup of this {sid} was found"
-        raise refusal(NO_BACKUP, listed.unsure.get(sid, foreign))
+        raise refusal(NO_BACKUP, f"{same_vmid[0].volume} is another guest's, and no backup of this {sid} was found")
     raise refusal(NO_BACKUP, f"there is no backup of {sid} on {backups.block.storage}; nothing can be restored")
 
 

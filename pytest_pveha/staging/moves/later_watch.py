@@ -94,9 +94,8 @@ class LaterWatch:
 
     def add(self, watch: MoveWatch, boot_limit: float) -> None:
         """Watch a guest that works. It may be silent for ``boot_limit`` seconds, since it may reboot by itself."""
-        # a MoveWatch doesn't follow a restarted guest's process, so a crash since its first response is ours to find
-        was_restarted = GuestId.of(watch.move.sid).is_container or watch.move.timed
-        arrived = watch.first_good if was_restarted else self._now
+        # since its first response, a restarted guest may have crashed, or a colleague may have begun to migrate it
+        arrived = watch.first_good or self._now
         disks = DiskActivity(self._observer, watch.move.sid)
         guest = _Guest(watch.move, watch.node, watch.pid, boot_limit, arrived, watch.last_good, disks)
         self._guests.setdefault(watch.move.sid, guest)

@@ -31,7 +31,6 @@ def test_a_guest_that_others_bring_back_twice_stays_unless_it_is_a_new_one() -> 
     night = Night(guest(RUNNER))
 
     def bring_back() -> None:
-        night.site.clock.sleep(10)
         night.world.requests.migrate(RUNNER, HOME, "ci@pve")
         night.site.clock.sleep(90)
 
