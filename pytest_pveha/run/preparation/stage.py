@@ -308,10 +308,8 @@ class Stage:
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                await_boot, tested_targets = (
-                    partial(await_restart, self._observer),
-                    self._targets_with_tested_route(node),
-                )
+                await_boot = partial(await_restart, self._observer)
+                tested_targets = self._targets_with_tested_route(node)
                 depart(self._moves, leaving, self._check_before_move, await_boot, tested_targets)
 
         for stopped in self._changes.of(Stopped):
