@@ -607,6 +607,9 @@ class _Guest:
             if not answer.run.tested_nodes:
                 return self._guest.missing(why, QUICK)
             return self._after_a_turn(why, "That takes test guests, and a consent that grants their trials.")
+        # this comes last, so that runs measure the rest, and room alone closes the gap
+        if lack := self.site.lack_of_memory(self.sid):
+            return self._guest.ruled_out(lack)
         return self._proven(answer, failover)
 
     def _proven(self, answer: GuestAnswer, failover: SourceRun) -> Requirement:

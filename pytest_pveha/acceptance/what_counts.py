@@ -39,6 +39,7 @@ from pytest_pveha.scenario import objectives
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.boot_settings import changed_settings
+from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
 from pytest_pveha.terms.replaced_guests import is_replaced
@@ -71,6 +72,9 @@ _REOPENED_WITH: Final[Mapping[str, Proofs]] = {
     "guest-restored": Proofs.RESTORE,
 }
 """Kind of fault → the proofs whose packages its own proof depends on. Any other kind depends on all packages."""
+
+_MEMORY_DRIFT: Final = 2**30
+"""The bytes by which a node's free memory may shrink without anybody changing anything."""
 
 TRIES: Final = 2
 """How many runs a job spends on something in vain, as long as the inventory and the cluster stay the same."""
@@ -186,7 +190,7 @@ class GuestAnswer:
         if passed_needs and set(forecast.nodes) <= set(earlier.nodes):
             forecast = replace(forecast, shown={**forecast.shown, **dict.fromkeys(passed_needs, shown_on_nodes.PASSED)})
             since = run
-        if forecast.outcome is Outcome.IN_PART and forecast.in_time is InTime.YES and not forecast.unseen:
+        if forecast.outcome is Outcome.IN_PART and forecast.lacks_nothing:
             forecast = replace(forecast, outcome=Outcome.ACCEPTED)
         return GuestAnswer(forecast, main_run, since)
 
@@ -730,6 +734,23 @@ class Evidence:
         """Return whether that run found this HA guest without HA, or another guest under its number."""
         return self.is_another_guest(sid, run) or (sid in run.forecasts and not run.forecasts[sid].ha)
 
+    def lack_of_memory(self, sid: str) -> Finding | None:
+        """Return why the guest may not fit where HA would start it; None if it fits, or was seen to come back."""
+        now = self._guest_now(sid)
+        if now is None or not (size := self._lacks_memory(sid, now)):
+            return None
+        return may_lack_memory(sid, now.nodes, size)
+
+    def _lacks_memory(self, sid: str, now: GuestOutlook | Forecast) -> int:
+        """Return the bytes that its recovery node lacks; 0 if a failover has brought it back with about as little."""
+        for run in self.fresh_runs:
+            then = run.forecasts.get(sid)
+            if then is None or not then.came_back_lacking or self.is_another_guest(sid, run):
+                continue
+            if {*now.nodes} <= {*then.nodes} and now.lacks_memory <= then.came_back_lacking + _MEMORY_DRIFT:
+                return 0
+        return now.lacks_memory
+
     def is_repaired_since(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found that HA might not bring the guest back, and the cause is seen to be gone."""
         then, guest = run.forecasts.get(sid), (self.present.guests or {}).get(sid)
@@ -808,7 +829,14 @@ class Evidence:
     def answers(self) -> dict[str, GuestAnswer]:
         """The answer for each guest of the newest run that has forecasts."""
         runs = [run for run in reversed(self.runs) if run.forecasts]
-        return {sid: self._with_present_starts(self._answer(sid, runs)) for sid in runs[0].forecasts} if runs else {}
+        answers = {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
+        return {sid: self._with_present_memory(self._with_present_starts(answer)) for sid, answer in answers.items()}
+
+    def _with_present_memory(self, answer: GuestAnswer) -> GuestAnswer:
+        """Return the answer with the memory that its recovery node lacks today."""
+        forecast, guest = answer.forecast, (self.present.guests or {}).get(answer.forecast.sid)
+        now = guest.outlook if guest is not None and guest.outlook is not None else forecast
+        return replace(answer, forecast=forecast.lacking(self._lacks_memory(forecast.sid, now)))
 
     def _with_present_starts(self, answer: GuestAnswer) -> GuestAnswer:
         """Return the answer with what today's start tasks add. If that is too much, the guest needs a run instead."""

@@ -42,6 +42,8 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
         has_boot_time = guest.way == QUICK and answer is not None and answer.forecast.boot is not None
         if has_boot_time and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
             del gaps[guest.id]  # the plan can't time its boot, but an earlier run has
+        if lack := site.lack_of_memory(guest.id):
+            gaps.setdefault(guest.id, lack)
     return outlook_of(evaluate(site, foreseen=gaps, testable=site.nodes.difference(gaps)))
 
 

@@ -43,6 +43,8 @@ class GuestRecovery:
     """What it needs on its recovery nodes → whether that was seen to work."""
     doubt: str
     """A failure of this run that concerns the guest, so that no sum can show its RTO."""
+    came_back: bool = False
+    """Whether it responded on each of its recovery nodes after a failover of this run."""
 
     @property
     def _least_boot(self) -> float:
@@ -105,6 +107,8 @@ class GuestRecovery:
             return "warning"
         if self.in_time == "unknown":
             return NOT_SHOWN
+        if self.guest.lacks_memory and not self.came_back:
+            return IN_PART
         return IN_PART if self.in_time == "agent" or UNSEEN in self.shown.values() else "accepted"
 
     def findings(self) -> Iterator[Finding]:
@@ -142,6 +146,8 @@ class GuestRecovery:
             row["waits"] = self._waits
         if guest.start_unseen:
             row["start_unseen"] = True
+        if guest.lacks_memory:
+            row["came_back_lacking" if self.came_back else "lacks_memory"] = guest.lacks_memory
         if guest.hosts:
             row["hosts"] = list(guest.hosts)
         return row
@@ -173,6 +179,17 @@ def _doubts(facts: RunFacts, tests: Sequence[TestVerdict], guests: Collection[st
     return doubts
 
 
+def _recovered_on(tests: Sequence[TestVerdict]) -> dict[str, set[str]]:
+    """Return guest → the nodes on which it responded after HA had recovered it."""
+    nodes: dict[str, set[str]] = {}
+    for test in tests:
+        for forecast in test.forecasts:
+            for guest in forecast.guests:
+                if guest.result == "held" and guest.responded and guest.responded[1] is not None:
+                    nodes.setdefault(guest.guest, set()).add(guest.node)
+    return nodes
+
+
 class ComeBack:
     """The answers of one run. A journal without the line ``outlook`` has none."""
 
@@ -186,11 +203,14 @@ class ComeBack:
         self._times = times = recovery_times.updated(facts.outlook.earlier, self._new)
         shown = ShownOnNodes(facts, facts.outlook, self._new.boots)
         doubts = _doubts(facts, tests, facts.outlook.guests)
+        recovered_on = _recovered_on(tests)
         for sid, guest in facts.outlook.guests.items():
             boot, doubt = times.boots.get(sid), doubts.get(sid, "")
             if boot is not None and changed_settings(boot.settings, guest.settings):
                 boot = None  # it was measured with other hardware
-            self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, shown.of(sid, guest), doubt))
+            came_back = recovered_on.get(sid, set()).issuperset(guest.nodes)
+            needs = shown.of(sid, guest)
+            self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, needs, doubt, came_back))
 
     def entries(self, levels: Levels) -> list[TestVerdict]:
         """Return the entry among the run's tests, if there is something to add to them."""

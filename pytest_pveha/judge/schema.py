@@ -117,8 +117,11 @@ def _answer() -> dict[str, Any]:
             "settings": {"type": "object"},
             "hosts": _TEXTS,
             "waits": _NUMBER,
+            "start_unseen": {"type": "boolean"},
+            "lacks_memory": _NUMBER,
+            "came_back_lacking": _NUMBER,
         },
-        optional=("uses", "settings", "hosts", "waits"),
+        optional=("uses", "settings", "hosts", "waits", "start_unseen", "lacks_memory", "came_back_lacking"),
     )
 
 

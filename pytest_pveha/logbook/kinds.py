@@ -1115,6 +1115,8 @@ class GuestOutlook(Shape):
     """The nodes that its HA rules and its replication allow; empty if they are unknown."""
     start_unseen: Omitted[bool] = False
     """Whether no node lists a start task of it, and it has a hook script or a device that its copy lacks."""
+    lacks_memory: Omitted[int] = 0
+    """The bytes by which the free memory of its recovery node falls short of what the guests that go there use."""
 
 
 @model

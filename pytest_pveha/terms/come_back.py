@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
-from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.sizes import gib
 
 QUESTION: Final = "Would it come back?"
 
@@ -22,9 +24,20 @@ MAY_MISS_RTO: Final = define(
     _FASTER,
     "warning",
 )
+MAY_LACK_MEMORY: Final = define(
+    "may-lack-memory",
+    "it may stay down, because {nodes} lacks {size} of free memory for the guests that HA would start there",
+    "Add memory there, shrink or stop guests, or give it an HA rule that prefers a node with room",
+    "unknown",
+)
 NOTHING_UNDER_HA: Final = define(
     "nothing-under-ha",
     "no production guest is under HA, so none would restart on another node",
     "Add the guests that must survive their node with “ha-manager add”",
     "warning",
 )
+
+
+def may_lack_memory(sid: str, nodes: Sequence[str], size: int) -> Finding:
+    """Return why we can't tell whether the guest starts on these nodes, which lack ``size`` bytes."""
+    return MAY_LACK_MEMORY(sid, nodes=" or ".join(nodes), size=gib(max(size, 2**30 // 10)))

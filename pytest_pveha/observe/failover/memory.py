@@ -5,9 +5,10 @@ HA recovers a guest on a node whether or not it fits there (pve-ha-manager 5.2, 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
 
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests.guest_devices import Hardware
@@ -60,6 +61,30 @@ class Memory:
         needed = {sid: needs(self.guests[sid]) for sid in coming}
         over = (*unplaced(needed, free_memory(self.nodes), coming), *unplaced(configured, unpromised, coming))
         return {guest.sid: guest.figures("without overcommitting") for guest in over}
+
+    def lacking(self, coming: Coming) -> dict[str, int]:
+        """Return the guests whose nodes have less free memory than the coming guests use, with the bytes that lack.
+
+        Ballooning, KSM or swap may make room, or not. Any of the guests that share a node may be the one that suffers.
+        """
+        free = {node: max(0, total - used) for node, (total, used) in self.nodes.items()}
+        sizes = {sid: self.guests[sid].used or needs(self.guests[sid]) for sid in coming}
+        bound_to: Counter[frozenset[str]] = Counter()
+        for sid, nodes in coming.items():
+            bound_to[frozenset(nodes)] += sizes[sid]
+
+        @cache
+        def excess(nodes: frozenset[str]) -> int:
+            confined = sum(size for group, size in bound_to.items() if group <= nodes)
+            return confined - sum(free[node] for node in nodes)
+
+        lacks = {}
+        for sid, nodes in coming.items():
+            excesses = [excess(group) for group in bound_to if group.issuperset(nodes)]
+            if len(nodes) > 1:  # HA may choose the fullest
+                excesses += [excess(frozenset({node})) + sizes[sid] for node in nodes]
+            lacks[sid] = max(excesses)
+        return {sid: size for sid, size in lacks.items() if size > 0}
 
     def short(self, coming: Coming, merged_on: Collection[str] = ()) -> dict[str, str]:
         """Return the guests that don't fit even if every guest is at its smallest, with the figures.

@@ -91,6 +91,8 @@ class GuestOutcome:
     """The nodes that its rules leave to the scheduler, whose choice changes whenever a guest starts or stops."""
     overcommits: str = ""
     """The figures, if it starts only by overcommitting its new node's memory."""
+    lacks_memory: int = 0
+    """The bytes by which the free memory of its new node falls short. Then we can't tell whether it starts."""
 
 
 def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
@@ -188,7 +190,10 @@ def _with_memory(
         for guest in starting
         if guest.sid in overcommitting
     }
+    lacking = memory.lacking(nodes_by_guest)
     for guest in starting:
+        if guest.sid in lacking:
+            changed[guest.sid] = replace(changed.get(guest.sid, guest), lacks_memory=lacking[guest.sid])
         if guest.sid in unfit and guest.fate != "cannot-start":
             changed[guest.sid] = replace(guest, fate="no-memory", certain=True, why=unfit[guest.sid])
     return changed

@@ -10,6 +10,7 @@ from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
+from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.durations import length, limit, span
 from pytest_pveha.terms.lists import listed
@@ -104,7 +105,7 @@ def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[Acceptance
 def word(guest: Forecast) -> str:
     """Return the guest's result. One that was timed only up to its agent is proven, and its row names that limit."""
     only_agent = guest.outcome is Outcome.IN_PART and UNSEEN not in guest.shown.values()
-    return results.PROVEN if only_agent else results.word(guest.outcome)
+    return results.PROVEN if only_agent and not guest.lacks_memory else results.word(guest.outcome)
 
 
 def _row(guest: Forecast, result_word: str) -> ComeBackRow:
@@ -129,6 +130,8 @@ def _reasons(guest: Forecast) -> Iterator[str]:
         return
     if guest.why:
         yield f"It may stay down: {guest.why}."
+    if guest.lacks_memory:
+        yield f"{words.capital(may_lack_memory(guest.sid, guest.nodes, guest.lacks_memory).headline)}."
     if FAILED in guest.shown.values():
         yield "A trial failed on its recovery node."
     if guest.in_time in _LATE:

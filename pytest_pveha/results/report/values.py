@@ -197,6 +197,10 @@ class Forecast:
     since: str | None = None
     """In a record: the oldest run that it rests on."""
     start_unseen: bool = False
+    lacks_memory: int = 0
+    """The bytes that its recovery node lacks, unless the guest was seen to come back there."""
+    came_back_lacking: int = 0
+    """The bytes that its recovery node lacked, if the guest came back there all the same."""
 
     @classmethod
     def from_json(cls, row: Json) -> Forecast:
@@ -223,12 +227,28 @@ class Forecast:
             settings=row.get("settings", {}),
             waits=row.get("waits"),
             start_unseen=row.get("start_unseen", False),
+            lacks_memory=row.get("lacks_memory", 0),
+            came_back_lacking=row.get("came_back_lacking", 0),
             stored=row,
         )
 
     def to_json(self) -> dict[str, Any]:
         row = {**self.stored, "result": self.outcome.value, "in_time": self.in_time.value, "shown": dict(self.shown)}
         return row | ({"since": self.since} if self.stale is None else {"stale": self.stale})
+
+    def lacking(self, size: int) -> Forecast:
+        """Return the forecast for a recovery node that lacks so many bytes of memory."""
+        if size == self.lacks_memory:
+            return self
+        forecast = replace(self, lacks_memory=size, stored={**self.stored, "lacks_memory": size})
+        if forecast.outcome is Outcome.IN_PART and forecast.lacks_nothing:
+            return replace(forecast, outcome=Outcome.ACCEPTED)
+        return forecast
+
+    @property
+    def lacks_nothing(self) -> bool:
+        """Whether it is in time, fits on its recovery nodes, and all that it needs was seen to work there."""
+        return self.in_time is InTime.YES and not self.lacks_memory and not self.unseen
 
     def waiting(self, seconds: float) -> Forecast:
         """Return the forecast with at least so many seconds for start tasks. One without ``waits`` stays as it is."""

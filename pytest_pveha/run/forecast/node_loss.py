@@ -42,6 +42,8 @@ class TimedOutcome:
     """The most seconds of writes that its replica lacks; None if it isn't replicated."""
     replicated_every: float | None = None
     rto: float | None = None
+    lacks_memory: int = 0
+    """As in ``model.GuestOutcome``."""
 
     @property
     def misses_rto(self) -> bool | None:
@@ -98,7 +100,8 @@ class _Restarts:
         outcome = TimedOutcome(guest.sid, self._state.names[guest.sid], fate, guest.why, guest.nodes, guest.why_unsure)
         if fate not in ("restarts", "may-stay-down"):
             return outcome
-        return self._timed(replace(outcome, overfills=" or ".join(guest.nodes) if guest.overcommits else ""))
+        overfills = " or ".join(guest.nodes) if guest.overcommits else ""
+        return self._timed(replace(outcome, overfills=overfills, lacks_memory=guest.lacks_memory))
 
     def _timed(self, outcome: TimedOutcome) -> TimedOutcome:
         """Add when the guest starts and responds, and queue its start task on each node that may get it."""

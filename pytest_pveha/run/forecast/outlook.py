@@ -63,6 +63,7 @@ def outlook(
                 settings=settings,
                 hosts=_hosts(state, guest.sid, node),
                 start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in took,
+                lacks_memory=guest.lacks_memory,
             )
     return OutlookLine(guests, sorted(disks), earlier)
 

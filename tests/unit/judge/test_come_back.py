@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from jsonschema import validate
 
+from pytest_pveha.judge.come_back import _recovered_on
+from pytest_pveha.judge.forecasts import ForecastCheck, GuestCheck
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.schema import verdict_schema
@@ -256,3 +259,16 @@ def test_a_copys_slow_start_task_counts(seconds: int, added: int) -> None:
 
     tasks = Entry("tasks", {"tasks": [], "took": [["qmstart", "9000", seconds], ["qmstart", "7", 200]]}, TEST)
     assert latest(tasks) == latest() + added
+
+
+def test_a_lack_of_memory_neither_proves_a_guest_nor_rejects_the_run() -> None:
+    entries = journal(booted(20, 25), *SHOWN, lacks_memory=2**32)
+    assert outcome(entries) == ("accepted", "shown in part", [])
+    assert verdict(entries)["come_back"]["guests"][0]["lacks_memory"] == 2**32
+
+
+@pytest.mark.parametrize(("responded", "nodes"), [((150, 151), {DB: {"pve2"}}), ((150, None), {}), (None, {})])
+def test_only_a_response_shows_that_a_guest_came_back(responded: Any, nodes: dict[str, set[str]]) -> None:
+    guest = GuestCheck(DB, ["pve2"], (120, 155), None, "pve2", (130, 131), responded)
+    tests: Any = [SimpleNamespace(forecasts=[ForecastCheck("f1", ["pve1"], [guest])])]
+    assert _recovered_on(tests) == nodes

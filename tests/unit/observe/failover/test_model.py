@@ -105,3 +105,24 @@ def test_a_lack_of_memory_is_not_certain_without_balloons_or_swap(unknown: str) 
     missing: dict[str, Any] = {unknown: lambda name: None}
     (outcome,) = failover(cluster(ONE_ON_EACH, gib=48, **missing), N1).values()
     assert (outcome.fate, bool(outcome.overcommits)) == ("restarts", True)
+
+
+@pytest.mark.parametrize(
+    ("count", "gib", "used", "taken", "lacks"),
+    [(1, 20, 18, 48, 2), (1, 20, 0, 48, 4), (1, 20, 18, 44, 0), (1, 60, 8, 48, 0), (2, 10, 9, 48, 2)],
+    ids=["too large", "use unknown", "beyond 90 %", "only configured", "together"],
+)
+def test_only_memory_in_use_can_lack(count: int, gib: int, used: int, taken: int, lacks: int) -> None:
+    homes = {f"vm:{101 + number}": "n1" for number in range(count)}
+    memory = dict.fromkeys(NODES, (64 * GIB, taken * GIB))
+    state = cluster(homes, RING | {"resources": ",".join(homes)}, gib=gib, used=used, memory=memory)
+    outcomes = failover(state, N1).values()
+    assert {(one.fate, one.certain, one.why, one.lacks_memory) for one in outcomes} == {
+        ("restarts", True, "", lacks * GIB)
+    }
+
+
+def test_the_fullest_node_counts_if_ha_has_a_choice() -> None:
+    memory = {"n2": (64 * GIB, 0), "n3": (64 * GIB, 48 * GIB)}
+    state = cluster({"vm:101": "n1"}, gib=20, used=18, memory=memory)
+    assert failover(state, replace(N1, by_operator=True))["vm:101"].lacks_memory == 2 * GIB
