@@ -46,9 +46,9 @@ def _ssh_command(ssh: Ssh, command: str, _: Deadline, acts: bool, input: bytes |
 
 
 def _api_request(
-    _: PveApi, line: Any, method: str, path: str, params: Mapping[str, Any], __: Deadline, **___: bool
+    _: PveApi, connection: Any, method: str, path: str, params: Mapping[str, Any], __: Deadline, **___: bool
 ) -> _Request:
-    return _Request(line.door.who, f"{method} {path} {dict(params)}", is_read=method == "GET")
+    return _Request(connection.server.who, f"{method} {path} {dict(params)}", is_read=method == "GET")
 
 
 def _note(request: _Request, now: int) -> None:

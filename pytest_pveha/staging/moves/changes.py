@@ -42,7 +42,9 @@ class Stopped:
         start = " ".join(command(self.sid, "start"))
         if self.makes_room:
             return f"When {self.node} has the memory for it, run `{start}` there"
-        return f"On {self.node}, run `{start}`"
+        if self.stays:
+            return f"On {self.node}, run `{start}`"
+        return f"If it is still down and no task moves it, run `{start}` on the node that has it now"
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +87,7 @@ class Moved:
     def by_hand(self) -> str:
         how = "--online" if GuestId.of(self.sid).is_vm else "--restart"
         words = " ".join((*command(self.sid, "migrate"), self.home, how))
-        return f"When {self.home} works, run `{words}` on {self.target}"
+        return f"When {self.home} works, run `{words}` on the node that has it now"
 
 
 @dataclass(frozen=True, slots=True)
