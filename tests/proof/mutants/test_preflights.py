@@ -549,7 +549,7 @@ ELSEWHERE = {
     "backup_jobs.py:_refuse": "tests/unit/run/test_backup_jobs.py::test_a_test_that_no_longer_fits_is_refused",
     "permission.py:refuse_late": "tests/unit/run/test_permission.py::test_a_test_must_end_within_the_consents_window",
     "renewals.py:require_lasting_token": "tests/unit/observe/test_renewals.py::test_the_token_must_outlast_the_window",
-    "direct_changes.py:_before": "tests/simulated/plugin/test_plugin_direct_changes.py"
+    "direct_changes.py:_admit": "tests/simulated/plugin/test_plugin_direct_changes.py"
     "::test_a_change_needs_a_destructive_test_and_consent_and_is_undone",
     "direct_changes.py:_power": "tests/unit/run/test_direct_changes.py::test_a_node_without_a_bmc_is_not_shut_down",
     "permission.py:allow_change": "tests/unit/run/test_permission.py::test_a_direct_change_needs_a_mark_with_breaks",

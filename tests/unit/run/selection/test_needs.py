@@ -21,8 +21,9 @@ def inventory(nodes: int, algorithm: str | None) -> InventoryFile:
         standby=None,
         ha_guests=("vm:101",),
         cluster=SimpleNamespace(proxmox=True),
+        test_guests=None,
     )
-    return cast("InventoryFile", SimpleNamespace(model=model, tested=model.ha_guests))
+    return cast("InventoryFile", SimpleNamespace(model=model, tested=model.ha_guests, lacks_guests=False))
 
 
 def item(**needs: Any) -> pytest.Item:
