@@ -13,11 +13,11 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.agenda import due_tests
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING
 from pytest_pveha.acceptance.what_counts import TRIES, Evidence
+from pytest_pveha.acceptance.whose_turn import due_tests
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.inventory.people import Consent

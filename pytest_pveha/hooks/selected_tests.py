@@ -14,9 +14,9 @@ from typing import Any, Literal, cast
 
 import pytest
 
-from pytest_pveha.acceptance.agenda import with_agenda
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.whose_turn import with_agenda
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.crash import DaemonKilled

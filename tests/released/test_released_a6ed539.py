@@ -11,8 +11,8 @@ from interface import lost
 from releases import SITES, keep_proofs, killed, unpack
 from test_released_suite import shape
 
-from pytest_pveha.acceptance.agenda import agenda
 from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.whose_turn import agenda
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.open_runs import open_faults

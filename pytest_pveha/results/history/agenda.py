@@ -1,4 +1,4 @@
-"""What the site's acceptance asks of the next run. ``acceptance/agenda.py`` reads it from the record's model."""
+"""What the site's acceptance asks of the next run. ``acceptance/whose_turn.py`` reads it from the record's model."""
 
 from __future__ import annotations
 

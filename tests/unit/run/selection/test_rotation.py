@@ -1,4 +1,4 @@
-"""Which guests a test of single guests takes. ``acceptance/test_agenda.py`` tests whose turn it is."""
+"""Which guests a test of single guests takes. ``acceptance/test_whose_turn.py`` tests whose turn it is."""
 
 from __future__ import annotations
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.agenda import agenda
 from pytest_pveha.acceptance.model import ProvingRun
 from pytest_pveha.acceptance.repetition import due_run, due_steps
 from pytest_pveha.acceptance.requirements import ANYTHING, restore_test
+from pytest_pveha.acceptance.whose_turn import agenda
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.judge.endings import ERROR
 from pytest_pveha.run.evacuations import NO_ROOM
