@@ -135,11 +135,8 @@ class RunSession:
         collection_failed = session.testsfailed and not option.continue_on_collection_errors
         if self._inventory and not option.collectonly and (tests or self._unfound):
             self._refuse_after_crash(self._inventory)
-        if self._inventory and (why := self._hindrance(session, tests)):
-            if not only_plans(session.config):
-                self._notify(self._inventory, "not proven", 6, [f"{self._inventory.name}: not proven: {clean(why)}"])
-            self._progress.prose(f"No test can begin: {clean(why)}.", "red")  # pytest's banner would hide the remedy
-            pytest.exit("not proven. Nothing was touched.", returncode=6)
+        if self._inventory:
+            self._end_if_hindered(session, tests, self._inventory)
         if tests and (only_plans(session.config) or not option.collectonly):
             for line in self._selected.own_tests_left_out(tests):
                 self._progress.prose(f"warning: {line}", "yellow")
@@ -183,6 +180,16 @@ class RunSession:
             summary = [f"not proven: {clean(notice)}"]
             self._notify(inventory, "not proven", pytest.ExitCode.USAGE_ERROR, summary)
             raise pytest.UsageError(f"nothing was started, because the cluster must be healed. {type_heal(inventory)}")
+
+    def _end_if_hindered(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
+        """End the session with exit code 6 if no test can begin. A run also notifies of that, but a plan doesn't."""
+        why = self._hindrance(session, tests)
+        if not why:
+            return
+        if not only_plans(session.config):
+            self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}"])
+        self._progress.prose(f"No test can begin: {clean(why)}.", "red")  # pytest's banner would hide the remedy
+        pytest.exit("not proven. Nothing was touched.", returncode=6)
 
     def _hindrance(self, session: pytest.Session, tests: list[SuiteTest]) -> str:
         """Return why these tests can neither be planned nor run; empty if they can."""

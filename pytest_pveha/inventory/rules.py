@@ -110,22 +110,7 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
         for tier in overrides:
             where = ("objectives", "scenarios", scenario, tier)
             yield from _known(where, tier, tiers, "tier", "objectives.tiers")
-    if inventory.backup:
-        for index, tier in enumerate(inventory.backup.tiers):
-            yield from _known(("backup", "tiers", index), tier, tiers, "tier", "objectives.tiers")
-        if inventory.backup.restore:
-            yield from _known(("backup", "restore", "node"), inventory.backup.restore.node, nodes, "node", "nodes")
-            tested = {guest.id: guest.tier for guest in inventory.ha_guests}
-            for sid in inventory.backup.restore.guests if inventory.standby is None else ():
-                if not _may_be_found(inventory, sid):
-                    yield from _known(("backup", "restore", "guests", sid), sid, list(tested), "guest", "the HA guests")
-            used_tiers = tiers if inventory.find_guests else list(tested.values())
-            backed_up_tiers = [tier for tier in inventory.backup.tiers or tiers if tier in used_tiers]
-            for tier in inventory.backup.restore.whole_tiers:
-                where = ("backup", "restore", "whole_tiers", tier)
-                yield from _known(
-                    where, tier, backed_up_tiers, "tier", "the tiers that have HA guests and need backups"
-                )
+    yield from _names_in_backup(inventory)
     if inventory.replication:
         for index, guest_id in enumerate(inventory.replication.guests):
             yield from _known(("replication", "guests", index), guest_id, guests, "guest", "guests")
@@ -136,18 +121,45 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
     for name in inventory.switches:
         yield from _known(("switches", name), name, named_switches(inventory), "switch", "networks or quorum_device")
     if inventory.simulator:
-        for index, simulated in enumerate(inventory.simulator.guests):
-            yield from _known(("simulator", "guests", index, "node"), simulated.node, nodes, "node", "nodes")
-        yield from _simulated_storages(inventory.simulator, nodes, guests)
-        for index, special in enumerate(inventory.simulator.nodes):
-            yield from _known(("simulator", "nodes", index, "name"), special.name, nodes, "node", "nodes")
-        yield from _known(("simulator", "way_through"), inventory.simulator.way_through, nodes, "node", "nodes")
-        for index, bmc in enumerate(inventory.simulator.bmcs):
-            yield from _known(("simulator", "bmcs", index, "node"), bmc.node, nodes, "node", "nodes")
-        for index, name in enumerate(inventory.simulator.without_pdu):
-            yield from _known(("simulator", "without_pdu", index), name, nodes, "node", "nodes")
-        yield from _rooms_of_paths(inventory, inventory.simulator)
-        yield from _simulated_affinities(inventory.simulator, nodes, guests)
+        yield from _names_in_simulator(inventory, inventory.simulator)
+
+
+def _names_in_backup(inventory: Inventory) -> Iterator[InventoryFinding]:
+    """Yield a finding for each tier, node and guest in the block ``backup`` that doesn't exist."""
+    backup, tiers = inventory.backup, list(inventory.objectives.tiers)
+    if not backup:
+        return
+    for index, tier in enumerate(backup.tiers):
+        yield from _known(("backup", "tiers", index), tier, tiers, "tier", "objectives.tiers")
+    if not backup.restore:
+        return
+    yield from _known(("backup", "restore", "node"), backup.restore.node, list(inventory.nodes), "node", "nodes")
+    tier_by_guest = {guest.id: guest.tier for guest in inventory.ha_guests}
+    for sid in backup.restore.guests:
+        if inventory.standby is None and not _may_be_found(inventory, sid):
+            yield from _known(("backup", "restore", "guests", sid), sid, list(tier_by_guest), "guest", "the HA guests")
+    used_tiers = tiers if inventory.find_guests else list(tier_by_guest.values())
+    backed_up_tiers = [tier for tier in backup.tiers or tiers if tier in used_tiers]
+    for tier in backup.restore.whole_tiers:
+        where = ("backup", "restore", "whole_tiers", tier)
+        yield from _known(where, tier, backed_up_tiers, "tier", "the tiers that have HA guests and need backups")
+
+
+def _names_in_simulator(inventory: Inventory, simulator: Simulator) -> Iterator[InventoryFinding]:
+    """Yield a finding for each name in the block ``simulator`` that doesn't exist."""
+    nodes, guests = list(inventory.nodes), [guest.id for guest in inventory.guests]
+    for index, simulated in enumerate(simulator.guests):
+        yield from _known(("simulator", "guests", index, "node"), simulated.node, nodes, "node", "nodes")
+    yield from _simulated_storages(simulator, nodes, guests)
+    for index, special in enumerate(simulator.nodes):
+        yield from _known(("simulator", "nodes", index, "name"), special.name, nodes, "node", "nodes")
+    yield from _known(("simulator", "way_through"), simulator.way_through, nodes, "node", "nodes")
+    for index, bmc in enumerate(simulator.bmcs):
+        yield from _known(("simulator", "bmcs", index, "node"), bmc.node, nodes, "node", "nodes")
+    for index, name in enumerate(simulator.without_pdu):
+        yield from _known(("simulator", "without_pdu", index), name, nodes, "node", "nodes")
+    yield from _rooms_of_paths(inventory, simulator)
+    yield from _simulated_affinities(simulator, nodes, guests)
 
 
 def _may_be_found(inventory: Inventory, name: str) -> bool:

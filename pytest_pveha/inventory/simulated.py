@@ -317,10 +317,7 @@ DEFAULT_EPOCH = 1_767_340_800
 
 
 def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any]:
-    """The JSON description of the site that the simulator is started with.
-
-    Nodes are numbered in the order of the file. A guest stands where the simulator block says, else on its preferred
-    node, else on the nodes in turn.
+    """Return the JSON description of the site that the simulator is started with.
 
     Args:
         folder: the inventory's, for the files of planted defects.
@@ -331,38 +328,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
     simulator = inventory.simulator
     if simulator is None:
         raise ValueError("this inventory describes a real site")
-    names = tuple(inventory.nodes)
-    differing = {node.name: node for node in simulator.nodes}
-    played = {guest.id: guest for guest in simulator.guests}
-    declared = {guest.id: guest for guest in inventory.guests}
     has_ceph = inventory.ceph is not None or simulator.ceph.undeclared
-    guests = []
-    for index, guest_id in enumerate([*declared, *(id_ for id_ in played if id_ not in declared)]):
-        play = played.get(guest_id) or SimulatedGuest(id=guest_id)
-        guest = declared.get(guest_id)
-        kind_, number = guest_id.split(":")
-        served = served_probes(guest.probes if guest else ())
-        preferred = guest.preferred_node if guest else None
-        guests.append(
-            {
-                "vmid": int(number),
-                "kind": kind_,
-                "name": (guest and guest.name) or play.name or (guest and guest.found_as) or f"{kind_}{number}",
-                "node": play.node or preferred or names[index % len(names)],
-                "ha": play.ha and not play.template and (guest is None or guest.ha),
-                "onboot": play.onboot and not play.template,
-                "template": play.template,
-                "tags": ";".join(play.tags),
-                "pool": play.pool or "",
-                "boot_seconds": play.boot_seconds or simulator.guest_boot_seconds,
-                "memory_bytes": play.memory or simulator.guest_memory,
-                "used_bytes": play.memory_used,
-                **_guest_behaviour(play),
-                "probes": 0 if guest and _only_agent(guest.probes) else max(1, len(served)),
-                "tls": [at for at, probe in enumerate(served) if speaks_tls(inventory, probe)],
-                **_texts(served),
-            }
-        )
     return {
         "name": inventory.site.name,
         "cluster": inventory.cluster.name,
@@ -377,7 +343,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "vlan_aware": simulator.vlan_aware,
         "nat_bridges": list(simulator.nat_bridges),
         "arc_max_bytes": simulator.zfs_arc_max or 0,
-        "removed_nodes": [name for name in simulator.removed_nodes if name not in names],
+        "removed_nodes": [name for name in simulator.removed_nodes if name not in inventory.nodes],
         "two_node": simulator.two_node,
         "firewall": simulator.firewall,
         "fail2ban": simulator.fail2ban,
@@ -406,34 +372,81 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "backup": backup_spec(inventory, simulator.backup, _first_site(inventory, simulator)),
         "monitoring": inventory.alerts is not None,
         "operator": simulator.operator.model_dump() if simulator.operator else None,
-        "nodes": [
-            {
-                "name": name,
-                "nodeid": number,
-                "room": node.room or "",
-                "feeds": list(node.feed),
-                "boot_seconds": simulator.boot_seconds,
-                "memory_bytes": simulator.node_memory,
-                **_node(simulator, differing.get(name) or SimulatedNode(name=name)),
-                "bmc": {
-                    "driver": node.bmc.driver if node.bmc and node.bmc.simulated else "ipmi",
-                    **simulated_bmc(simulator, name).model_dump(exclude={"node"}),
-                },
-            }
-            for number, (name, node) in enumerate(inventory.nodes.items(), 1)
-        ],
-        "guests": guests,
-        "services": [
-            {
-                "name": name,
-                "members": [int(member.partition(":")[2]) for member in service.members],
-                "needs": service.needed,
-                "probes": max(1, len(served_probes(service.probes))),
-                **_texts(service.probes),
-            }
-            for name, service in inventory.services.items()
-        ],
+        "nodes": _nodes_spec(inventory, simulator),
+        "guests": _guests_spec(inventory, simulator),
+        "services": _services_spec(inventory),
     }
+
+
+def _nodes_spec(inventory: Inventory, simulator: Simulator) -> list[dict[str, Any]]:
+    """Return the simulator's nodes, numbered in the order of the file."""
+    differing = {node.name: node for node in simulator.nodes}
+    return [
+        {
+            "name": name,
+            "nodeid": number,
+            "room": node.room or "",
+            "feeds": list(node.feed),
+            "boot_seconds": simulator.boot_seconds,
+            "memory_bytes": simulator.node_memory,
+            **_node(simulator, differing.get(name) or SimulatedNode(name=name)),
+            "bmc": {
+                "driver": node.bmc.driver if node.bmc and node.bmc.simulated else "ipmi",
+                **simulated_bmc(simulator, name).model_dump(exclude={"node"}),
+            },
+        }
+        for number, (name, node) in enumerate(inventory.nodes.items(), 1)
+    ]
+
+
+def _guests_spec(inventory: Inventory, simulator: Simulator) -> list[dict[str, Any]]:
+    """Return the inventory's guests, and then those that only the simulator block has.
+
+    A guest runs where the simulator block says, else on its preferred node, else on the nodes in turn.
+    """
+    nodes = tuple(inventory.nodes)
+    played = {guest.id: guest for guest in simulator.guests}
+    declared = {guest.id: guest for guest in inventory.guests}
+    guests = []
+    for index, sid in enumerate(dict.fromkeys([*declared, *played])):
+        play, guest = played.get(sid) or SimulatedGuest(id=sid), declared.get(sid)
+        kind, number = sid.split(":")
+        served = served_probes(guest.probes if guest else ())
+        preferred = guest.preferred_node if guest else None
+        guests.append(
+            {
+                "vmid": int(number),
+                "kind": kind,
+                "name": (guest and guest.name) or play.name or (guest and guest.found_as) or f"{kind}{number}",
+                "node": play.node or preferred or nodes[index % len(nodes)],
+                "ha": play.ha and not play.template and (guest is None or guest.ha),
+                "onboot": play.onboot and not play.template,
+                "template": play.template,
+                "tags": ";".join(play.tags),
+                "pool": play.pool or "",
+                "boot_seconds": play.boot_seconds or simulator.guest_boot_seconds,
+                "memory_bytes": play.memory or simulator.guest_memory,
+                "used_bytes": play.memory_used,
+                **_guest_behaviour(play),
+                "probes": 0 if guest and _only_agent(guest.probes) else max(1, len(served)),
+                "tls": [at for at, probe in enumerate(served) if speaks_tls(inventory, probe)],
+                **_texts(served),
+            }
+        )
+    return guests
+
+
+def _services_spec(inventory: Inventory) -> list[dict[str, Any]]:
+    return [
+        {
+            "name": name,
+            "members": [int(member.partition(":")[2]) for member in service.members],
+            "needs": service.needed,
+            "probes": max(1, len(served_probes(service.probes))),
+            **_texts(service.probes),
+        }
+        for name, service in inventory.services.items()
+    ]
 
 
 def _first_site(inventory: Inventory, simulator: Simulator) -> list[dict[str, Any]]:

@@ -179,38 +179,61 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
     return _parsed(tuple(config.items()), tuple(raw))
 
 
+def _mapping(key: str, value: str) -> tuple[str, str] | None:
+    """Return the kind and the name of the resource mapping that this setting uses, if any."""
+    mappable = _MAPPED.fullmatch(key)
+    if not mappable:
+        return None
+    folder = main_value(value, "dirid") if mappable["kind"] == "virtiofs" else ""
+    name = options_of(value).get("mapping") or folder
+    return (_KINDS[mappable["kind"]], name) if name else None
+
+
+def _is_local_device(key: str, value: str) -> bool:
+    """Return whether this setting gives the guest a device or a port of its node, without a resource mapping."""
+    if _DEVICE.fullmatch(key):
+        return "mapping" not in options_of(value) and main_value(value, "host") != "spice"
+    return _PORT.fullmatch(key) is not None and value.partition(",")[0] != "socket"
+
+
+def _drive(key: str, value: str) -> Drive | None:
+    """Return the drive that this setting describes; None for an empty CD drive, and for other settings."""
+    if not _DRIVE.fullmatch(key):
+        return None
+    volume, options = main_value(value, "file", "volume"), options_of(value)
+    if volume in ("none", "cdrom"):
+        return None
+    storage = "" if volume.startswith("/") else volume.partition(":")[0]
+    is_medium = options.get("media") == "cdrom"
+    if key.startswith("mp"):
+        backed_up = bool(storage) and options.get("backup", "0") not in _OFF
+    else:
+        backed_up = options.get("backup", "1") not in _OFF
+    return Drive(
+        key,
+        storage,
+        volume,
+        medium=is_medium,
+        replicated=options.get("replicate", "1") not in _OFF,
+        shared=options.get("shared") == "1",
+        made_anew=is_medium and _CLOUD_INIT.fullmatch(volume) is not None,
+        backed_up=backed_up,
+        unsafe=options.get("cache") == "unsafe",
+    )
+
+
 @lru_cache(maxsize=3 * MOST_GUESTS)  # a guest's present configuration, its pending one, and that of its backup
 def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], ...]) -> Hardware:
     """Return the ``hardware`` of these settings. They are tuples so that the result can be cached."""
     config = dict(settings)
     drives, devices, mapped = [], [], set[tuple[str, str]]()
     for key, value in sorted(config.items()):
-        first, options = value.partition(",")[0], options_of(value)
-        if mappable := _MAPPED.fullmatch(key):
-            folder = main_value(value, "dirid") if mappable["kind"] == "virtiofs" else ""
-            if name := options.get("mapping") or folder:
-                mapped.add((_KINDS[mappable["kind"]], name))
-        if _DEVICE.fullmatch(key):
-            if "mapping" not in options and main_value(value, "host") != "spice":
-                devices.append(f"{key}: {first}")
-        elif _PORT.fullmatch(key):
-            if first != "socket":
-                devices.append(f"{key}: {first}")
-        elif _DRIVE.fullmatch(key):
-            volume = main_value(value, "file", "volume")
-            medium = options.get("media") == "cdrom"
-            if volume in ("none", "cdrom"):
-                continue
-            storage = "" if volume.startswith("/") else volume.partition(":")[0]
-            replicated = options.get("replicate", "1") not in _OFF
-            made_anew = medium and _CLOUD_INIT.fullmatch(volume) is not None
-            is_mount_point = key.startswith("mp")
-            backed_up = options.get("backup", "0" if is_mount_point else "1") not in _OFF and bool(
-                storage or not is_mount_point
-            )
-            unsafe = options.get("cache") == "unsafe"
-            shared = options.get("shared") == "1"
-            drives.append(Drive(key, storage, volume, medium, replicated, shared, made_anew, backed_up, unsafe))
+        if mapping := _mapping(key, value):
+            mapped.add(mapping)
+        if _is_local_device(key, value):
+            devices.append(f"{key}: {value.partition(',')[0]}")
+        elif drive := _drive(key, value):
+            drives.append(drive)
     devices += [f"args: {device}" for device in passed_through(config.get("args", ""))]
     files = {config["hookscript"]: "hook script"} if config.get("hookscript") else {}
     if any(drive.made_anew for drive in drives):

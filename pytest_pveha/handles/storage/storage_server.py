@@ -133,32 +133,19 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
     luns = {node: node_luns for node, node_luns in working_luns.items() if node_luns and storage.on(node)}
     servers = _nfs_servers(storage, mounted) | _portals(storage, sans, luns)
     hosts = {address for address, _ in servers}
-    ports = {path.port for node_luns in luns.values() for lun in node_luns for path in lun.paths if path.port}
+    own_luns = _with_nodes(luns)
+    ports = {path.port for _, lun in own_luns for path in lun.paths if path.port}
 
     def fails(path: Path) -> bool:
         if not machine:
             return path.is_cut_with(servers)
         return path.port in ports or (path.session is not None and path.session.portal[0] in hosts)
 
-    neighbours = {
-        node: others
-        for node, san in sans.items()
-        if (others := tuple(lun for lun in san.luns if lun not in luns.get(node, ()) and any(map(fails, lun.working))))
-    }
-    lost = [(node, lun) for node, node_luns in luns.items() for lun in node_luns]
-    paused = lost + [(node, lun) for node, node_luns in neighbours.items() for lun in node_luns]
-    # a neighbour is lost too if it loses all its paths, or has no multipath to switch to another
-    lost += [(node, lun) for node, lun in paused[len(lost) :] if not lun.device or all(map(fails, lun.working))]
-    hung_mounts = [
-        (node, mount)
-        for node, table in mounted.items()
-        for mount in table
-        if mount.option("addr") in hosts and (machine or mount.is_nfs)
-    ]
-    nfs_servers = [(node, storages.nfs_server(node, mount)) for node, mount in hung_mounts if mount.is_nfs]
-    limits = [(server.gives_up, node, server.why) for node, server in nfs_servers if server.gives_up is not None]
-    limits += [(seconds, node, why) for node, lun in lost for seconds, why in _patience(lun)]
-    soonest = min(limits, key=lambda limit: limit[0], default=None)
+    neighbours = _neighbours(sans, luns, fails)
+    paused = own_luns + _with_nodes(neighbours)
+    lost = own_luns + [(node, lun) for node, lun in _with_nodes(neighbours) if _loses_every_path(lun, fails)]
+    hung_mounts = _mounts_from(hosts, mounted, only_nfs=not machine)
+    gives_up, gives_up_by = _first_to_give_up(hung_mounts, lost)
     in_qemu = _in_qemu(defined, servers | {(host, SERVED[ISCSI]) for host in hosts if machine})
     hung_storages = {name, *in_qemu, *_on_luns(defined, sans, paused)}
 
@@ -167,16 +154,15 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
         return drive.storage in hung_storages or (node, _mount_of(path, mounted.get(node, ()))) in hung_mounts
 
     drives = [(sid, node, drive) for sid, node, drive in _drives(site, deadline) if hangs(node, drive)]
-    boots = {node for node, lun in lost if lun.holds_root} | {
-        node for node, mount in hung_mounts if mount.target == "/"
-    }
+    boots = {node for node, lun in lost if lun.holds_root}
+    boots |= {node for node, mount in hung_mounts if mount.target == "/"}
     return Served(
         name=name,
         type=storage.type,
         servers=tuple(sorted(servers)),
         guests=tuple(dict.fromkeys(sid for sid, _, _ in drives)),
-        gives_up=soonest[0] if soonest else None,
-        gives_up_by=f"{soonest[1]} fails requests ({soonest[2]})" if soonest else "no node fails requests",
+        gives_up=gives_up,
+        gives_up_by=gives_up_by,
         homes={sid: node for sid, node, _ in drives},
         luns=luns,
         images={node: image for _, node, drive in drives if (image := _image(storage, drive))},
@@ -185,6 +171,53 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
         neighbours=neighbours,
         in_qemu=in_qemu,
     )
+
+
+def _with_nodes(luns: Mapping[str, tuple[Lun, ...]]) -> list[tuple[str, Lun]]:
+    pairs: list[tuple[str, Lun]] = []
+    for node, node_luns in luns.items():
+        pairs += [(node, lun) for lun in node_luns]
+    return pairs
+
+
+def _neighbours(
+    sans: Mapping[str, San], own_luns: Mapping[str, tuple[Lun, ...]], fails: Callable[[Path], bool]
+) -> dict[str, tuple[Lun, ...]]:
+    """Return each node's other LUNs that lose a working path together with the storage's own."""
+    neighbours = {}
+    for node, san in sans.items():
+        others = [lun for lun in san.luns if lun not in own_luns.get(node, ())]
+        if hit := tuple(lun for lun in others if any(map(fails, lun.working))):
+            neighbours[node] = hit
+    return neighbours
+
+
+def _loses_every_path(lun: Lun, fails: Callable[[Path], bool]) -> bool:
+    """Return whether a LUN that loses a path has none left. Without multipath, it can't switch to another."""
+    return not lun.device or all(map(fails, lun.working))
+
+
+def _mounts_from(hosts: set[str], mounted: Mapping[str, list[Mount]], *, only_nfs: bool) -> list[tuple[str, Mount]]:
+    """Return what the nodes have mounted from these hosts, each mount with its node."""
+    mounts = []
+    for node, table in mounted.items():
+        for mount in table:
+            if mount.option("addr") in hosts and (mount.is_nfs or not only_nfs):
+                mounts.append((node, mount))
+    return mounts
+
+
+def _first_to_give_up(mounts: list[tuple[str, Mount]], luns: list[tuple[str, Lun]]) -> tuple[float | None, str]:
+    """Return after how many seconds a node first fails the requests that hang, or None for never, and who does why."""
+    limits: list[tuple[float, str]] = []
+    for node, mount in mounts:
+        if mount.is_nfs and (server := storages.nfs_server(node, mount)).gives_up is not None:
+            limits.append((server.gives_up, f"{node} fails requests ({server.why})"))
+    for node, lun in luns:
+        limits += [(seconds, f"{node} fails requests ({why})") for seconds, why in _patience(lun)]
+    if not limits:
+        return None, "no node fails requests"
+    return min(limits, key=lambda limit: limit[0])
 
 
 def _nfs_servers(storage: Defined, mounted: Mapping[str, list[Mount]]) -> set[Server]:
