@@ -20,6 +20,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from tests.support.closed_ports import closed_port
+from tests.support.stepped_clock import SteppedClock
+
 Answer = bytes | Callable[[socket.socket], None]
 
 
@@ -90,7 +93,7 @@ class Server:
         self._answers = list(answers)
         self.requests: list[tuple[str, dict[str, str], bytes]] = []
         self.connections = 0
-        self._listener = socket.create_server(("127.0.0.1", port))
+        self._listener = socket.create_server(("127.0.0.1", port or closed_port()))
         self.port: int = self._listener.getsockname()[1]
         self._open: list[socket.socket] = []
         threading.Thread(target=self._accept, daemon=True).start()
@@ -123,7 +126,7 @@ class Server:
                     tls.sendall(answer)
 
     def close(self) -> None:
-        """Nobody listens there any more."""
+        """Stop listening. The port stays reserved, so no neighbour can answer on it."""
         with contextlib.suppress(OSError):
             self._listener.shutdown(socket.SHUT_RDWR)  # a close alone would leave the accepting thread a listener
         self._listener.close()
@@ -148,6 +151,18 @@ def stall(sock: socket.socket) -> None:
     """No answer until the client goes away."""
     with contextlib.suppress(OSError):
         sock.recv(1)
+
+
+def taking(seconds: float, clock: SteppedClock, answer: Answer) -> Answer:
+    """Return the answer as it is, but let a silent one take so long. The time begins when the request has arrived."""
+    if answer not in (stall, drip):
+        return answer
+
+    def silence(sock: socket.socket) -> None:
+        threading.Timer(0.12, clock.advance, [seconds]).start()  # the client gets some drips first
+        answer(sock)
+
+    return silence
 
 
 def drip(sock: socket.socket) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
 import shutil
@@ -10,7 +11,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -102,9 +103,19 @@ def off_and_on(bmc: Bmc) -> list[bool]:
 
 
 def free_port() -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        sock.bind(("127.0.0.1", 0))
-        return int(sock.getsockname()[1])
+    """Return a UDP port for a daemon that can't choose its own. The kernel never assigns one so low.
+
+    A socket keeps its name in the abstract namespace until this process ends, so other tests skip that port.
+    """
+    lowest_automatic = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
+    claim = socket.socket(socket.AF_UNIX)
+    atexit.register(claim.close)
+    for port in range(lowest_automatic - 1, 1024, -1):
+        with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as trial:
+            trial.bind(("127.0.0.1", port))
+            claim.bind(f"\0pveha-tests-udp-{port}")
+            return port
+    pytest.fail("no UDP port is free")
 
 
 @contextmanager

@@ -15,9 +15,10 @@ from pytest_pveha.handles.backup.pbs import Pbs, may_restore
 from pytest_pveha.handles.wire.pve_api import PveApi, Trust, pbs_api
 from pytest_pveha.sim.servers.certs import Authority
 from pytest_pveha.sim.servers.pbs_api import PbsServer
-from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall
+from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall, taking
 from tests.contract.test_pve_api import SECRET, chunked, everything, hundred_megabytes
 from tests.support.servers_kit import PlayingGate, small_site
+from tests.support.stepped_clock import SteppedClock
 
 TOKEN = "pveha@pbs!run"
 CLOCK = LiveClock()
@@ -29,11 +30,11 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Site:
     return Site(tmp_path_factory.mktemp("tls"))
 
 
-def client(site: Site, *answers: Answer, secret: str = SECRET) -> tuple[PveApi, Server]:
+def client(site: Site, *answers: Answer, secret: str = SECRET, clock: LiveClock = CLOCK) -> tuple[PveApi, Server]:
     """A client of a server that gives these answers."""
     server = Server(site, *answers)
     trust = Trust(fingerprints=(site.fingerprint,))
-    return pbs_api("127.0.0.1", server.port, TOKEN, lambda: secret, trust, CLOCK), server
+    return pbs_api("127.0.0.1", server.port, TOKEN, lambda: secret, trust, clock), server
 
 
 def test_it_logs_in_as_the_backup_server_wants(site: Site) -> None:
@@ -134,9 +135,10 @@ def test_the_secret_is_nowhere(site: Site, caplog: pytest.LogCaptureFixture, ans
     """With every logger at DEBUG the token's secret is in no log line and no exception."""
     caplog.set_level(logging.DEBUG)
     caplog.set_level(logging.DEBUG, logger="proxmoxer.core")
-    api, _ = client(site, answer)
+    clock = SteppedClock()
+    api, _ = client(site, taking(3, clock, answer), clock=clock)
     with pytest.raises(SiteError) as seen:
-        api.get("/admin/datastore", deadline=CLOCK.deadline(0.5))
+        api.get("/admin/datastore", deadline=clock.deadline(3))
     trace = seen.value.__traceback__
     assert trace is not None
     assert SECRET not in everything(seen.value.with_traceback(trace.tb_next))  # this frame holds the answer

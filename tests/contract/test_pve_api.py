@@ -22,8 +22,9 @@ from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, UnknownCertificate, Unreachable, UsageError
 from pytest_pveha.handles.wire import pve_api
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust, api_path
-from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall
+from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall, taking
 from tests.support.closed_ports import closed_port
+from tests.support.stepped_clock import SteppedClock
 
 SECRET = "canary-5b1e4c7a-0d0f"
 TOKEN = "root@pam!pveha"
@@ -52,6 +53,11 @@ class Bench:
         """One more endpoint."""
         self.servers.append(Server(self.site, *answers))
         return self.servers[-1]
+
+    def stop_time(self) -> SteppedClock:
+        """Give the clients that follow a clock that only the test advances."""
+        self.clock = clock = SteppedClock()
+        return clock
 
     def api(self, *servers: Server, trust: Trust | None = None, secret: str = SECRET) -> PveApi:
         """A client of these endpoints, named pve1, pve2, …"""
@@ -217,13 +223,12 @@ def test_reads_fail_over_and_stay(bench: Bench) -> None:
         api.get("/version", deadline=bench.within(), at="pve9")
 
 
-def test_a_silent_endpoint_costs_one_try(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_silent_endpoint_costs_one_try(bench: Bench) -> None:
     """A stalled endpoint gets its share of the deadline; the next one answers within it."""
-    monkeypatch.setattr(pve_api, "TRY_SECONDS", 0.3)
-    api = bench.api(bench.server(stall), bench.server(data(2)))
-    begun = time.monotonic()
-    assert api.get("/version", deadline=bench.within()).endpoint == "pve2"
-    assert 0.25 < time.monotonic() - begun < 2
+    silent = bench.server(taking(pve_api.TRY_SECONDS, bench.stop_time(), stall))
+    deadline = bench.within(10)
+    assert bench.api(silent, bench.server(data(2))).get("/version", deadline=deadline).endpoint == "pve2"
+    assert deadline.remaining() == 10 - pve_api.TRY_SECONDS
 
 
 def test_a_storage_may_take_longer_to_list_than_other_reads(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -238,12 +243,11 @@ def test_a_storage_may_take_longer_to_list_than_other_reads(bench: Bench, monkey
 @pytest.mark.parametrize("silence", [stall, drip])
 def test_the_deadline_is_total(bench: Bench, silence: Answer) -> None:
     """A server that stalls, or feeds byte by byte, is left at the deadline; the client then works on."""
-    server = bench.server(silence, data(7))
-    api = bench.api(server)
-    begun = time.monotonic()
+    api = bench.api(bench.server(taking(3, bench.stop_time(), silence), data(7)))
+    deadline = bench.within(3)
     with pytest.raises(Unreachable, match="did not answer within the deadline"):
-        api.get("/version", deadline=bench.within(0.4))
-    assert 0.35 < time.monotonic() - begun < 2
+        api.get("/version", deadline=deadline)
+    assert deadline.expired()
     assert api.get("/version", deadline=bench.within()).value == 7
 
 
@@ -325,9 +329,9 @@ def test_an_act_is_sent_once(bench: Bench, verb: str) -> None:
 
 def test_an_act_without_answer_is_sent_once(bench: Bench) -> None:
     """Silence after a POST is no reason to repeat it."""
-    server, other = bench.server(stall), bench.server(data(1))
+    server, other = bench.server(taking(3, bench.stop_time(), stall)), bench.server(data(1))
     with pytest.raises(Unreachable, match="unknown whether"):
-        bench.api(server, other).post("/cluster/ha/resources", deadline=bench.within(0.4), sid="vm:101")
+        bench.api(server, other).post("/cluster/ha/resources", deadline=bench.within(3), sid="vm:101")
     assert [len(each.requests) for each in (server, other)] == [1, 0]
 
 
@@ -506,16 +510,16 @@ def test_the_secret_is_nowhere(bench: Bench, caplog: pytest.LogCaptureFixture, a
     caplog.set_level(logging.DEBUG)
     levels = {name: logging.getLogger(name).level for name in ("proxmoxer.core", "urllib3", "requests", "paramiko")}
     caplog.set_level(logging.DEBUG, logger="proxmoxer.core")  # as loud as it can be
-    api = bench.api(bench.server(answer))
+    api = bench.api(bench.server(taking(3, bench.stop_time(), answer)))
     for act in (api.get, partial(api.post, password="hunter22")):
         seen: SiteError | None = None
         try:
-            act("/access/token", deadline=bench.within(0.3))
+            act("/access/token", deadline=bench.within(3))
         except SiteError as error:
             seen = error
         assert SECRET not in everything(seen)
     with contextlib.suppress(SiteError):
-        api.delete("/access/token", deadline=bench.within(0.3), value=SECRET)  # it goes into the address
+        api.delete("/access/token", deadline=bench.within(3), value=SECRET)  # it goes into the address
     assert "POST https://127.0.0.1" in caplog.text
     assert SECRET not in caplog.text
     assert "hunter22" not in caplog.text
@@ -538,7 +542,7 @@ def test_threads_do_not_break_each_other(bench: Bench) -> None:
         sock.sendall(data("late"))
         stall(sock)
 
-    server = bench.server(later, stall)
+    server = bench.server(later, taking(3, bench.stop_time(), stall))
     api = bench.api(server)
     got: list[Any] = []
     thread = threading.Thread(target=lambda: got.append(api.get("/a", deadline=bench.within()).value))
@@ -546,7 +550,7 @@ def test_threads_do_not_break_each_other(bench: Bench) -> None:
     while not server.requests:
         time.sleep(0.005)
     with pytest.raises(Unreachable):
-        api.get("/b", deadline=bench.within(0.3))
+        api.get("/b", deadline=bench.within(3))
     slow.set()
     thread.join(5)
     assert got == ["late"]

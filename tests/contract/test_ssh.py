@@ -36,6 +36,7 @@ from pytest_pveha.handles.wire.first_contact import host_key, host_key_behind
 from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, _authenticate, quote
 from pytest_pveha.handles.wire.testinfra_host import host_over
 from tests.support.closed_ports import closed_port
+from tests.support.stepped_clock import SteppedClock
 
 
 class Server:
@@ -51,6 +52,7 @@ class Server:
         self._logins = 0
         self.port = 0
         self.cut_after: str | None = None
+        self.on_command: Callable[[str], None] = lambda command: None
         self.login_shell = ["/bin/sh", "-c"]
         """What runs each command: its words follow."""
         self._connections: list[asyncssh.SSHServerConnection] = []
@@ -101,6 +103,7 @@ class Server:
         line = process.command or ""
         command = as_asked(line)
         self.commands.append(command)
+        self.on_command(command)
         if command == self.cut_after:
             self.cut()
             return
@@ -243,6 +246,11 @@ class Bench:
     def within(self, seconds: float = 20) -> Deadline:
         """A deadline from now."""
         return self.clock.deadline(seconds)
+
+    def let_take(self, slow: str, seconds: float) -> None:
+        """Stop the clock of the clients that follow. So many seconds pass when the server gets that command."""
+        self.clock = clock = SteppedClock()
+        self.server.on_command = lambda command: clock.advance(seconds if command == slow else 0)
 
     def close(self) -> None:
         """Nothing is left open."""
@@ -395,12 +403,12 @@ def test_output_is_bounded(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_a_hung_command_ends_at_its_deadline(bench: Bench) -> None:
     """A command that hangs is left at the deadline, and the next one runs over a new connection."""
-    client = bench.ssh()
+    bench.let_take("sleep 60", 10)
+    client, deadline = bench.ssh(), bench.within(10)
     client.run("true", deadline=bench.within())
-    begun = time.monotonic()
     with pytest.raises(Unreachable, match=r"did not answer within the deadline\. `sleep 60` .* its result is lost"):
-        client.run("sleep 60", deadline=bench.within(0.4))
-    assert 0.35 < time.monotonic() - begun < 2
+        client.run("sleep 60", deadline=deadline)
+    assert deadline.expired()
     assert client.run("echo on", deadline=bench.within()).stdout == b"on\n"
     assert bench.server.commands.count("sleep 60") == 1
 
@@ -704,14 +712,13 @@ def test_a_key_file_from_another_system(bench: Bench, form: str, change: Callabl
 
 def test_a_jump_host_leads_on(bench: Bench) -> None:
     """A command reaches its host through another one, and both host keys are checked."""
+    bench.let_take("sleep 60", 10)
     jump = bench.target(name="jump")
     client = bench.ssh(jump=jump)
     assert client.run("echo there", deadline=bench.within()).stdout == b"there\n"
     assert bench.server.logins == 2
-    begun = time.monotonic()
     with pytest.raises(Unreachable, match="deadline"):
-        client.run("sleep 60", deadline=bench.within(0.3))
-    assert time.monotonic() - begun < 2
+        client.run("sleep 60", deadline=bench.within(10))
     with pytest.raises(Unreachable, match=r"jump host jump .* cannot connect to it"):
         bench.ssh(jump=jump, port=1).run("true", deadline=bench.within())
 

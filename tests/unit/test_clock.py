@@ -47,8 +47,9 @@ def test_a_window_that_closed_is_not_opened_by_setting_the_clock_back(jump) -> N
 def test_it_tells_the_time_of_day() -> None:
     """Untouched, both are what the calendar says."""
     clock = LiveClock()
-    assert abs((clock.utc() - datetime.now(UTC)).total_seconds()) < 1
-    assert abs(clock.now().utc - time.time_ns()) < SECOND
+    slack = timedelta(seconds=1)
+    assert datetime.now(UTC) - slack < clock.utc() < datetime.now(UTC) + slack
+    assert time.time_ns() - SECOND < clock.now().utc < time.time_ns() + SECOND
 
 
 def test_a_thread_that_is_woken_ends_its_sleep() -> None:

@@ -15,6 +15,7 @@ from pytest_pveha.handles.wire.form_client import Response
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust, _plain, _Serializer, _words
 from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, quote
 from pytest_pveha.handles.wire.tcp import Hold
+from tests.support.closed_ports import closed_port
 
 PIN = Trust(fingerprints=("ab" * 32,))
 
@@ -49,28 +50,29 @@ class SimulatedClock(LiveClock):
 def test_the_clock_is_told_whom_a_call_waits_for() -> None:
     """Each try is one guard: five seconds while another endpoint stands, with the port it waits for."""
     clock = SimulatedClock()
+    first, second = closed_port(), closed_port()
     api = PveApi(
-        [Endpoint("a", "127.0.0.1", 1), Endpoint("b", "127.0.0.1", 2)],
+        [Endpoint("a", "127.0.0.1", first), Endpoint("b", "127.0.0.1", second)],
         "u@pam!t",
         lambda: "never-shown",
         {"a": PIN, "b": PIN},
         clock,
     )
-    with pytest.raises(Unreachable, match=r"a \(127\.0\.0\.1:1\) did not answer .*; b"):
+    with pytest.raises(Unreachable, match=rf"a \(127\.0\.0\.1:{first}\) did not answer .*; b"):
         api.get("/version", deadline=clock.deadline(60))
     with pytest.raises(Unreachable, match="was not sent"):
         api.post("/version", deadline=clock.deadline(3), at="b")
-    assert clock.guarded == [(5.0, (1,)), (5.0, (2,)), (3.0, (2,))]
+    assert clock.guarded == [(5.0, (first,)), (5.0, (second,)), (3.0, (second,))]
 
 
 def test_ssh_tells_the_clock_the_port_it_really_waits_for() -> None:
     """Through a jump host, it is the jump host that is silent or not."""
     clock = SimulatedClock()
-    jump = SshTarget("jump", "127.0.0.1", 7)
+    jump = SshTarget("jump", "127.0.0.1", closed_port())
     ssh = Ssh(SshTarget("pve1", "10.0.0.1", 22, jump=jump), clock)
     with pytest.raises(Unreachable, match="deadline; `true` was not sent"):
         ssh.run("true", deadline=clock.deadline(4))
-    assert clock.guarded == [(4.0, (7,))]
+    assert clock.guarded == [(4.0, (jump.port,))]
 
 
 def test_a_call_ended_is_not_broken_by_a_late_abort() -> None:
