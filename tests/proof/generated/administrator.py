@@ -145,6 +145,15 @@ class Administrator:
             self._type(*update, "--continue", "--", *install)
         if self._here.open_runs():
             self._type("heal", SITE, "--release")
+        if self._here.open_runs() and self._has_outdated_node():
+            self._type("heal", SITE, "--accept")  # as the release advises, because no VM may move to older software
+
+    def _has_outdated_node(self) -> bool:
+        """Return whether the command has failed for good on one node, after it updated another."""
+        folder, failing = self._here.folder, self._case.node
+        if not failing or (folder / UPDATED.format(node=failing)).exists():
+            return False
+        return any(folder.glob(UPDATED.format(node="*")))
 
     def _consent(self) -> dict[str, Any] | None:
         """Return the consent that the plan proposes for the healthy site; None if no test applies."""
