@@ -16,7 +16,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import due, moment
-from pytest_pveha.run.first_loss import GO_ON, will_ask
+from pytest_pveha.run.first_loss import will_ask
 from pytest_pveha.run.planning import watchdogs
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.planned_tests import has_work
@@ -101,9 +101,10 @@ def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequenc
     if not later_tests or not will_ask(inventory, history):
         return None
     noun = "test" if later_tests == 1 else "tests"
+    # the advice comes first, because a full screen keeps only one line
     return (
-        f"after this cluster's first loss of a node the run asks whether to go on. Without a terminal it ends there, "
-        f"{later_tests} {noun} early; {GO_ON}"
+        "add `after_first_loss: continue` to the consent if nobody watches the run. It asks after this cluster's "
+        f"first loss of a node whether to go on, and without a terminal it ends there, {later_tests} {noun} early"
     )
 
 

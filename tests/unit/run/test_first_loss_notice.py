@@ -9,6 +9,8 @@ import pytest
 
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.results.history import History
+from pytest_pveha.results.report.one_screen import COLUMNS
+from pytest_pveha.results.report.words import short
 from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.scenario.destructive_marker import Declared
 from tests.unit.run.selection.stand_ins import stand_in
@@ -39,3 +41,9 @@ KILL, CUT, CRASH = breaking("guest-killed", "kill"), breaking("power-cut", "cut"
 )
 def test_it_is_said_if_tests_would_be_left(wish: str | None, history: History, tests: list[Any], said: bool) -> None:
     assert (first_loss_notice(site(wish), history, tests) is not None) is said
+
+
+def test_a_full_screen_keeps_the_advice() -> None:
+    notice = first_loss_notice(site(None), History(), [CUT, CRASH])
+    assert notice is not None
+    assert "`after_first_loss: continue`" in short(notice, COLUMNS)
