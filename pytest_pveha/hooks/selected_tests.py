@@ -495,7 +495,7 @@ class SelectedTests:
         if not restores or not self._may_ask:
             return
         with suppress(PvehaError):  # the plan or the run says what is wrong
-            lacking = restores_without_room(inventory, restores)
+            lacking = restores_without_room(inventory, restores, self._staged.staging.guests if self._staged else ())
             if len(lacking) < len(restores) or not restore_required(inventory):  # otherwise they must refuse the run
                 self._leave_out(items, "not granted", lacking)
 

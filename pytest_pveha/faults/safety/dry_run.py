@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import UNANSWERED, SiteSurvey, objections
@@ -24,10 +26,11 @@ SHARED = (
 class DryRun:
     """The interlock's objections to faults that aren't injected yet."""
 
-    def __init__(self, observer: Observer, terms: Terms) -> None:
+    def __init__(self, observer: Observer, terms: Terms, free_memory: Mapping[str, int] | None = None) -> None:
+        """``free_memory`` has the bytes that each node will have left for guests; by default those that it has now."""
         self._observer = observer
         self._terms = terms
-        self._answers: dict[str, object] = {}
+        self._answers: dict[str, object] = {} if free_memory is None else {"free_memory": free_memory}
         self._found: dict[Reach, list[Finding]] = {}
         self._unanswered: Finding | None = None
 

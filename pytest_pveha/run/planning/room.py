@@ -12,6 +12,7 @@ from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.safety.objections.backups import NEARFULL, NO_ROOM_FOR_A_COPY
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import one_pass
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, NOT_GRANTED, Evacuations
@@ -91,12 +92,24 @@ def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer
     yield PreflightAnswer("no", COPIES, f"{saw}, or correct backup.restore.storage", refuses_some=True)
 
 
-def restores_without_room(inventory: InventoryFile, tests: Sequence[SuiteTest]) -> dict[SuiteTest, Finding]:
-    """Return those of the restores that are refused only because their copy doesn't fit. Raises PvehaError."""
+def memory_beside(site: Site, own: Sequence[OwnGuest]) -> dict[str, int]:
+    """Return the bytes that each node can give to a restored copy once these test guests run. Raises SiteError."""
+    free = free_memory(site.memory())
+    for guest in own:
+        if guest.node in free:
+            free[guest.node] = max(0, free[guest.node] - guest.memory)
+    return free
+
+
+def restores_without_room(
+    inventory: InventoryFile, tests: Sequence[SuiteTest], own: Sequence[OwnGuest]
+) -> dict[SuiteTest, Finding]:
+    """Return the restores whose only obstacle is that their copy doesn't fit beside ``own``. Raises PvehaError."""
     lacking = {}
     with visited(inventory) as site, one_pass(site.clock):
         observer = unrecorded_observer(site)
-        preflights = Preflights(observer, DryRun(observer, site_terms(inventory, Gate())).objections)
+        dry_run = DryRun(observer, site_terms(inventory, Gate()), memory_beside(site, own) if own else None)
+        preflights = Preflights(observer, dry_run.objections)
         for test in tests:
             refusals = preflights.refusals(test, test.footprint.guest)
             if refusals and NO_ROOM_FOR_A_COPY.issuperset(why.code for why in refusals):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.run.planning.rights import ask_rights
-from pytest_pveha.run.planning.room import ask_copies, ask_evacuations
+from pytest_pveha.run.planning.room import ask_copies, ask_evacuations, memory_beside
 from tests.support.moves_kit import GIB, Moving, guest
 
 NODES = ("pve1", "pve2", "pve3")
@@ -45,6 +45,13 @@ def test_copies_need_an_active_storage_with_room(
     assert [answer.verdict for answer in ask_copies(site.inventory(), site.site)] == verdicts
     site.consent()
     assert list(ask_copies(site.inventory(), site.site)) == []
+
+
+def test_a_copy_gets_only_the_memory_that_test_guests_leave(tmp_path: Path) -> None:
+    site = Moving(tmp_path)
+    (own,) = site.lay_out("pve2")
+    free = memory_beside(site.site, ())
+    assert memory_beside(site.site, [own]) == free | {"pve2": free["pve2"] - own.memory}
 
 
 def test_a_token_that_expires_tonight_blocks_all_tests(tmp_path: Path) -> None:
