@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from math import ceil
+from typing import NamedTuple
 
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.inventory import InventoryFile
@@ -35,6 +36,12 @@ from pytest_pveha.terms.sizes import gib
 
 LONG_RESTORE = 3600.0
 """Seconds of a VM's restore from which we offer its restart instead."""
+
+
+class Restarts(NamedTuple):
+    offers: list[Offer]
+    withheld: dict[str, str]
+    """VM whose restart wouldn't be safe → a sentence that says why."""
 
 
 @dataclass(frozen=True)
@@ -83,8 +90,8 @@ class Offers:
                 )
             yield text
 
-    def to_time_boots(self, running: Iterable[SuiteTest]) -> Iterator[Offer]:
-        """Yield an offer to restart each HA VM whose boot no restore times, or whose restore takes an hour or more."""
+    def to_time_boots(self, running: Iterable[SuiteTest]) -> Restarts:
+        """Offer to restart each HA VM whose boot no restore times, or whose restore takes an hour or more."""
         restored = {test.footprint.guest for test in running if test.footprint.risk is Risk.RESTORE}
         slow = {sid for sid in restored if self.pace.transfer(sid) >= LONG_RESTORE}
         if len(restored) == 1:  # the classic test needs one restore
@@ -93,8 +100,12 @@ class Offers:
         untimed_vms -= (restored - slow) | self.inventory.may_restart | self.inventory.asked_for.keep_running
         with_room = [evacuation for evacuation in self._with_all_shutdowns.values() if not evacuation.no_room]
         emptied = {evacuation.node: evacuation for evacuation in (*self.asked.staging.emptied, *with_room)}
+        restarts = Restarts([], {})
         for node, planned in sorted(emptied.items()):
-            for sid in self._restartable(planned, untimed_vms):
+            evacuation = self._with_restarts(planned, untimed_vms)
+            for sid, why in evacuation.not_restarted.items():
+                restarts.withheld[sid] = f"We offer no restart of {self._described([sid])}, because {why}."
+            for sid in self._responding(evacuation):
                 if sid in slow:
                     obstacle = f"Restoring {self._described([sid])} may take {_minutes(self.pace.transfer(sid))}."
                 else:
@@ -103,17 +114,21 @@ class Offers:
                 question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
                 if self.observer.site.guests[sid].shows_only_its_process:
                     obstacle += " Without an agent or a probe, a restart times it only until its address responds."
-                yield Offer(node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=sid in slow)
+                offer = Offer(node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=sid in slow)
+                restarts.offers.append(offer)
+        return restarts
 
-    def _restartable(self, planned: Evacuation, wanted: Collection[str]) -> list[str]:
-        """Return those of ``wanted`` that would restart in this evacuation if allowed, and that respond to a probe."""
+    def _with_restarts(self, planned: Evacuation, wanted: Collection[str]) -> Evacuation:
+        """Return the evacuation as it would be if these guests were allowed to restart."""
         candidates = frozenset(planned.moves).intersection(wanted)
         if not candidates:
-            return []
-        allowed = Allowance(frozenset(planned.for_memory), candidates)
-        evacuation = self._evacuations.assuming(planned.node, allowed)
+            return Evacuation(planned.node)
+        return self._evacuations.assuming(planned.node, Allowance(frozenset(planned.for_memory), candidates))
+
+    def _responding(self, evacuation: Evacuation) -> list[str]:
+        """Return the VMs that restart in this evacuation, and that respond to a probe."""
         liveness = in_parallel(
-            evacuation.restarts, lambda sid: learn(self.observer, sid, planned.node, evacuation.moves[sid])
+            evacuation.restarts, lambda sid: learn(self.observer, sid, evacuation.node, evacuation.moves[sid])
         )
         return [sid for sid in evacuation.restarts if liveness[sid].ways]
 

@@ -121,7 +121,8 @@ class Preview:
             proposal = ["", *as_yaml(self._proposal)]
             offers = self._useful_offers(document)
             will_be_asked = self._hand_over(steps, document, offers, hindered=hindered)
-            page = replace(page, offers=[*findings.shortages, *_offer_lines([] if will_be_asked else offers, steps)])
+            questions = _offer_lines([] if will_be_asked else offers, steps)
+            page = replace(page, offers=[*findings.shortages, *self._withheld_restarts(document), *questions])
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
         return [*lines, *proposal], can_run
@@ -266,6 +267,11 @@ class Preview:
             if offer.option != MAY_RESTART or offer.saves_time or gaps.intersection(offer.guests):
                 useful.append(offer)
         return useful
+
+    def _withheld_restarts(self, document: RunPlan) -> list[str]:
+        """Return why no restart is offered, for the VMs that stay unproven."""
+        withheld = self._findings.withheld_restarts
+        return [withheld[gap.id] for gap in document.stays_unproven or () if gap.id in withheld]
 
     # --- the page --------------------------------------------------------------------------------------------------
 

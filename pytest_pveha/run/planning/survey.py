@@ -79,6 +79,8 @@ class PlanFindings:
     """The permissions that would remove an obstacle, if a consent is asked for."""
     shortages: list[str] = field(default_factory=list)
     """A sentence about each node for which no permission makes enough room."""
+    withheld_restarts: Mapping[str, str] = field(default_factory=dict)
+    """VM → a sentence about why its restart isn't offered."""
 
     @property
     def expects_trouble(self) -> bool:
@@ -226,7 +228,9 @@ class PlanSurvey:
         findings.offers += offers.to_empty_nodes()
         findings.shortages += offers.shortages()
         if acceptance.is_whole(self._config) and never_crashes(self._inventory.production):
-            findings.offers += offers.to_time_boots(running_tests(self._tests, findings.decisions))
+            restarts = offers.to_time_boots(running_tests(self._tests, findings.decisions))
+            findings.offers += restarts.offers
+            findings.withheld_restarts = restarts.withheld
 
     def _refuse_unknown_guests(self, scene: PlanScene) -> None:
         running = {guest.id for guest in scene.guests}
