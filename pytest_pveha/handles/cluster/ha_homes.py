@@ -175,6 +175,18 @@ def places_after(rules: Rules, nodes: Collection[str], left: str) -> dict[str, f
     return places
 
 
+def naming(rules: Rules, sid: str) -> list[str]:
+    """Return the rules in force and the group that place the service or its partners, such as ``rule apart``."""
+    sids = next((bundle for bundle in together(rules) if sid in bundle), frozenset([sid]))
+    names = []
+    for name, rule in sorted(rules.followed.items()):
+        if not sids.isdisjoint(_words(rule.get("resources", ""))):
+            names.append(f"rule {name}")
+    if (group := rules.resources.get(sid, {}).get("group", "")) in (rules.groups or {}):
+        names.append(f"group {group}")
+    return names
+
+
 def strangers(rules: Rules, nodes: Collection[str]) -> list[tuple[str, frozenset[str]]]:
     """Return each rule in force and group in use that names nodes which the cluster lacks, with those names."""
     named = {f"rule {name}": rule for name, rule in rules.followed.items() if not avoids((rules.rules or {})[name])}

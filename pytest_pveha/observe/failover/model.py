@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Literal
 
+from pytest_pveha.handles.cluster import ha_homes
 from pytest_pveha.handles.cluster.cluster import GuestRow, HaService
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.storage.storages import Defined
@@ -14,6 +15,7 @@ from pytest_pveha.observe.failover.memory import Memory
 from pytest_pveha.observe.failover.obstacles import obstacles
 from pytest_pveha.observe.failover.placement import NOWHERE, HaState, RecoveryTarget, options, places
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.lists import listed
 
 Fate = Literal["restarts", "no-node", "cannot-start", "no-memory", "not-recovered", "not-ha"]
 """``no-node``: its rules leave it none, so it waits for its own. ``cannot-start``: its new node lacks a disk, a device
@@ -135,7 +137,7 @@ def _placed(
     """Return whether a guest can start where HA puts it. ``allowed`` has all nodes that HA may try after a failure."""
     home, chosen, possible = state.running[sid], sorted(place.nodes - {NOWHERE}), sorted(allowed - {NOWHERE})
     if not chosen:
-        return GuestOutcome(sid, home, "no-node", why="HA's rules allow no other node")
+        return GuestOutcome(sid, home, "no-node", why=_why_no_node(state.ha, sid))
     outcome = GuestOutcome(
         sid, home, "restarts", nodes=tuple(chosen), why_unsure=place.why_unsure, options=tuple(possible)
     )
@@ -150,6 +152,12 @@ def _placed(
     if NOWHERE in place.nodes:
         return replace(outcome, fate="no-node", certain=False, why="HA's rules may leave it no node")
     return outcome
+
+
+def _why_no_node(ha: HaState, sid: str) -> str:
+    why = "HA's rules allow no other node"
+    names = ha_homes.naming(ha.rules, sid)
+    return f"{why}; see {listed(names)}" if names else why
 
 
 def suitable(state: FailoverState, sid: str) -> frozenset[str]:

@@ -162,6 +162,16 @@ def options(ha: HaState, lost: Collection[str]) -> dict[str, frozenset[str]]:
     return {sid: place.nodes - {NOWHERE} for sid, place in found.items()}
 
 
+def may_fail_back(ha: HaState, node: str) -> bool:
+    """Return whether HA may move a service once more when the lost node returns, because its rule wants it there."""
+    homes = ha_homes.homes(ha.rules, ha.nodes)
+    for sid, place in places(ha, [node]).items():
+        home = homes.get(sid, frozenset())
+        if node in home and place.nodes - home - {NOWHERE}:
+            return True
+    return False
+
+
 def after_one_failure(
     rules: Rules, services: Mapping[str, HaService], nodes: Collection[str]
 ) -> dict[str, frozenset[str]]:

@@ -10,6 +10,7 @@ from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS, named_like
+from pytest_pveha.observe.failover.placement import may_fail_back
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.standby import Takeover
@@ -62,6 +63,12 @@ NOT_RESTARTED = define(
     "Remove that cause. Or remove the VM from consent.restart_once, so that a restore times its boot",
     "unknown",
 )
+NO_FAILBACK = define(
+    "no-guest-moves-back",
+    "no guest will move back, because no HA rule makes a guest prefer its tested node",
+    "Add `test_guests` to the inventory, or give a guest an HA rule that prefers its node",
+    "unknown",
+)
 
 
 class RecordOutlook(NamedTuple):
@@ -94,6 +101,8 @@ def foreseen_gaps(
     gaps = dict(_classic_tests(tests, obstacles))
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
     cluster = ClusterState(observer.site)
+    if not asked.staging.guests:  # test guests have such a rule
+        gaps = dict(_without_failback(cluster, document, obstacles)) | gaps
     untimed_vms = dict(_vms(cluster, known, tests, obstacles))
     gaps.update((why.subject, why) for why in foreseen_needs(cluster, known.inventory, asked.staging))
     if never_crashes(known.inventory.production):
@@ -123,6 +132,19 @@ def _classic_tests(tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding])
         reasons = [why for why in reasons if why.verdict != left_out.NOT_APPLICABLE.verdict]
         if reasons and not runs:
             yield classic.id, reasons[0]
+
+
+def _without_failback(
+    cluster: ClusterState, document: RunPlan, obstacles: Mapping[str, Finding]
+) -> Iterator[tuple[str, Finding]]:
+    """Yield the classic test of the failback if HA would bring no guest back to any of its nodes."""
+    nodes: set[str] = set()
+    for test in document.tests:
+        classic = named_like(test.id)
+        if classic is not None and classic.id == "failback" and test.id not in obstacles:
+            nodes.update(test.target_names)
+    if nodes and not any(may_fail_back(cluster.ha, node) for node in nodes):
+        yield "failback", NO_FAILBACK()
 
 
 def _nodes(

@@ -11,7 +11,7 @@ from pytest_pveha.handles.cluster.cluster import GuestRow, HaService, Rules
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.failover.model import FailoverState, LostParts, failover, suitable
-from pytest_pveha.observe.failover.placement import HaState, after_one_failure
+from pytest_pveha.observe.failover.placement import HaState, after_one_failure, may_fail_back
 from pytest_pveha.observe.failover.scheduler import Load, Size
 
 GIB = 2**30
@@ -54,6 +54,11 @@ def test_a_rival_on_the_preferred_node_leaves_none_although_the_rule_is_not_stri
     """HA narrows to the highest priority first, and removes the rivals' nodes then (select_service_node)."""
     state = cluster(ONE_ON_EACH, RING, APART | {"resources": "vm:101,vm:102"})
     assert fates(state) == {"vm:101": ("no-node", True, ())}
+
+
+def test_a_guest_without_a_node_names_the_rules_to_correct() -> None:
+    state = cluster(ONE_ON_EACH, RING | {"resources": "vm:102"}, APART)
+    assert failover(state, N1)["vm:101"].why.endswith("; see rule r1")
 
 
 def test_a_replica_on_the_preferred_node_serves_for_one_failure() -> None:
@@ -126,3 +131,10 @@ def test_the_fullest_node_counts_if_ha_has_a_choice() -> None:
     memory = {"n2": (64 * GIB, 0), "n3": (64 * GIB, 48 * GIB)}
     state = cluster({"vm:101": "n1"}, gib=20, used=18, memory=memory)
     assert failover(state, replace(N1, by_operator=True))["vm:101"].lacks_memory == 2 * GIB
+
+
+@pytest.mark.parametrize(
+    ("rules", "moves_back"), [([], False), ([RING], True), ([RING | {"nodes": "n1,n2"}], False), ([APART], False)]
+)
+def test_only_a_preferred_node_gets_a_guest_back(rules: list[dict[str, str]], moves_back: bool) -> None:
+    assert may_fail_back(cluster(ONE_ON_EACH, *rules).ha, "n1") is moves_back
