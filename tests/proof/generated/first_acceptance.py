@@ -26,6 +26,8 @@ _ACCEPT = re.compile(r"pveha (acceptance \S+ --accept \S+)")
 _GO_ON = "after_first_loss: continue"
 """Where production crashes, the run asks whether to go on. The plan names this line as the yes without a terminal."""
 _MOST_PLANS = 4
+_SLOW = 2 / 3
+"""The share of its RTO from which a guest may miss it if its node is CRM master."""
 
 
 @dataclass
@@ -36,6 +38,8 @@ class FirstAcceptance:
     """The reason of each gap that the last plan has named."""
     recorded: dict[str, str] = field(default_factory=dict)
     """The reason of each gap in the run's record."""
+    slow: set[str] = field(default_factory=set)
+    """The guests that may miss their RTO by the run's measurements, and that really need most of it."""
     is_told_of_rejection: bool = False
     is_told_of_no_guest: bool = False
     """Whether the plan has named every HA guest as a gap."""
@@ -82,6 +86,7 @@ class FirstAcceptance:
         self.is_signable = record.is_complete
         reality = self._reality(run)
         self.untrue = [violation.text for violation in signed_record.check(record, reality)]
+        self.slow = self._measured_as_slow(reality)
         failed = {*record.ids("guest", "failed")}
         if failed and all(reality.trials.recoveries[sid] <= reality.rto(sid) for sid in reality.listed):
             self.untrue.append(
@@ -91,12 +96,21 @@ class FirstAcceptance:
     def faults(self) -> Iterator[str]:
         """Yield what the product has done wrong. A site may be unsignable if its plan has said so."""
         yield from self.untrue
-        for name in self.recorded.keys() - self.announced.keys():
+        for name in self.recorded.keys() - self.announced.keys() - self.slow:
             yield f"The plan didn't announce {name}: {self.recorded[name]}"
         for name in self.announced.keys() - self.recorded.keys():
             yield f"{name} is proven, although the plan said: {self.announced[name]}"
         if not self.is_signable and not self.is_told_of_rejection and not self.is_told_of_no_guest:
             yield "The record can't be signed, and the plan didn't say so."
+
+    def _measured_as_slow(self, reality: signed_record.Reality) -> set[str]:
+        """No plan can know a boot's time, so a measurement may add that gap. The forks must bear it out."""
+        slow = set()
+        for guest in (self._record().get("come_back") or {}).get("guests", ()):
+            sid, may_be_late = guest["guest"], guest.get("boot") and guest.get("in_time") == "maybe"
+            if may_be_late and reality.trials.recoveries[sid] > _SLOW * reality.rto(sid):
+                slow.add(sid)
+        return slow
 
     def _reality(self, run: signed_record.TypedRun) -> signed_record.Reality:
         inventory = YAML(typ="safe").load(self.site.folder / SITE) | {"guests": self.site.call(promised_guests)}
