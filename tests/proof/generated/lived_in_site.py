@@ -4,7 +4,9 @@ It has 10 to 40 guests, a third of them without HA, and 45 to 75 % of its memory
 networks, rules and backups are those of ``healthy_site``. HA guests use no local disk or device.
 
 The share of memory is drawn first. Then guests are drawn until HA has room for a failover at that share, except in the
-one cluster of twenty that has outgrown its nodes. Nothing else is arranged.
+one cluster of twenty that has outgrown its nodes. ``healthy_site`` draws the size of a rule that keeps guests apart
+whatever the number of nodes. If it spans all nodes, its guests have no failover, and three of four owners have noticed
+that and shortened it. Nothing else is arranged.
 """
 
 from __future__ import annotations
@@ -107,7 +109,20 @@ def _with_guests(seed: int, attempt: int, share: float) -> Site:
     def memory(site: Site, _: Random) -> None:
         site.simulator["node_memory"] = f"{math.ceil(_used_per_node(site) / share)} GiB"
 
-    return draw_with(seed, {2: 3, 3: 11, 4: 3, 5: 3}, guests=guests, memory=memory)
+    site = draw_with(seed, {2: 3, 3: 11, 4: 3, 5: 3}, guests=guests, memory=memory)
+    if Random(f"noticed {seed}").random() < 0.75:
+        _leave_a_node_free(site)
+    return site
+
+
+def _leave_a_node_free(site: Site) -> None:
+    """Take one guest out of each rule that keeps as many guests apart as there are nodes."""
+    rules = site.simulator.get("rules", {})
+    for name, rule in list(rules.items()):
+        if rule["affinity"] == "negative" and len(rule["guests"]) == len(site.nodes):
+            rule["guests"].pop()
+            if len(rule["guests"]) == 1:
+                del rules[name]
 
 
 def _overload(site: Site) -> float:
