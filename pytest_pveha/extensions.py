@@ -30,7 +30,7 @@ def load() -> dict[str, str]:
 
 
 def load_usable(tell: Callable[[str], None]) -> None:
-    """Import every extension that can be, and tell of the others: what doesn't need them works all the same."""
+    """Import the extensions that can be imported, and call ``tell`` with a message about each of the others."""
     _, trouble = _import_all()
     for text in trouble:
         tell(text)

@@ -123,12 +123,12 @@ def no_pass() -> Iterator[None]:
 
 @contextmanager
 def awaiting_answers() -> Iterator[None]:
-    """While open, the thread sleeps only until answers have come. That keeps its pass, as waiting for a reply does."""
-    before, _thread.open, _thread.latest = (_thread.open, _thread.latest), None, None
+    """While open, reads bypass this thread's pass, and a sleep doesn't clear it. Use it only to wait for replies."""
+    saved, _thread.open, _thread.latest = (_thread.open, _thread.latest), None, None
     try:
         yield
     finally:
-        _thread.open, _thread.latest = before
+        _thread.open, _thread.latest = saved
 
 
 def once_per_pass(question: Hashable, ask: Callable[[], T]) -> T:
@@ -139,7 +139,8 @@ def once_per_pass(question: Hashable, ask: Callable[[], T]) -> T:
     """
     if (current := _thread.open) is None:
         return ask()
-    answers, now = current.answers, current.clock.now()  # if they are forgotten during ``ask``, so is this one
+    # ``forget`` replaces this dict, so an answer is dropped if the pass forgets during ``ask``
+    answers, now = current.answers, current.clock.now()
     answer = answers.get(question)
     if answer is None or now.mono - answer.asked.mono > KEPT:
         try:

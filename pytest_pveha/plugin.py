@@ -180,12 +180,12 @@ def _import_without_rewriting(config: pytest.Config) -> None:
     """
     hook = config.pluginmanager.rewrite_hook
     marked: set[str] = getattr(hook, "_must_rewrite", set())  # --assert=plain marks nothing
-    marked -= {name for name in marked if name.partition(".")[0] == __package__}
+    marked -= {name for name in marked if name.partition(".")[0] == __package__}  # this changes pytest's own set
 
 
 @contextmanager
 def _loading_modules() -> Iterator[None]:
-    """Search no garbage among the modules that load now, since they stay to the end. That saves a second."""
+    """Keep the garbage collector off the modules that the body imports: they stay to the end. That saves a second."""
     if not gc.isenabled() or f"{__package__}.hooks.activation" in sys.modules:
         yield
         return

@@ -21,7 +21,7 @@ LARGEST_OUTPUT = 256 * 1024
 SECRET_VARIABLES = {"PVEHA_TOKEN_SECRET", "PVEHA_BMC_PASSWORD"}
 """Environment variables with secrets: the usual two, and each one that an inventory has named in this process."""
 
-_LOOK = 0.01
+_POLL_SECONDS = 0.01
 """Seconds between two checks whether a command has ended. Its output's end doesn't tell: a child may keep that open."""
 
 _KILLER = 'read group && { read nothing; kill -s KILL -- "-$group"; }'
@@ -70,7 +70,7 @@ def run_command(
     """
     pipe = subprocess.PIPE
     with (
-        _killer() as tell_the_killer,
+        _killer() as send_own_pid,
         subprocess.Popen(
             words,
             cwd=folder,
@@ -80,7 +80,7 @@ def run_command(
             bufsize=0,
             env={**without_secrets(), **environment},
             start_new_session=True,  # it can't prompt, and Ctrl-C neither looks like an outage nor ends a power-on
-            preexec_fn=tell_the_killer,  # takes no lock; we may die before we learn the process id
+            preexec_fn=send_own_pid,  # runs in the child, and takes no lock; we may die before we learn its pid
         ) as process,
     ):
         in_time = False
@@ -95,9 +95,10 @@ def run_command(
 
 @contextmanager
 def _killer() -> Iterator[Callable[[], object]]:
-    """Start a shell that kills a process group if we die or are interrupted. Yield the function that names the group.
+    """Start a shell that kills a process group if we die or are interrupted. Yield a function for ``preexec_fn``.
 
-    Otherwise the late power-off of a killed run could follow the supervisor's power-on.
+    That function sends the shell the id of the new group. Without this shell, the late power-off of a killed run could
+    follow the supervisor's power-on.
     """
     with subprocess.Popen(
         ["/bin/sh", "-c", _KILLER],
@@ -137,9 +138,9 @@ def _follow(
     while True:
         ended = os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
         is_last_read = ended and (children == "kill" or not open_outputs)
-        for descriptor, _ in pipes.poll(0 if is_last_read else 1000 * _LOOK):
+        for descriptor, _ in pipes.poll(0 if is_last_read else 1000 * _POLL_SECONDS):
             if descriptor not in open_outputs:  # its standard input
-                if not (text := _unsent(descriptor, text)):
+                if not (text := _write_some(descriptor, text)):
                     pipes.unregister(descriptor)
                     process.stdin.close()
             elif block := os.read(descriptor, LARGEST_OUTPUT):
@@ -152,7 +153,7 @@ def _follow(
             return is_finished, bytes(output), bytes(errors)
 
 
-def _unsent(descriptor: int, text: bytes) -> bytes:
+def _write_some(descriptor: int, text: bytes) -> bytes:
     """Write what fits into the pipe, and return the rest; nothing if nobody reads it."""
     try:
         return text[os.write(descriptor, text) :]

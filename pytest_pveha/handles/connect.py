@@ -100,14 +100,14 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
         },
         failovers={
             name: Failover(
-                how.outage,
+                failover.outage,
                 inventory.base,
-                how.command or (),
-                how.back or (),
-                _operator(how.operator) if how.operator else None,
+                failover.command or (),
+                failover.back or (),
+                _operator(failover.operator) if failover.operator else None,
             )
             for name, storage in inventory.model.storages.items()
-            if (how := storage.failover)
+            if (failover := storage.failover)
         },
         replica_age=_replica_age(inventory),
         replicated=frozenset(inventory.model.replication.guests if inventory.model.replication else ()),
@@ -147,7 +147,7 @@ def _replica_rpo(inventory: InventoryFile) -> dict[str, float]:
 
 
 def layout_of(inventory: InventoryFile) -> Layout:
-    """Return where everything stands and what it hangs on, as the inventory says."""
+    """Return the site's rooms, power feeds, switches and tiebreakers, as the inventory names them."""
     model = inventory.model
     rooms: dict[str, tuple[str, ...]] = {}
     for name, node in model.nodes.items():
@@ -213,6 +213,7 @@ def _endpoints(inventory: InventoryFile) -> list[Endpoint]:
 
 
 def _api(inventory: InventoryFile, endpoints: list[Endpoint], clock: Clock) -> PveApi:
+    """Return the API's client. It reads the token's secret only at its first request."""
     api = inventory.model.cluster.api
     assert api is not None
     secret, token = api.token_secret, api.token_id
@@ -329,9 +330,9 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
 
     Commands run in ``folder``. A page without a timeout of its own also gets a fast probe of its port.
     """
-    moved: dict[str, str] = {}  # all probes share it, and so learn a guest's new address together
+    new_addresses: dict[str, str] = {}  # old host → new address; shared by all probes, and filled during the run
     pages = tuple(
-        Page(http.url, http.expect, moved, contains=probe.text, timeout=http.timeout, every=http.every)
+        Page(http.url, http.expect, new_addresses, contains=probe.text, timeout=http.timeout, every=http.every)
         for probe in probes
         if (http := probe.http)
     )
@@ -339,7 +340,7 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
         Client(
             command.run,
             folder,
-            moved,
+            new_addresses,
             expect=command.expect or (0,),
             contains=probe.text,
             timeout=command.timeout,
@@ -348,8 +349,10 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
         for probe in probes
         if (command := probe.command)
     )
-    ports = [TcpProbe(tcp.host, tcp.port, moved, tcp.timeout) for probe in probes if (tcp := probe.tcp) and tcp.host]
-    ports += [TcpProbe(*page.place, moved) for page in pages if page.timeout is None]
+    ports = [
+        TcpProbe(tcp.host, tcp.port, new_addresses, tcp.timeout) for probe in probes if (tcp := probe.tcp) and tcp.host
+    ]
+    ports += [TcpProbe(*page.place, new_addresses) for page in pages if page.timeout is None]
     return Guest(
         sid,
         "",
@@ -358,10 +361,10 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
         slow_ports=tuple(port for port in ports if port.timeout is not None),
         pages=pages,
         clients=clients,
-        hosts=tuple(Host(probe.icmp.host, moved) for probe in probes if probe.icmp),
+        hosts=tuple(Host(probe.icmp.host, new_addresses) for probe in probes if probe.icmp),
         agent=any(probe.agent for probe in probes),
         process=any(probe.process for probe in probes),
-        moved=moved,
+        moved=new_addresses,
     )
 
 

@@ -60,7 +60,7 @@ class Digest(str):
 
 
 def showing(stored: str, lines: Iterable[str], whole: str = "") -> str:
-    """Return the stored text, which keeps these lines for ``difference``."""
+    """Return ``stored`` as a Digest that remembers these lines, so that ``difference`` can quote them."""
     digest = Digest(stored)
     digest.lines, digest.whole = tuple(lines), whole or stored
     return digest
@@ -80,6 +80,7 @@ def digested(values: Mapping[str, str], file: str = "") -> dict[str, str]:
             setting = " ".join(setting.split())
             if is_public := all_public or _PUBLIC_LINES.match(setting):
                 showable_lines.append(setting.removeprefix(f"{key}: "))
+            # in a public line, only the comment can hold a secret
             if not _SECRET.search(_HARMLESS.sub("", comment if is_public else f"{key} {line}")):
                 safe_lines.append(line)
         safe_text = "\n".join(safe_lines)
@@ -94,6 +95,7 @@ def _hash(text: str) -> str:
 
 def difference(before: str | None, after: str | None) -> str:
     """Return the lines that changed, as ``old → new``; empty if they aren't known or mustn't be shown."""
+    # None is an absent setting, which has no lines; the lines of a plain str are unknown
     sides = [() if side is None else side.lines if isinstance(side, Digest) else None for side in (before, after)]
     old, new = sides
     if old is None or new is None:

@@ -54,7 +54,7 @@ class Place:
         """Return a function that gives the text of a login's file; messages never show that text, nor a word of it.
 
         Args:
-            reference: the whole text; with a ``form`` the one line that stands there for ``{}``.
+            reference: the source of the whole text, or of the line that replaces ``{}`` in ``form``.
         """
 
         def text() -> str:

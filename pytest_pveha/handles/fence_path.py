@@ -34,12 +34,12 @@ _CURL_SILENT = (7, 28)
 _CURL_REFUSED = 22
 """curl(1): HTTP error, with --fail."""
 
-_SSH = 10.0
+_SSH_SECONDS = 10.0
 """Seconds that SSH itself may take."""
 
 _POWER = re.compile(r"^(?:Chassis Power is|Status:) (on|off|ON|OFF)\s*$", re.MULTILINE)
 """As ipmitool and fence agents print it."""
-_TELLS = {
+_IDENTITY_LINES = {
     "guid": re.compile(r"^System GUID\s*:\s*([0-9A-Fa-f-]{32,36})\s*$", re.MULTILINE),
     "mac": re.compile(r"^MAC Address\s*:\s*([0-9A-Fa-f:]{17})\s*$", re.MULTILINE),
     "level": re.compile(r"^privilege level\s*:\s*(\S+)\s*$", re.MULTILINE),
@@ -50,7 +50,7 @@ _NOISE = re.compile(
     re.MULTILINE,
 )
 """What ipmitool prints with ``-v``, and for users below administrator, even if all goes well (1.8.19)."""
-_IN_VAIN = 10.0
+_DEAD_BMC_SECONDS = 10.0
 """Seconds below which "Unable to establish" means that the BMC refused. ipmitool tries a dead BMC for 20 s with
 ``-N 2 -R 2``, and says the same at once for a wrong password (1.8.19)."""
 _DATES = re.compile(r"(?<!\S)\d{9,}\.\d+(?=\s)|\d{9,}\.\d{9}\s*\Z")
@@ -103,15 +103,15 @@ class FencePath:
         return reply
 
     def tells(self, seconds: int) -> dict[str, str]:
-        """Return what the BMC tells about itself and our session: guid, uuid, mac, level."""
+        """Return the BMC's guid, uuid and mac, and our session's privilege ``level``, as far as it reports them."""
         facts: dict[str, str] = {}
         for variants in self._commands.tells:
-            words = variants[min(self._variant, len(variants) - 1)]
-            result = self._run(_bounded(words, seconds), seconds)
+            words = variants[min(self._variant, len(variants) - 1)]  # the variant that ``power_state`` chose
+            result = self._run(_with_timeout(words, seconds), seconds)
             if result.exit_status != 0:
                 continue
             out = result.stdout.decode(errors="replace")
-            facts |= {key: match[1] for key, pattern in _TELLS.items() if (match := pattern.search(out))}
+            facts |= {key: match[1] for key, pattern in _IDENTITY_LINES.items() if (match := pattern.search(out))}
             if uuid := _document(out).get("UUID"):
                 facts["uuid"] = str(uuid)
         return facts
@@ -123,13 +123,13 @@ class FencePath:
             ProtocolError: the BMC was busy or didn't answer, so the command may have been carried out.
         """
         words = self._commands.off[min(self._variant, len(self._commands.off) - 1)]
-        result = self._run(_bounded(words, seconds), seconds, acts=True)
+        result = self._run(_with_timeout(words, seconds), seconds, acts=True)
         if result.exit_status == 0:
             return ""
         err = result.stderr.decode(errors="replace")
         said = _error_text(err) or f"status {result.exit_status}"
         took = (result.answered_at.mono - result.asked_at.mono) / SECOND
-        if result.exit_status in (TIMED_OUT, _KILLED) or _is_silent(words[0], result.exit_status, err, took):
+        if result.exit_status in (TIMED_OUT, _KILLED) or _bmc_was_silent(words[0], result.exit_status, err, took):
             raise ProtocolError(
                 f"node {self.peer.name}: the BMC of {self.target} did not respond to the power command ({said}); "
                 "it may have been carried out"
@@ -140,20 +140,20 @@ class FencePath:
 
     def _ask_power(self, words: tuple[str, ...], seconds: int) -> BmcReply:
         """Run that status command on the peer, between two ``date`` commands that time it, and interpret its result."""
-        now = quote("date", "+%s.%N")
-        result = self._run(all_of(now, _bounded(words, seconds), now), seconds)
+        print_time = quote("date", "+%s.%N")
+        result = self._run(all_of(print_time, _with_timeout(words, seconds), print_time), seconds)
         out, err = result.stdout.decode(errors="replace"), result.stderr.decode(errors="replace")
         status = TIMED_OUT if result.exit_status == _KILLED else result.exit_status
         power = _power(out) if status == 0 else ""
-        least = _least_seconds(out, status, seconds, result.answered_at.mono - result.asked_at.mono)
+        least_seconds = _least_seconds(out, status, seconds, result.answered_at.mono - result.asked_at.mono)
         took = (result.answered_at.mono - result.asked_at.mono) / SECOND
         refused = not power and _refused(words[0], status, err)
-        silent = status == TIMED_OUT or (not power and _is_silent(words[0], status, err, took))
-        missing = {NO_SUCH_TOOL: words[0], NOT_INSTALLED: self._commands.program}.get(status, "")
+        silent = status == TIMED_OUT or (not power and _bmc_was_silent(words[0], status, err, took))
+        missing_tool = {NO_SUCH_TOOL: words[0], NOT_INSTALLED: self._commands.program}.get(status, "")
         if status == TIMED_OUT:
             trouble = f"no response in {seconds} s"
-        elif missing:
-            trouble = f"{missing} is not installed there"
+        elif missing_tool:
+            trouble = f"{missing_tool} is not installed there"
         else:
             trouble = (
                 _error_text(err)
@@ -162,17 +162,17 @@ class FencePath:
         return BmcReply(
             power=power,
             silent=silent,
-            missing=missing,
+            missing=missing_tool,
             trouble="" if power else trouble,
             refused=refused,
             asked_at=result.asked_at,
             answered_at=result.answered_at,
-            least=least,
+            least=least_seconds,
             succeeded=status == 0,
         )
 
     def _run(self, line: ShellLine, seconds: int, *, acts: bool = False) -> CommandResult:
-        deadline = self._clock.deadline(seconds + _SSH)
+        deadline = self._clock.deadline(seconds + _SSH_SECONDS)
         return self.peer.ssh.run(line, deadline=deadline, acts=acts, input=f"{self._commands.secret}\n".encode())
 
 
@@ -185,7 +185,7 @@ def lacks_agent(peer: Node, target: Node, deadline: Deadline | None = None) -> b
     return False
 
 
-def _bounded(words: tuple[str, ...], seconds: int) -> ShellLine:
+def _with_timeout(words: tuple[str, ...], seconds: int) -> ShellLine:
     """Return the command with a time limit that ends it by SIGINT: ipmitool then closes its session.
 
     A BMC has few sessions, and after SIGTERM one stays for a minute (1.8.19, tried against our own BMC).
@@ -209,10 +209,10 @@ def _document(out: str) -> dict[str, object]:
     return value if isinstance(value, dict) else {}
 
 
-def _is_silent(tool: str, status: int, err: str, took: float) -> bool:
+def _bmc_was_silent(tool: str, status: int, err: str, took: float) -> bool:
     if tool == "curl":
         return status in _CURL_SILENT
-    return "Unable to establish" in err and took >= _IN_VAIN
+    return "Unable to establish" in err and took >= _DEAD_BMC_SECONDS
 
 
 def _refused(tool: str, status: int, err: str) -> bool:
@@ -233,11 +233,11 @@ def _error_text(err: str) -> str:
     return " ".join(_NOISE.sub("", redaction.scrub(err)).split())[:200]
 
 
-def _least_seconds(out: str, status: int, seconds: int, whole: int) -> float:
+def _least_seconds(out: str, status: int, seconds: int, round_trip_ns: int) -> float:
     """Return the seconds between the node's two dates, at most those that passed here: its clock may have been set."""
     if status == TIMED_OUT:
         return float(seconds)
     dates = [float(date) for date in _DATES.findall(out)]
     if len(dates) < 2:
         return 0.0
-    return max(0.0, min(dates[-1] - dates[0], whole / SECOND))
+    return max(0.0, min(dates[-1] - dates[0], round_trip_ns / SECOND))

@@ -100,11 +100,11 @@ def monitoring_of(inventory: InventoryFile, clock: Clock) -> Monitoring | None:
     else:  # the simulated site isn't up
         return None
     assigned = {
-        name for called in block.names.values() for name in called
+        name for aliases in block.names.values() for name in aliases
     }  # a name in alerts.names belongs to no other part
     names = {
-        subject: [*(name for name in called if name not in assigned), *block.names.get(subject, ())]
-        for subject, called in _names(inventory.model).items()
+        subject: [*(name for name in aliases if name not in assigned), *block.names.get(subject, ())]
+        for subject, aliases in _names(inventory.model).items()
     }
     return Monitoring(source, within, block.every, names, block.expect)
 

@@ -169,6 +169,7 @@ def _processes(node: str, result: CommandResult) -> Processes:
 
 
 def _way(node: str, result: CommandResult) -> SshAddresses:
+    """Parse SSH_CONNECTION: the client's address and port, then the server's."""
     words = _SSH_CONNECTION.read(node, result).split()
     try:
         seen_from, _, at, _ = words

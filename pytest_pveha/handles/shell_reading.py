@@ -94,18 +94,18 @@ def one_by_one(lines: list[ShellLine]) -> ShellLine:
 
 
 def results(node: str, result: CommandResult, count: int) -> list[CommandResult]:
-    """Return the result of each line of ``one_by_one``. They share their moments."""
+    """Split the result of ``one_by_one`` into that of each of its ``count`` lines. All get the same times."""
     *parts, rest = _ENDED.split(result.stdout)
     errors = result.stderr.split(b"pveha  ended\n")
     if len(parts) != 2 * count or rest or len(errors) != count + 1:
-        raise _mixed(node, result, count)
+        raise _unseparated_error(node, result, count)
     return [
         replace(result, stdout=output, exit_status=int(status), stderr=error)
         for output, status, error in zip(parts[::2], parts[1::2], errors[:-1], strict=True)
     ]
 
 
-def _mixed(node: str, result: CommandResult, count: int) -> ProtocolError:
+def _unseparated_error(node: str, result: CommandResult, count: int) -> ProtocolError:
     output = result.stdout.decode(errors="replace") + result.stderr.decode(errors="replace")
     return ProtocolError(
         f"node {node}: can't separate the answers to {count} commands in one session, so none counts; "
@@ -114,10 +114,10 @@ def _mixed(node: str, result: CommandResult, count: int) -> ProtocolError:
 
 
 def parted(node: str, result: CommandResult, count: int) -> list[CommandResult]:
-    """Return each line's own output, with 0 or 1 as its status. Moments and standard error are shared."""
+    """Split the result of ``in_one_session`` into each line's output and status (0 or 1). They share the rest."""
     *parts, rest = _END.split(result.stdout)
     if len(parts) != 2 * count or rest:
-        raise _mixed(node, result, count)
+        raise _unseparated_error(node, result, count)
     return [
         replace(result, stdout=output, exit_status=0 if end == b"answered" else 1)
         for output, end in zip(parts[::2], parts[1::2], strict=True)

@@ -102,18 +102,18 @@ class Contents:
         return is_replaced(identity_of(self.settings), identity_of(guest)) or self.is_surely_of_another(guest)
 
     def is_surely_of_another(self, guest: Mapping[str, str]) -> bool:
-        """Return whether more than the identity differs, which an administrator may have edited since the backup.
+        """Return whether the backup is certainly another guest's: the uids differ, or else no identifying mark agrees.
 
-        A uid that is younger than the backup proves nothing, because an older node may have dropped the earlier one.
+        Another uid proves nothing if the guest got it after the backup: an older node may have dropped the first.
         """
         (saved_uid, _), (uid, uid_since) = (identity(config.get("meta", "")) for config in (self.settings, guest))
         if saved_uid and uid and (saved_uid == uid or uid_since < self.taken):
             return saved_uid != uid
-        theirs, ours = _marks(self.settings), _marks(guest)
-        return bool(theirs and ours) and theirs.isdisjoint(ours)
+        saved_marks, present_marks = _marks(self.settings), _marks(guest)
+        return bool(saved_marks and present_marks) and saved_marks.isdisjoint(present_marks)
 
     def is_of_another_site(self, guest: Mapping[str, str]) -> bool:
-        """The same on a standby. Two sites often give a guest the same number and name, but not the same MAC."""
+        """Like ``is_of_another``, but other MAC addresses suffice: two sites often use the same numbers and names."""
         theirs, ours = addresses(self.settings), addresses(guest)
         return self.is_of_another(guest) or (bool(theirs and ours) and theirs.isdisjoint(ours))
 
@@ -275,18 +275,18 @@ class Backups:
             self._require_right_to_list(storage, f"/vms/{number}", deadline)
         return sizes
 
-    def _require_right_to_list(self, storage: str, guest: str, deadline: Deadline | None) -> None:
+    def _require_right_to_list(self, storage: str, guest_path: str, deadline: Deadline | None) -> None:
         """Raise AuthRefused unless our token may see that guest's disks there."""
-        here = f"/storage/{storage}"
-        held = access.privileges(self._api, here, deadline)
+        storage_path = f"/storage/{storage}"
+        held = access.privileges(self._api, storage_path, deadline)
         if "Datastore.Allocate" in held:
             return
-        missing = {(here, "Datastore.Audit")} - {(here, name) for name in held}
-        if "VM.Config.Disk" not in access.privileges(self._api, guest, deadline):
-            missing.add((guest, "VM.Config.Disk"))
+        missing = {(storage_path, "Datastore.Audit")} - {(storage_path, name) for name in held}
+        if "VM.Config.Disk" not in access.privileges(self._api, guest_path, deadline):
+            missing.add((guest_path, "VM.Config.Disk"))
         if missing:
             raise AuthRefused(
-                f"can't tell whether a disk of {guest} is on {storage}: PVE's list omits what our API "
+                f"can't tell whether a disk of {guest_path} is on {storage}: PVE's list omits what our API "
                 f"token may not see; {access.grant(missing)}"
             )
 

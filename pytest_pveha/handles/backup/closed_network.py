@@ -110,10 +110,10 @@ def leaks(node: Node, network: ClosedBridges) -> list[str]:
 
 def unplugged(node: Node, sid: str, nics: Collection[str], network: ClosedBridges) -> list[str]:
     """Return those of a running copy's NICs that the kernel doesn't show on a closed bridge."""
-    guest, present = GuestId.of(sid), links(node)
+    guest, node_links = GuestId.of(sid), links(node)
     missing = []
     for key in nics:
-        port = present.get(f"{'tap' if guest.is_vm else 'veth'}{guest.number}i{key.removeprefix('net')}")
+        port = node_links.get(f"{'tap' if guest.is_vm else 'veth'}{guest.number}i{key.removeprefix('net')}")
         if port is None or port.word("master", "") not in network.names.values():
             missing.append(key)
     return missing

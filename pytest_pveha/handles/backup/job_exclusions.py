@@ -26,7 +26,7 @@ def would_take(job: BackupJob, number: str, node: str) -> bool:
 
 def set_excluded(node: Node, job: str, numbers: Sequence[str], deadline: Deadline) -> None:
     """Replace the job's list of excluded guests."""
-    node.act(deadline, *_setting(job, numbers))
+    node.act(deadline, *_exclude_command(job, numbers))
 
 
 def dead_man(job: str, before: Sequence[str], number: str, earlier: Sequence[str] = ()) -> ShellLine:
@@ -36,13 +36,15 @@ def dead_man(job: str, before: Sequence[str], number: str, earlier: Sequence[str
 
     Args:
         before: the excluded numbers before we added this one.
-        earlier: numbers that we have excluded for other copies. Their lines no longer match, so this one removes them.
+        earlier: numbers that we excluded for other copies. Their timers no longer match the list, so remove them too.
     """
     shown = quote("pvesh", "get", api_path("cluster", "backup", job), "--output-format", "json")
     as_we_left_it = quote("grep", "-qE", f'"exclude": ?"{",".join([*before, number])}"')
-    return all_of(piped(shown, as_we_left_it), quote(*_setting(job, [kept for kept in before if kept not in earlier])))
+    return all_of(
+        piped(shown, as_we_left_it), quote(*_exclude_command(job, [kept for kept in before if kept not in earlier]))
+    )
 
 
-def _setting(job: str, numbers: Sequence[str]) -> tuple[str, ...]:
+def _exclude_command(job: str, numbers: Sequence[str]) -> tuple[str, ...]:
     change = f"--exclude={','.join(numbers)}" if numbers else "--delete=exclude"
     return "pvesh", "set", api_path("cluster", "backup", job), change

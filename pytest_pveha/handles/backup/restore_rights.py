@@ -35,10 +35,19 @@ def rights(settings: Mapping[str, str], copy: str, storage: str) -> frozenset[Ri
         copy: the guest to create.
         storage: the storage for its disks.
     """
-    here = f"/vms/{copy.partition(':')[2]}"
-    always = {(here, "VM.Allocate"), (here, "VM.Config.Options"), (f"/storage/{storage}", "Datastore.AllocateSpace")}
+    copy_path = f"/vms/{copy.partition(':')[2]}"
+    always = {
+        (copy_path, "VM.Allocate"),
+        (copy_path, "VM.Config.Options"),
+        (f"/storage/{storage}", "Datastore.AllocateSpace"),
+    }
     return frozenset(
-        {*always, *_rights_to_see_disks(storage, here), *_nic_rights(settings, here), *_device_rights(settings)}
+        {
+            *always,
+            *_rights_to_see_disks(storage, copy_path),
+            *_nic_rights(settings, copy_path),
+            *_device_rights(settings),
+        }
     )
 
 
@@ -47,18 +56,18 @@ def asks_for_sys_modify(version: str) -> bool:
     return version_numbers(version)[:1] != (8,)
 
 
-def _rights_to_see_disks(storage: str, copy: str) -> set[Right]:
+def _rights_to_see_disks(storage: str, copy_path: str) -> set[Right]:
     """Return the rights to check that the copy's disks are gone.
 
     PVE removes the roles on the copy's path together with the copy, so roles on /vms must suffice (pve-access-control,
     AccessControl.pm, remove_vm_access).
     """
-    return {(f"/storage/{storage}", "Datastore.Audit"), (copy, "VM.Config.Disk"), ("/vms", "VM.Config.Disk")}
+    return {(f"/storage/{storage}", "Datastore.Audit"), (copy_path, "VM.Config.Disk"), ("/vms", "VM.Config.Disk")}
 
 
-def _nic_rights(settings: Mapping[str, str], copy: str) -> Iterator[Right]:
+def _nic_rights(settings: Mapping[str, str], copy_path: str) -> Iterator[Right]:
     """Yield the rights to configure the copy's NICs, and to use each of their bridges or each VLAN on it."""
-    yield copy, "VM.Config.Network"  # required to set a container's name, too
+    yield copy_path, "VM.Config.Network"  # required to set a container's name, too
     for key, value in settings.items():
         if not _CARD.fullmatch(key):
             continue

@@ -194,7 +194,7 @@ class RestoredGuests:
 
     def forget(self, sid: str, node: Node, keys: Iterable[str], deadline: Deadline) -> None:
         """Remove these ``unusedN`` from the configuration's file. PVE's own tools would free their volumes."""
-        node.act(deadline, *_forgetting("|".join(keys), config_file(sid, node.name)))
+        node.act(deadline, *_delete_keys_command("|".join(keys), config_file(sid, node.name)))
 
     def free_volume(self, volume: str, node: Node, deadline: Deadline) -> None:
         """Delete the volume, on its node, because our token may not."""
@@ -214,11 +214,11 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
     number, tool = GuestId.of(sid).number, _tool(sid)
     conf = config_file(sid, node)
     list_restores = quote(
-        "pvenode", "task", "list", "--source", "all", "--vmid", number, "--typefilter", _restore(sid),
+        "pvenode", "task", "list", "--source", "all", "--vmid", number, "--typefilter", _restore_task_type(sid),
         "--since", str(since), "--output-format", "json",
     )  # fmt: skip
     is_our_restore = piped(list_restores, quote("grep", "-qF", _end_of_upid(sid, user)))
-    destroy = (quote(*_forgetting(UNUSED, conf)), quote(tool, "destroy", number))
+    destroy = (quote(*_delete_keys_command(UNUSED, conf)), quote(tool, "destroy", number))
     stop = ignoring_errors(quote(tool, "stop", number))
     is_locked, is_tagged = (quote("grep", "-qs", text, conf) for text in ("^lock: create", f"^tags:.*{tag}"))
     return (
@@ -234,19 +234,19 @@ def config_file(sid: str, node: str) -> str:
     return f"/etc/pve/nodes/{node}/{folder}/{GuestId.of(sid).number}.conf"
 
 
-def _forgetting(keys: str, conf: str) -> tuple[str, ...]:
+def _delete_keys_command(keys: str, conf: str) -> tuple[str, ...]:
     """Return the command that deletes from that file the lines whose keys match."""
     return "sed", "-i", "-E", f"/^({keys}):/d", conf
 
 
-def _restore(sid: str) -> str:
+def _restore_task_type(sid: str) -> str:
     """Return the type of the task that restores such a guest."""
     return "qmrestore" if GuestId.of(sid).is_vm else "vzrestore"
 
 
 def _end_of_upid(sid: str, user: str) -> str:
     """Return the end of the task id of a restore to that number by that user or token."""
-    return f":{_restore(sid)}:{GuestId.of(sid).number}:{user}:"
+    return f":{_restore_task_type(sid)}:{GuestId.of(sid).number}:{user}:"
 
 
 def _tool(sid: str) -> str:

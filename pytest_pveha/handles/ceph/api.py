@@ -137,7 +137,7 @@ class Ceph:
         except ProtocolError as error:
             if not has_none(error):
                 raise
-            refused = error
+            no_ceph_error = error
         for endpoint in self._api.endpoints:
             if endpoint.name in self._api.shunned:
                 continue
@@ -148,7 +148,7 @@ class Ceph:
             except ProtocolError as error:
                 if not has_none(error):
                     raise
-        raise refused
+        raise no_ceph_error
 
 
 def has_none(error: ProtocolError) -> bool:

@@ -113,7 +113,7 @@ def heartbeat_grace(node: Node, deadline: Deadline) -> float:
 
 
 def _seconds(node: Node, deadline: Deadline, key: str) -> float:
-    """Ask the leading mon, because ``ceph config get`` ignores the mon's ceph.conf (seen on 16.2.15)."""
+    """Return that setting of the leading mon. ``ceph config get`` would ignore its ceph.conf (seen on 16.2.15)."""
     command = ("tell", f"mon.{mons(node, deadline).leader}", "config", "get", key)
     interval = _object(node, deadline, *command).word(key)
     if not interval.isdigit() or len(interval) > 9:
@@ -165,7 +165,7 @@ def _run_json(node: Node, deadline: Deadline | None, *command: str) -> Any:
     Raises:
         ProtocolError: no answer in time, as without a quorum of mons, or the answer isn't JSON.
     """
-    patience = max(1, min(CEPH_TIMEOUT, int(seconds_left(deadline)) - 2))
+    patience = max(1, min(CEPH_TIMEOUT, int(seconds_left(deadline)) - 2))  # ``words`` gives ``timeout`` 2 s more
     result = node.ssh.run(quote(*words(*command, "-f", "json", patience=patience)), deadline=deadline, reads=True)
     where = _where(node, command)
     errors = " ".join(result.stderr.decode(errors="replace").split())[:200]

@@ -47,10 +47,10 @@ def privileges_on(api: PveApi, paths: Iterable[str], listed: Collection[str]) ->
     """
     wanted = sorted(set(paths))
     known: dict[str, dict[str, bool]] = {}
-    if guests := [path for path in wanted if _is_listed(path, listed)]:
+    if visible_guests := [path for path in wanted if _is_listed(path, listed)]:
         known = dict(once_per_pass((api, _tree), lambda: _tree(api)))
         if (on_vms := known.get("/vms")) and all(on_vms.values()):  # all of them propagate
-            known = dict.fromkeys(guests, on_vms) | known
+            known = dict.fromkeys(visible_guests, on_vms) | known
     if len(unknown := [path for path in wanted if path not in known]) > AT_ONCE:  # a few aren't worth threads
         known |= in_parallel(unknown, lambda path: privileges(api, path))
     return {path: known[path] if path in known else privileges(api, path) for path in wanted}

@@ -686,7 +686,7 @@ class Cluster:
     # --- reading replies -------------------------------------------------------------------------------------------
 
     def _parsed(self, parse: Callable[[Reply, str], T], reply: Reply, path: str) -> T:
-        """Return the parsed reply. Don't modify it: a pass repeats a reply, often once for each guest."""
+        """Return ``parse`` of the reply, cached as long as a pass repeats that same reply. Don't modify the result."""
         last = self._last_parsed.get(parse)
         if last is None or last[0] is not reply:
             last = self._last_parsed[parse] = reply, parse(reply, f"GET {path}")

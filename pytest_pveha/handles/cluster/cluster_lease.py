@@ -97,12 +97,12 @@ class ClusterLease:
 
         An attempt that is cut short may leave the directory without a holder. The next attempt then replaces it.
         """
-        text = self._text(node)
+        text = self._holder_json(node)
         try:
-            node.disk.found(self._folder, "holder", text, self._clock.deadline(ACT))
+            node.disk.found(self._folder, "holder", text, self._clock.deadline(ACT))  # mkdir, then the file
         except SiteError as error:
             if not (isinstance(error, ProtocolError) and "File exists" in str(error)):
-                self._may_be_ours = True
+                self._may_be_ours = True  # the command may have run before it failed
                 raise
             holder = _read(node, self._clock, self._folder)
             if holder == UNKNOWN and self._may_be_ours:
@@ -112,14 +112,14 @@ class ClusterLease:
                 return
             if holder is not None and not (holder == UNKNOWN and self._may_be_ours):
                 raise SiteBusy(
-                    f"this cluster is held by {holder}{self._how_long(holder, node)}: wait until that run has ended, "
+                    f"this cluster is held by {holder}{self._time_left(holder, node)}: wait until that run has ended, "
                     f"or end it with `pveha stop`; if it is dead, `pveha heal`, or as a last resort `pveha lease "
                     f"INVENTORY --break`"
                 ) from None
             node.disk.discard(self._folder, self._clock.deadline(ACT))
             node.disk.found(self._folder, "holder", text, self._clock.deadline(ACT))
 
-    def _how_long(self, holder: LeaseHolder, node: Node) -> str:
+    def _time_left(self, holder: LeaseHolder, node: Node) -> str:
         left = holder.until - _now(node, self._clock)
         return f", for {left} s more" if left > 0 else f", and ran out {-left} s ago" if holder.until else ""
 
@@ -166,9 +166,9 @@ class ClusterLease:
             raise trouble
 
     def _write(self, node: Node) -> None:
-        node.disk.overwrite(f"{self._folder}/holder", self._text(node), self._clock.deadline(ACT))
+        node.disk.overwrite(f"{self._folder}/holder", self._holder_json(node), self._clock.deadline(ACT))
 
-    def _text(self, node: Node) -> str:
+    def _holder_json(self, node: Node) -> str:
         until = _now(node, self._clock) + RUNS_FOR
         return json.dumps(asdict(LeaseHolder(self._run, self._host, self._pid, until))) + "\n"
 

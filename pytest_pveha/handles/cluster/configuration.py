@@ -39,25 +39,25 @@ _FILES = printed(
     "--exclude-dir=priv", "--exclude-dir=ha", "", _ROOT,
 )  # fmt: skip
 """HA's own files are left out: ``settings`` compares them. So are keys and passwords."""
-_OWN, _CLUSTERS = printed("sha256sum", COROSYNC), printed("sha256sum", f"{_ROOT}/corosync.conf")
+_OWN_COROSYNC, _CLUSTER_COROSYNC = printed("sha256sum", COROSYNC), printed("sha256sum", f"{_ROOT}/corosync.conf")
 _FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
 _UNIT_FILES = printed("systemctl", "list-unit-files", "--no-legend", "--plain")
 _UNITS = printed("systemctl", "list-units", "--no-legend", "--plain")
 
 _TEXTS = {path: whatever_printed("cat", path) for path in NODE_FILES}
 
-_PEOPLE = frozenset({"user.cfg", "domains.cfg", "notifications.cfg"})
+_FILES_OF_USERS = frozenset({"user.cfg", "domains.cfg", "notifications.cfg"})
 """Files about people, which no fault changes."""
 _GUEST = re.compile(r"nodes/[^/]+/(qemu-server|lxc)/([0-9]+)\.conf")
 _PENDING = frozenset({"[PENDING]", "[pve:pending]"})
-_PASSING = frozenset({"lock", "parent", "tags", "description", "vmstate"})
+_TRANSIENT_KEYS = frozenset({"lock", "parent", "tags", "description", "vmstate"})
 """Keys of guests that come and go with tasks and snapshots, or are notes."""
 _OF_VOLUME = re.compile(r"(?:file|volume|format|size)=")
 _RISKY = frozenset({"ro", "soft", "softerr"})
 """Options with which a storage's mount refuses writes, or fails them when its server is slow (nfs(5))."""
 _RUNNING = "running"
 """Prefix of the keys that a suspended guest has."""
-_MOVING = re.compile(r"^\t(?:source|target) ", re.MULTILINE)
+_SOURCE_OR_TARGET = re.compile(r"^\t(?:source|target) ", re.MULTILINE)
 """Lines of a replication job that change when its guest moves."""
 _NOT_MOUNTED = frozenset({"noauto", "x-systemd.automount"})
 
@@ -92,7 +92,15 @@ def read(
 
     None stands for what couldn't be read. A file is a mapping from each of its settings to a digest of the value.
     """
-    readings = [_OWN, _FSTAB, _MOUNTS, _UNIT_FILES, _UNITS, *_TEXTS.values(), *([_CLUSTERS] if proxmox else [])]
+    readings = [
+        _OWN_COROSYNC,
+        _FSTAB,
+        _MOUNTS,
+        _UNIT_FILES,
+        _UNITS,
+        *_TEXTS.values(),
+        *([_CLUSTER_COROSYNC] if proxmox else []),
+    ]
     try:
         answers = node.ask_all(deadline, *readings, *([_FILES] if files else []))
     except SiteError:
@@ -113,10 +121,10 @@ def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
 
     The keys are paths and unit names. Our own units are left out.
     """
-    corosync_hash = answers.of(_OWN).split()[0]
+    corosync_hash = answers.of(_OWN_COROSYNC).split()[0]
     corosync_state = corosync_hash[:12]
     if proxmox:
-        corosync_state = SAME if corosync_hash == answers.of(_CLUSTERS).split()[0] else OTHER
+        corosync_state = SAME if corosync_hash == answers.of(_CLUSTER_COROSYNC).split()[0] else OTHER
     # a timer, path or socket is "running" only while the unit that it started does (systemctl --state=help)
     services = (words for words in _columns(answers.of(_UNITS)) if words[0].endswith(".service"))
     running = {words[0] for words in services if words[3:4] == [_RUNNING]}
@@ -125,7 +133,7 @@ def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
     mount_states = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}
     return {
         COROSYNC: corosync_state,
-        **digested({path: _meaning(answers.of(reading)) for path, reading in _TEXTS.items()}),
+        **digested({path: _without_comments(answers.of(reading)) for path, reading in _TEXTS.items()}),
         **{target: mount_states[target] for target in _mounted_at_boot(answers.of(_FSTAB)) if target in mount_states},
         **{
             f"{mount.target}{OPTIONS}": ", ".join(sorted(_RISKY.intersection(mount.options))) or USUAL
@@ -143,10 +151,10 @@ def network_of_next_boot(node: Node) -> str:
     """
     pending, present = whatever_printed("cat", f"{NETWORK}.new"), _TEXTS[NETWORK]
     answers = node.ask_all(None, pending, present)
-    return digested({NETWORK: _meaning(answers.of(pending) or answers.of(present))})[NETWORK]
+    return digested({NETWORK: _without_comments(answers.of(pending) or answers.of(present))})[NETWORK]
 
 
-def _meaning(text: str) -> str:
+def _without_comments(text: str) -> str:
     """Return a file's text without comments and indentation. Programs that write it anew date it in a comment."""
     return "\n".join(" ".join(words) for words in _columns(text) if not words[0].startswith(("#", ";")))
 
@@ -179,9 +187,9 @@ def digests(text: str) -> dict[str, dict[str, str]]:
     for name, lines in sorted(contents.items()):
         if guest := _GUEST.fullmatch(name):
             by_file[f"{'ct' if guest[1] == 'lxc' else 'vm'}:{guest[2]}"] = digested(_guest_settings(lines))
-        elif name.endswith(".cfg") and name not in _PEOPLE:
+        elif name.endswith(".cfg") and name not in _FILES_OF_USERS:
             by_file[name] = digested(_blocks(lines), name)
-        elif name not in _PEOPLE:
+        elif name not in _FILES_OF_USERS:
             by_file[name] = digested({"": "\n".join(lines)}, name)
     return by_file
 
@@ -206,7 +214,9 @@ def _guest_settings(lines: Iterable[str]) -> dict[str, str]:
         settings[key] = ",".join([volume, *sorted(filter(_OF_VOLUME.match, options))])
         if others := sorted(option for option in options if not _OF_VOLUME.match(option)):
             settings[f"{key}{OPTIONS}"] = ",".join(others)
-    return {key: value for key, value in settings.items() if key not in _PASSING and not key.startswith(_RUNNING)}
+    return {
+        key: value for key, value in settings.items() if key not in _TRANSIENT_KEYS and not key.startswith(_RUNNING)
+    }
 
 
 def _blocks(lines: Iterable[str]) -> dict[str, str]:
@@ -223,7 +233,7 @@ def _blocks(lines: Iterable[str]) -> dict[str, str]:
             name = line.strip()
             blocks[name] = ""
     return {
-        name if body else name.partition(":")[0]: _MOVING.sub("\t", body) if body else name
+        name if body else name.partition(":")[0]: _SOURCE_OR_TARGET.sub("\t", body) if body else name
         for name, body in blocks.items()
     }
 
@@ -247,7 +257,7 @@ def writes(node: Node, since: float, deadline: Deadline) -> list[ChangeRequest]:
 
 
 def itemised(writes: Sequence[ChangeRequest]) -> list[ChangeRequest]:
-    """Return the writes, without the access log's entry for a VM's change that another log lists with its settings.
+    """Return the writes without duplicates: drop an access log's entry if another log has that change in detail.
 
     The access log has only a request's path, which would explain any change of that guest.
     """

@@ -48,11 +48,11 @@ WATCHDOG_GIVES_UP = 50.0
 LATE = 2.0
 """Seconds by which a node's own timer, and so the removal of its rules, may be late."""
 
-_TOLD = re.compile(r"^(?P<key>Nodes|Quorate|Expected votes|Total votes|Quorum|Flags):[ \t]+(?P<value>\S.*)$", re.M)
+_FIGURE = re.compile(r"^(?P<key>Nodes|Quorate|Expected votes|Total votes|Quorum|Flags):[ \t]+(?P<value>\S.*)$", re.M)
 _DEVICE = re.compile(r"^\s*0(?:x0+)?\s+(?P<votes>\d+)\s.*\bQdevice\b", re.M)
 _STATE = re.compile(r"^[ \t]*State:[ \t]+(?P<state>\S.*?)[ \t]*$", re.M)
 _HOST = re.compile(r"^\s*QNetd host:\s+(?P<host>\S+):(?P<port>\d+)\s*$", re.M)
-_OWN = re.compile(r"^Local node ID (?P<id>\d+)")
+_OWN_ID = re.compile(r"^Local node ID (?P<id>\d+)")
 _LINK = re.compile(r"^LINK ID (?P<link>\d+)")
 _TIME = re.compile(r"^runtime\.config\.totem\.(?P<key>token|consensus) \(u32\) = (?P<ms>\d{1,9})$", re.M)
 _PEER = re.compile(r"^\s*nodeid:?\s*(?P<id>\d+):\s*(?P<state>\S.*?)\s*$")
@@ -162,7 +162,7 @@ def quorum(node: Node, deadline: Deadline | None = None) -> Quorum:
 def _quorum(node: str, result: CommandResult) -> Quorum:
     """Parse the output of ``corosync-quorumtool -s``."""
     text = result.stdout.decode(errors="replace")
-    figures = {line["key"]: line["value"] for line in _TOLD.finditer(text)}
+    figures = {line["key"]: line["value"] for line in _FIGURE.finditer(text)}
     device = _DEVICE.search(text)
     try:
         return Quorum(
@@ -198,7 +198,7 @@ def _links(node: str, result: CommandResult) -> dict[int, dict[int, bool]]:
     own_id = ""
     link = -1
     for line in text.split("\n"):
-        if local := _OWN.match(line):
+        if local := _OWN_ID.match(line):
             own_id = local["id"]
         elif heading := _LINK.match(line):
             link = int(heading["link"])
@@ -215,9 +215,9 @@ def _links(node: str, result: CommandResult) -> dict[int, dict[int, bool]]:
                 f"node {node}: `corosync-cfgtool -s` doesn't list the nodes that link {link} reaches "
                 f"({' '.join(line.split())[:60]}); corosync 3.1 does, and from 3.0.2 on with the transport knet"
             )
-    if not links or result.exit_status not in (0, 1):
+    if not links or result.exit_status not in (0, 1):  # older versions end with 1 if a link is down
         text += result.stderr.decode(errors="replace")
-        raise ProtocolError(f"node {node}: `corosync-cfgtool -s` names no link{_instead(text)}")
+        raise ProtocolError(f"node {node}: `corosync-cfgtool -s` names no link{_output_and_hint(text)}")
     return links
 
 
@@ -227,7 +227,7 @@ LINKS: Reading[dict[int, dict[int, bool]]] = Reading(
 """Up to corosync 3.1.0 the command's exit status is 1 if a link is down."""
 
 
-def _instead(text: str) -> str:
+def _output_and_hint(text: str) -> str:
     """Return the output for a message, and the command to type on the node."""
     return f" ({' '.join(text.split())[:200] or 'no output'}); type there: systemctl status corosync"
 
@@ -237,7 +237,9 @@ def times(node: Node, deadline: Deadline | None = None) -> tuple[float, float]:
     text = node.command(deadline, *ending_by(deadline), "corosync-cmapctl", "runtime.config.totem.")
     timeouts = {row["key"]: int(row["ms"]) / 1000 for row in _TIME.finditer(text)}
     if timeouts.keys() != {"token", "consensus"}:
-        raise ProtocolError(f"node {node.name}: `corosync-cmapctl` tells no token and consensus{_instead(text)}")
+        raise ProtocolError(
+            f"node {node.name}: `corosync-cmapctl` tells no token and consensus{_output_and_hint(text)}"
+        )
     return timeouts["token"], timeouts["consensus"]
 
 
@@ -267,7 +269,7 @@ def write_refused(node: Node, path: str, deadline: Deadline | None = None) -> st
     line = all_of(quote("touch", path), quote("rm", "-f", path))
     result = node.ssh.run(line, deadline=deadline, acts=True)
     error = result.stderr.decode(errors="replace").strip()
-    if result.exit_status == 0 or error.startswith("rm:"):
+    if result.exit_status == 0 or error.startswith("rm:"):  # if only ``rm`` failed, the write succeeded
         return None
     if DENIED in error:
         return error

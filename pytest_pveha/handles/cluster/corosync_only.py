@@ -136,8 +136,8 @@ class BareCluster(Cluster):
                 f"answers; its answers are ignored"
             )
         joined = {row.name("name"): _joined(keys, row.word("nodeid")) for row in nodelist(keys)}
-        when = Exchange(asked, clock.now(), node.name)
-        return Membership(keys.word("totem.cluster_name"), quorate, joined, when, node.name)
+        exchange = Exchange(asked, clock.now(), node.name)
+        return Membership(keys.word("totem.cluster_name"), quorate, joined, exchange, node.name)
 
 
 def cmap(node: Node, deadline: Deadline | None = None) -> JsonObject:

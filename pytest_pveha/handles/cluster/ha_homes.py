@@ -19,13 +19,13 @@ def homes(rules: Rules, nodes: Collection[str]) -> dict[str, frozenset[str]]:
     Source: PVE Administration Guide, "HA Rules" and "Groups"; failback is on by default (off: ``failback 0``, or
     ``nofailback 1`` of the group before PVE 9).
     """
-    homes_of = {sid: _of_group(rules, resource, nodes) for sid, resource in rules.resources.items()}
+    homes_of = {sid: _group_homes(rules, resource, nodes) for sid, resource in rules.resources.items()}
     best_by_rule: dict[str, frozenset[str]] = {}
-    anywhere: set[str] = set()
+    anywhere: set[str] = set()  # services that may be on any node
     for rule in rules.followed.values():
         named = [sid for sid in _words(rule.get("resources", "")) if sid in rules.resources]
         if rule.get("type") == "node-affinity":
-            best_by_rule |= dict.fromkeys(named, _best(rule.get("nodes", ""), nodes))
+            best_by_rule |= dict.fromkeys(named, _top_priority(rule.get("nodes", ""), nodes))
         elif rule.get("affinity") != "positive":
             anywhere |= set(named)
     homes_of |= {sid: home for sid, home in best_by_rule.items() if _fails_back(rules, sid)}
@@ -78,7 +78,7 @@ def rightful(rules: Rules, online: Iterable[str]) -> dict[str, frozenset[str]]:
     """
     online_nodes, allowed = frozenset(online), {}
     with_affinity = {sid for _, sids in company(rules) for sid in sids}
-    for sid, nodes, strict in _bound(rules):
+    for sid, nodes, strict in _node_bindings(rules):
         ranked = {name: priority for name, priority in _priorities(nodes).items() if name in online_nodes}
         if not ranked:
             allowed[sid] = frozenset[str]() if strict else online_nodes
@@ -95,10 +95,10 @@ def first_choice(rules: Rules, online: Collection[str]) -> dict[str, frozenset[s
     Services that are kept together share a node affinity. Source: pve-ha-manager 5.2, Rules.pm and NodeAffinity.pm.
     """
     choice: dict[str, frozenset[str]] = {}
-    best_of_list: dict[str, frozenset[str]] = {}
-    for sid, node_list, strict in _bound(rules):
+    best_of_list: dict[str, frozenset[str]] = {}  # a cache, because many services have the same list
+    for sid, node_list, strict in _node_bindings(rules):
         if node_list not in best_of_list:
-            best_of_list[node_list] = _best(node_list, online)
+            best_of_list[node_list] = _top_priority(node_list, online)
         choice[sid] = best_of_list[node_list] or frozenset(() if strict else online)
     for bundle in together(rules):
         if bound_members := sorted(bundle & choice.keys()):
@@ -114,14 +114,14 @@ def apart(rules: Rules) -> dict[str, frozenset[str]]:
     Source: pve-ha-manager 5.2, Rules/ResourceAffinity.pm, create_implicit_negative_resource_affinity_rules.
     """
     bundles = {sid: bundle for bundle in together(rules) for sid in bundle}
-    rivals: dict[str, set[str]] = {}
+    kept_from: dict[str, set[str]] = {}
     for positive, sids in company(rules):
         for sid in () if positive else sids:
             for member in bundles.get(sid, (sid,)):
-                rivals.setdefault(member, set()).update(sids - {sid})
+                kept_from.setdefault(member, set()).update(sids - {sid})
                 for rival in sids - {sid}:
-                    rivals.setdefault(rival, set()).add(member)
-    return {sid: frozenset(others) for sid, others in rivals.items()}
+                    kept_from.setdefault(rival, set()).add(member)
+    return {sid: frozenset(others) for sid, others in kept_from.items()}
 
 
 def company(rules: Rules) -> list[tuple[bool, frozenset[str]]]:
@@ -133,16 +133,16 @@ def company(rules: Rules) -> list[tuple[bool, frozenset[str]]]:
     ]
 
 
-def _bound(rules: Rules) -> list[tuple[str, str, bool]]:
+def _node_bindings(rules: Rules) -> list[tuple[str, str, bool]]:
     """Return (service, node list such as ``n1:2,n2``, is strict) for each service in a node affinity or a group."""
     bound = []
     for rule in rules.followed.values():
         if rule.get("type") == "node-affinity":
-            strict = _on(rule.get("strict", ""))
+            strict = _is_true(rule.get("strict", ""))
             bound += [(sid, rule.get("nodes", ""), strict) for sid in _words(rule.get("resources", ""))]
     for sid, resource in rules.resources.items():
         if group := (rules.groups or {}).get(resource.get("group", "")):
-            bound.append((sid, group.get("nodes", ""), _on(group.get("restricted", ""))))
+            bound.append((sid, group.get("nodes", ""), _is_true(group.get("restricted", ""))))
     return bound
 
 
@@ -151,9 +151,9 @@ def together(rules: Rules) -> tuple[frozenset[str], ...]:
     bundles: list[frozenset[str]] = []
     for positive, sids in company(rules):
         if positive:
-            named = sids & rules.resources.keys()
-            touched = [bundle for bundle in bundles if bundle & named]
-            bundles = [bundle for bundle in bundles if not bundle & named] + [named.union(*touched)]
+            members = sids & rules.resources.keys()
+            overlapping = [bundle for bundle in bundles if bundle & members]
+            bundles = [bundle for bundle in bundles if not bundle & members] + [members.union(*overlapping)]
     return tuple(bundle for bundle in bundles if len(bundle) > 1)
 
 
@@ -203,7 +203,7 @@ def kept_away(rules: Rules, nodes: Collection[str], preferred: Mapping[str, str]
     """
     homes_of = homes(rules, nodes)
     reasons = {}
-    for sid in sorted({sid for sid, _, _ in _bound(rules)} & preferred.keys() & homes_of.keys()):
+    for sid in sorted({sid for sid, _, _ in _node_bindings(rules)} & preferred.keys() & homes_of.keys()):
         if preferred[sid] not in homes_of[sid]:
             reasons[sid] = (
                 f"its rule wants it on {', '.join(sorted(homes_of[sid]))}" if homes_of[sid] else "its failback is off"
@@ -215,20 +215,20 @@ def _fails_back(rules: Rules, sid: str) -> bool:
     """Return whether HA moves the service from an acceptable node to a better one."""
     resource = rules.resources[sid]
     if (group := (rules.groups or {}).get(resource.get("group", ""))) is not None:
-        return not _on(group.get("nofailback", ""))
-    return _on(resource.get("failback", "1"))
+        return not _is_true(group.get("nofailback", ""))
+    return _is_true(resource.get("failback", "1"))
 
 
-def _of_group(rules: Rules, resource: Mapping[str, str], there: Collection[str]) -> frozenset[str]:
+def _group_homes(rules: Rules, resource: Mapping[str, str], existing: Collection[str]) -> frozenset[str]:
     group = (rules.groups or {}).get(resource.get("group", ""))
-    if group is None or _on(group.get("nofailback", "")):
+    if group is None or _is_true(group.get("nofailback", "")):
         return NOWHERE
-    return _best(group.get("nodes", ""), there)
+    return _top_priority(group.get("nodes", ""), existing)
 
 
-def _best(nodes: str, there: Collection[str]) -> frozenset[str]:
+def _top_priority(nodes: str, existing: Collection[str]) -> frozenset[str]:
     """Return the existing nodes with the highest priority in ``n1:2,n2``."""
-    priorities = {name: priority for name, priority in _priorities(nodes).items() if name in there}
+    priorities = {name: priority for name, priority in _priorities(nodes).items() if name in existing}
     return frozenset(name for name, priority in priorities.items() if priority == max(priorities.values()))
 
 
@@ -241,5 +241,5 @@ def _words(text: str) -> list[str]:
     return [word.strip() for word in text.split(",") if word.strip()]
 
 
-def _on(value: str) -> bool:
+def _is_true(value: str) -> bool:
     return value in ("1", "True", "true")

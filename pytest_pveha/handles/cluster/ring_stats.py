@@ -30,7 +30,7 @@ _TOTEM = re.compile(r"^stats\.srp\.(\w+) \(\w+\) = (\d{1,20})\s*$", re.M)
 _SETTING = re.compile(r"^runtime\.config\.totem\.(?:interface\.\d+\.)?(\w+) \(u32\) = (\d{1,9})$", re.M)
 _OF_LINK = ("connected", "latency_ave", "latency_samples", "rx_pong_packets", "tx_data_packets")
 _OF_TOTEM = ("time_since_token_last_received", "operational_token_lost", "mcast_retx")
-_WRAP = 2**32
+_TOKEN_CLOCK_WRAP = 2**32
 """Before 3.1.9, corosync keeps the token's arrival in 32 bits of milliseconds, and subtracts that from a clock with 64.
 So its token wait grows by this much every 49.7 days of uptime (corosync, exec/totemsrp.c, commit 37858299). The other
 counters here have 64 bits, and knet's latencies are no differences of such moments (3.1.7, exec/stats.c)."""
@@ -130,6 +130,6 @@ def stats(node: Node, deadline: Deadline | None = None) -> Stats:
         rows = {link: [keys[name] for name in _OF_LINK] for link, keys in link_keys(text).items()}
         links = {link: LinkStats(bool(connected), *counts) for link, (connected, *counts) in rows.items()}
         wait, lost, retransmits = (totem[name] for name in _OF_TOTEM)
-        return Stats(links, wait % _WRAP, lost, retransmits)
+        return Stats(links, wait % _TOKEN_CLOCK_WRAP, lost, retransmits)
     except KeyError as error:
         raise ProtocolError(f"node {node.name}: `corosync-cmapctl -m stats` lacks {error.args[0]}") from None

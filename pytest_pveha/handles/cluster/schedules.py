@@ -42,7 +42,7 @@ def longest_interval(api: PveApi, schedule: str, deadline: Callable[[], Deadline
     parts = _EVENT.fullmatch(schedule.strip().removesuffix("UTC").strip())
     assert parts is not None
     days, times = parts["days"].strip(), ":".join(parts["times"].split(":")[:2])
-    runs_of_a_day = [0]
+    runs_of_a_day = [0]  # a schedule without times runs once on each of its days
     if times:
         # the node's own midnight, because schedules are in its time zone
         midnight = _page(api, "00:00", deadline(), _PLAIN_DAY)[:1]
@@ -56,6 +56,7 @@ def longest_interval(api: PveApi, schedule: str, deadline: Callable[[], Deadline
         if not midnights or midnights[-1] - midnights[0] < HORIZON:
             return math.inf
         most_days_apart = max(round((later - earlier) / DAY) for earlier, later in pairwise(midnights))
+    # from the last run of one day to the first run of the next day that has any
     overnight = most_days_apart * DAY - (runs_of_a_day[-1] - runs_of_a_day[0])
     return float(max([overnight, *(later - earlier for earlier, later in pairwise(runs_of_a_day))]))
 

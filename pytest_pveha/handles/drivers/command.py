@@ -50,11 +50,19 @@ class Command(PduDriver):
     """How another node switches the outlets on if the run and its machine are gone."""
 
     def connect(self, place: Place) -> CommandPdu:
-        way = self.from_nodes
-        from_nodes = None if way is None else FromNodes(way.on, way.status, place.login_file(way.secret), way.off or ())
+        block = self.from_nodes
+        from_nodes = (
+            None
+            if block is None
+            else FromNodes(block.on, block.status, place.login_file(block.secret), block.off or ())
+        )
         commands = {"off": self.off, "on": self.on, **({"status": self.status} if self.status else {})}
-        own = [way.secret.source] if way is not None and way.secret is not None and way.secret.kind == "env" else []
-        return CommandPdu(place.node, commands, self.timeout, place.clock, from_nodes, own)
+        login_variables = (
+            [block.secret.source]
+            if block is not None and block.secret is not None and block.secret.kind == "env"
+            else []
+        )
+        return CommandPdu(place.node, commands, self.timeout, place.clock, from_nodes, login_variables)
 
 
 class CommandPdu:

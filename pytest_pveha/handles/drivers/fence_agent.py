@@ -102,7 +102,7 @@ class FenceAgent(BmcDriver):
 
     @model_validator(mode="after")
     def _usable_options(self) -> Self:
-        names = [_spelled(name) for name in (*self.options, *self.secrets)]
+        names = [_underscored(name) for name in (*self.options, *self.secrets)]
         for name in names:
             if not _NAME.fullmatch(name):
                 raise ValueError("has an option whose name no agent reads; expected names like ssl_insecure")
@@ -113,7 +113,7 @@ class FenceAgent(BmcDriver):
             if names.count(name) > 1:
                 raise ValueError(f"has the option {name} twice; expected it once")
         for name in self.options:
-            if _SECRET.search(_spelled(name)):
+            if _SECRET.search(_underscored(name)):
                 raise ValueError(f"has the secret {name} under options; expected secrets: {{{name}: env:NAME}}")
         return self
 
@@ -139,12 +139,12 @@ class FenceAgent(BmcDriver):
         return self.agent == "fence_dummy" or super().reaches_this_machine_alone()
 
     def connect(self, place: Place) -> Bmc:
-        own = {"ip": self.address, "ipport": self.port, "username": self.user}
-        given = {**own, **{_spelled(name): value for name, value in self.options.items()}}
+        connection = {"ip": self.address, "ipport": self.port, "username": self.user}
+        given = {**connection, **{_underscored(name): value for name, value in self.options.items()}}
         # some agents only look whether a flag is there, so ssl_insecure=0 would switch it on
         options = {name: "1" if value is True else str(value) for name, value in given.items() if value}
         secrets = {**self.secrets, **({"password": self.password} if self.password else {})}
-        sources = {_spelled(name): place.secret(reference) for name, reference in secrets.items()}
+        sources = {_underscored(name): place.secret(reference) for name, reference in secrets.items()}
         return AgentPower(place.node, self.agent, self.plug, options, sources, self.timeout, place.clock)
 
 
@@ -173,14 +173,14 @@ class AgentPower(PowerOnly):
         self._secrets = secrets
         self._timeout = timeout
         self._clock = clock
-        self._suitable = False
+        self._metadata_checked = False
 
     def power_state(self, deadline: Deadline) -> PowerReading:
         """Return whether the machine has power. With several outlets, it has if any of them is on."""
         self._check_metadata(deadline)
         asked = self._clock.now()
         powered, errors = [], []
-        for plug, head in zip(self._plugs or [""], self._calls("status"), strict=True):
+        for plug, head in zip(self._plugs or [""], self._input_heads("status"), strict=True):
             try:
                 if self._act("status", head, deadline, good=(0, OFF)) != OFF:
                     powered.append(plug)
@@ -188,8 +188,8 @@ class AgentPower(PowerOnly):
                 errors.append(error)
         if errors and not powered:
             raise errors[0]
-        dark = tuple(plug for plug in self._plugs if plug not in powered) if len(self._plugs) > 1 else ()
-        return PowerReading(bool(powered), asked, self._clock.now(), self.program, dark)
+        not_seen_on = tuple(plug for plug in self._plugs if plug not in powered) if len(self._plugs) > 1 else ()
+        return PowerReading(bool(powered), asked, self._clock.now(), self.program, not_seen_on)
 
     fresh_power_state = power_state
 
@@ -203,7 +203,7 @@ class AgentPower(PowerOnly):
         if command != "on":  # nothing may keep us from healing
             self._check_metadata(deadline)
         action, errors = _ACTIONS[command], list[SiteError]()
-        for input_head in self._calls(action):  # one dead outlet must not keep the others off
+        for input_head in self._input_heads(action):  # one dead outlet must not keep the others off
             # a machine boots on one of its outlets, so nobody would notice one that stays off after a reset
             tries = TRIES if action == "reboot" and input_head.startswith("action=on\n") else 1
             for tries_left in reversed(range(tries)):
@@ -225,7 +225,7 @@ class AgentPower(PowerOnly):
 
         def command(action: str, also_good: str = "") -> tuple[tuple[str, ...], ...]:
             # printf is built into the shell, so no process has the options as arguments
-            heads = (quote("printf", r"%s\n", *head.splitlines()) for head in self._calls(action))
+            heads = (quote("printf", r"%s\n", *head.splitlines()) for head in self._input_heads(action))
             calls = (f'{head} "$options" | {agent}' for head in heads)
             steps = "".join(f"{call}{also_good} || failed=1; " for call in calls)
             script = quote("sh", "-c", f"options=$(cat {quote(secret)}) || exit 1; failed=0; {steps}exit $failed")
@@ -237,7 +237,7 @@ class AgentPower(PowerOnly):
             status=command("status", f" || test $? = {OFF}"),
             off=command("off"),
             tells=(),
-            secret=self._lines(),
+            secret=self._option_lines(),
             program=self.program,
         )
 
@@ -245,7 +245,7 @@ class AgentPower(PowerOnly):
     def _who(self) -> str:
         return f"{self.program} for {self._node}"
 
-    def _lines(self) -> redaction.Hidden:
+    def _option_lines(self) -> redaction.Hidden:
         """Return the options as the agent reads them, secrets included."""
         secrets = {name: redaction.Hidden(source()) for name, source in self._secrets.items()}
         for secret in secrets.values():
@@ -257,7 +257,7 @@ class AgentPower(PowerOnly):
 
         It would ignore such an option, and write it to syslog with its value. An agent without metadata passes.
         """
-        if self._suitable:
+        if self._metadata_checked:
             return
         with suppress(ElementTree.ParseError):
             metadata = ElementTree.fromstring(self._run("metadata", "action=metadata\n", deadline).output)
@@ -267,7 +267,7 @@ class AgentPower(PowerOnly):
                     f"{self._who} has no action {' or '.join(lacking)}, so it can't switch power and show it; name "
                     f"the agent of a BMC, PDU or hypervisor in nodes.{self._node}.bmc.agent"
                 )
-            known = {_spelled(parameter.get("name", "")) for parameter in metadata.iter("parameter")}
+            known = {_underscored(parameter.get("name", "")) for parameter in metadata.iter("parameter")}
             # an option's older name counts like its present one
             known |= {name for name, key in _OWN_KEYS.items() if key in map(_OWN_KEYS.get, known)}
             given = (*self._options, *self._secrets, *(["plug"] if self._plugs else []))
@@ -276,9 +276,9 @@ class AgentPower(PowerOnly):
                     f"{self._who} has no option {' or '.join(unknown)}; correct nodes.{self._node}.bmc by "
                     f"`man {Path(self.program).name}`, STDIN PARAMETERS"
                 )
-        self._suitable = True
+        self._metadata_checked = True
 
-    def _calls(self, action: str) -> list[str]:
+    def _input_heads(self, action: str) -> list[str]:
         """Return the first lines of input for each call of the agent that this action takes.
 
         Each outlet gets its own call: given a list, fence_apc_snmp 4.12.1 switches only the first, and reports success.
@@ -289,7 +289,7 @@ class AgentPower(PowerOnly):
 
     def _act(self, action: str, head: str, deadline: Deadline, good: tuple[int, ...] = (0,)) -> int | None:
         """Run the agent with these first lines and our options. Return its exit status if it is ``good``, or raise."""
-        done = self._run(action, redaction.Hidden(head + self._lines()), deadline)
+        done = self._run(action, redaction.Hidden(head + self._option_lines()), deadline)
         if done.status in good:
             return done.status
         output = redaction.scrub((done.errors or done.output).decode(errors="replace"))
@@ -322,7 +322,7 @@ def _installed(program: str) -> str | None:
     return shutil.which(program) or shutil.which(program, path="/usr/local/sbin:/usr/sbin")
 
 
-def _spelled(name: str) -> str:
+def _underscored(name: str) -> str:
     """Return an option's name with underscores. Agents take dashes for the same."""
     return name.replace("-", "_")
 

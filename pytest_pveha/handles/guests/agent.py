@@ -167,7 +167,7 @@ class Agent:
         if len(input) > LARGEST_INPUT:
             raise UsageError(f"{self.sid}: {len(input)} characters of input, the API takes {LARGEST_INPUT}")
         more: dict[str, Any] = {"input-data": input} if input else {}
-        send = self._query if reads else self._post
+        send = self._query if reads else self._post  # only a query may be repeated
         reply = send("exec", deadline, command=list(words), **more)
         return an_object(reply.value, f"POST {self._path('exec')}").count("pid")
 
@@ -189,6 +189,7 @@ class Agent:
         return status, body.word("out-data", ""), body.word("err-data", "")
 
     def run(self, deadline: Deadline, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
+        """Start the program, and poll until it has ended. Raises Unreachable at the deadline, and leaves it running."""
         clock = deadline.clock
         asked = clock.now()
         pid = self.start(deadline, *words, input=input, reads=reads)
@@ -292,7 +293,7 @@ class Container:
         if self._unanswered and self._still_runs(words, deadline):
             raise AgentAway(f"{self.sid}: the last `true` still hangs in it")
         self._unanswered = True
-        line = quote(*killed_after(deadline, late=-_EARLY), *words)
+        line = quote(*killed_after(deadline, late=-_EARLY), *words)  # kill it early, so that the reply comes in time
         result = self._nodes[self.node].ssh.run(line, deadline=deadline, reads=True)
         if result.exit_status == _KILLED:
             raise AgentAway(f"{self.sid}: `true` didn't end in time in it")

@@ -49,7 +49,7 @@ VOLATILE: Final = frozenset({"tmpfs", "ramfs"})
 
 PROGRAM: Final = programs.text("ledger.sh")
 
-_TOLD = re.compile(
+_STATUS_LINE = re.compile(
     r"(?P<inc>[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}:[0-9]{1,19}) (?P<up>[0-9]{1,10}\.[0-9]{1,2}) "
     r"(?P<size>[0-9]{1,15}) (?P<word>[0-9a-zA-Z_/-]{1,64})\n"
 )
@@ -168,7 +168,7 @@ def sweep(inside: Inside, folder: str, deadline: Deadline) -> None:
 
 def said(sid: str, ran: ProgramResult) -> tuple[WriterStatus, str]:
     """Split the program's output into its status line and the rest. ProgramFailed if that line is missing."""
-    line = _TOLD.match(ran.out)
+    line = _STATUS_LINE.match(ran.out)
     if line is None:
         shown = (ran.out or ran.err).strip()[:200]
         raise ProgramFailed(f"{sid}: the ledger's program ended with {ran.status} and said {shown!r}")
@@ -190,12 +190,12 @@ def parse(text: str, offset: int = 0, before: str = "0") -> list[Write]:
         match = _LINE.fullmatch(row)
         if match is None:
             continue
-        number, incarnation, begun, wall, ack, written = match.groups()
+        number, incarnation, begun, wall, ack, line_hash = match.groups()
         body = row.rpartition(" ")[0]
-        linked = hashlib.sha256(f"{before} {body}".encode()).hexdigest() == written
+        linked = hashlib.sha256(f"{before} {body}".encode()).hexdigest() == line_hash
         synced = None if ack == "-" else nanoseconds(ack)
-        writes.append(Write(int(number), incarnation, nanoseconds(begun), int(wall), synced, written, linked, offset))
-        before = written
+        writes.append(Write(int(number), incarnation, nanoseconds(begun), int(wall), synced, line_hash, linked, offset))
+        before = line_hash
     return writes
 
 

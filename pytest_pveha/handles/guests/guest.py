@@ -117,14 +117,14 @@ class Guest:
 
     @property
     def served_slowly(self) -> bool:
-        """Return whether such probes ask its port or its application."""
+        """Return whether a slow probe asks its port or its application."""
         return bool(self.slow_ports or self.pages or self.clients)
 
     @property
     def blur(self) -> float:
-        """Return by how many seconds an outage may be longer than such probes show for certain; 0 with a fast port."""
-        periods = [max(one.every, one.timeout or 0) for one in self.pages]
-        periods += [max(one.every, one.timeout) for one in self.clients]
+        """Return by how many seconds slow probes may underrate an outage: two periods. With a fast port it is 0."""
+        periods = [max(probe.every, probe.timeout or 0) for probe in self.pages]
+        periods += [max(probe.every, probe.timeout) for probe in self.clients]
         periods += [max(1, port.timeout or 0) for port in self.slow_ports]
         return 0 if self.probes else 2 * min(periods, default=0)
 
@@ -145,7 +145,7 @@ class Guests(tuple[Guest, ...]):
     def __getitem__(self, key: slice) -> tuple[Guest, ...]: ...
 
     def __getitem__(self, key: str | SupportsIndex | slice) -> Guest | tuple[Guest, ...]:
-        if isinstance(key, int) and key >= max(len(self), _LOWEST_VMID):
+        if isinstance(key, int) and key >= max(len(self), _LOWEST_VMID):  # it is a VMID, not a position
             key = next((guest.sid for guest in self if guest.vmid == key), str(key))
         if not isinstance(key, str):
             return super().__getitem__(key)

@@ -307,6 +307,7 @@ def boot_settings(config: Mapping[str, str]) -> dict[str, str]:
 
 
 def _boot_volume(config: Mapping[str, str]) -> dict[str, str]:
+    """Return the ``boot_settings`` for the boot disk's volume: its name without the format, and its size."""
     disk = boot_disk(config)
     if disk is None:
         return {}
@@ -372,12 +373,12 @@ def has_agent(config: Mapping[str, str]) -> bool:
 
 def nics(config: Mapping[str, str]) -> dict[str, GuestNic]:
     """Return the guest's NICs by their keys."""
-    found = {}
+    by_key = {}
     for key in sorted(filter(_CARD.fullmatch, config)):
         options = options_of(config[key])
         model = options.get("model") or next(filter(_NIC_MODEL.fullmatch, options), "")
-        found[key] = GuestNic("veth" if "rootfs" in config else model, options)
-    return found
+        by_key[key] = GuestNic("veth" if "rootfs" in config else model, options)
+    return by_key
 
 
 def _gateways(config: Mapping[str, str]) -> Iterator[tuple[str, str]]:

@@ -22,13 +22,13 @@ _LXC_FILES = re.compile(r"lxc\.(?:include|seccomp\.profile|mount\.fstab)")
 _LXC_COMMANDS = re.compile(r"lxc\.hook\.(?:pre-start|pre-mount|mount|autodev)")
 """Keys whose value is a shell command on the node. If it fails, the container doesn't start."""
 _SHELLS = frozenset({"sh", "bash", "dash"})
-_NEED_OPERANDS = frozenset({"chown", "chgrp", "chmod", "setfacl"})
+_OPERANDS_MUST_EXIST = frozenset({"chown", "chgrp", "chmod", "setfacl"})
 _SHELL_SYNTAX = re.compile(r"[;|&<>$`*?\[{(]")
-_NOT_READ = frozenset({"D", "pidfile", "qmp", "monitor", "debugcon", "trace", "append", "name", "mem-path"})
+_NO_INPUT_OPTIONS = frozenset({"D", "pidfile", "qmp", "monitor", "debugcon", "trace", "append", "name", "mem-path"})
 """Options of QEMU whose argument is a file that QEMU creates, or a text for the guest."""
-_WRITERS = frozenset({"file", "pty", "wav", "filter-dump"})
+_CREATE_THEIR_FILE = frozenset({"file", "pty", "wav", "filter-dump"})
 """Back ends and objects of QEMU that create their file."""
-_NO_PEER = re.compile(r"server(?:=(?:on|yes|true))?|reconnect(?:-ms)?=[1-9]\d*")
+_NEEDS_NO_PEER = re.compile(r"server(?:=(?:on|yes|true))?|reconnect(?:-ms)?=[1-9]\d*")
 """QEMU creates such a socket, or starts without it."""
 _PATH = re.compile(
     r"(?:(?:file|(?:file\.)?filename|path|romfile|sysfsdev|hostdevice|evdev|script|helper|vhostdev|dir|data|server)="
@@ -73,12 +73,12 @@ def host_paths(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -
         raw: a container's own lines for LXC, such as ``lxc.mount.entry``.
     """
     lines = list(raw)
-    early = [value for key, value in lines if key in ("lxc.hook.pre-start", "lxc.hook.pre-mount")]
-    hooks = "\n".join([config.get("hookscript", ""), *early]).strip()
-    named = [*_of_settings(config), *_of_arguments(config.get("args", ""), hooked=bool(hooks))]
+    early_hooks = [value for key, value in lines if key in ("lxc.hook.pre-start", "lxc.hook.pre-mount")]
+    hooks = "\n".join([config.get("hookscript", ""), *early_hooks]).strip()
+    paths = [*_of_settings(config), *_of_arguments(config.get("args", ""), hooked=bool(hooks))]
     for key, value in lines:
-        named += _of_lxc(key, value, hooks)
-    return tuple(dict.fromkeys(named))
+        paths += _of_lxc(key, value, hooks)
+    return tuple(dict.fromkeys(paths))
 
 
 def passed_through(arguments: str) -> list[str]:
@@ -133,7 +133,12 @@ def _of_arguments(arguments: str, *, hooked: bool) -> Iterator[HostPath]:
         parts = word.split(",")
         option = previous.lstrip("-")
         listens = option == "vnc" and "reverse" not in word
-        if option in _NOT_READ or listens or parts[0] in _WRITERS or any(map(_NO_PEER.fullmatch, parts)):
+        if (
+            option in _NO_INPUT_OPTIONS
+            or listens
+            or parts[0] in _CREATE_THEIR_FILE
+            or any(map(_NEEDS_NO_PEER.fullmatch, parts))
+        ):
             continue
         socket = parts[0] == "socket" or parts[0].startswith("unix:")
         for match in filter(None, map(_PATH.fullmatch, parts)):
@@ -183,7 +188,7 @@ def _of_command(line: str) -> list[str]:
         return _of_command(" ".join(operands[1:2]))
     if any(map(_SHELL_SYNTAX.search, words)):  # we can't tell what the shell makes of the operands
         return [] if _SHELL_SYNTAX.search(program) or re.search(r"[;|]", line) else [program]
-    return [program, *(operands if name in _NEED_OPERANDS else operands[:1] if name in _SHELLS else [])]
+    return [program, *(operands if name in _OPERANDS_MUST_EXIST else operands[:1] if name in _SHELLS else [])]
 
 
 def exists(node: Node, path: str, deadline: Deadline | None = None) -> bool:

@@ -59,18 +59,21 @@ def links(node: Node, deadline: Deadline | None = None) -> dict[str, bool]:
 
 def unconnected(node: Node, deadline: Deadline | None = None) -> frozenset[str]:
     """Return the node's links that have no port to the outside, such as a bridge for its own guests only."""
-    cards = _read(node, deadline)
-    names = frozenset(name for name, connected in _connected(cards).items() if not connected)
-    masters = {link["master"] for link in cards}
+    all_links = _read(node, deadline)
+    names = frozenset(name for name, connected in _connected(all_links).items() if not connected)
+    masters = {link["master"] for link in all_links}
     has_open_vswitch = "ovs-system" in masters or "ovs-netdev" in names  # its datapath in the kernel, or in user space
-    if has_open_vswitch:  # its bridges show no ports here
+    if has_open_vswitch:  # its bridges show no ports here, so judge only the links that do
         return names.intersection(masters)
     return names
 
 
 def _connected(cards: list[re.Match[str]]) -> dict[str, bool]:
-    out = {link["master"] for link in cards if "LOWER_UP" in _flags(link) and not _GUESTS_END.fullmatch(link["name"])}
-    return {link["name"]: link["name"] in out for link in cards}
+    """Return for each link whether one of its ports has a carrier and belongs to no guest."""
+    with_uplink = {
+        link["master"] for link in cards if "LOWER_UP" in _flags(link) and not _GUESTS_END.fullmatch(link["name"])
+    }
+    return {link["name"]: link["name"] in with_uplink for link in cards}
 
 
 def _links(node: Node, deadline: Deadline | None) -> dict[str, bool]:

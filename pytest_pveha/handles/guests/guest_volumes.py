@@ -60,7 +60,7 @@ def files(node: Node, deadline: Deadline | None = None) -> dict[str, str]:
     folder = f"/etc/pve/nodes/{node.name}"
     line = quote("grep", "-ra", "--include=*.conf", "--exclude-dir=priv", "", folder)
     result = node.ssh.run(line, deadline=deadline, reads=True)
-    if result.exit_status != 1:  # the node has no guest
+    if result.exit_status != 1:  # grep ends with 1 if the node has no guest
         good(node.name, line, result)
     lines: dict[str, list[str]] = {}
     for row in result.stdout.decode(errors="replace").split("\n"):
@@ -76,11 +76,11 @@ def has_pending(text: str) -> bool:
 
 def parse(text: str) -> list[ConfiguredVolume]:
     """Return every volume in the text of a configuration file. Empty CD drives are left out."""
-    section, named = "", []
+    section, volumes = "", []
     for line in text.splitlines():
         if header := _SECTION.fullmatch(line.strip()):
             section = header[1]
         elif (drive := _DRIVE.fullmatch(line.strip())) and drive[2] != "none":
             volume = re.sub("^(?:file|volume)=", "", drive[2])
-            named.append(ConfiguredVolume(drive[1], volume, section, "media=cdrom" in drive[3]))
-    return named
+            volumes.append(ConfiguredVolume(drive[1], volume, section, "media=cdrom" in drive[3]))
+    return volumes

@@ -163,6 +163,7 @@ def _member(text: str, *, lacp: bool) -> Member:
         raise KeyError("Slave Interface")
     aggregator: Any = int(_value(text, "Aggregator ID")) if lacp and "Aggregator ID: N/A" not in text else None
     link = _value(text, "MII Status")
+    # our own end's state comes before the partner's; if it isn't shown, the port counts as in use
     state = int(_value(text.partition("details partner lacp pdu:")[0], "port state", str(_IN_USE)))
     return Member(name, link == "up", aggregator, not lacp or state & _IN_USE == _IN_USE, link)
 

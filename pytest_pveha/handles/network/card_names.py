@@ -105,7 +105,7 @@ def lost_cards(node: Node, deadline: Deadline) -> NextBoot:
     answers = node.ask_all(deadline, _NETWORK, _LINKS, _VIRTUAL, _OWN_FILES, _BOOTED, _TO_BOOT)
     virtual = answers.of(_VIRTUAL).split()
     interfaces = with_sourced(node, answers.of(_NETWORK), deadline)
-    needed_by = {card: user for card, user in cards(interfaces).items() if card not in virtual}
+    needed_by = {card: parent for card, parent in cards(interfaces).items() if card not in virtual}
     if not needed_by:
         return NextBoot()
     nics = _ask_udev(node, [nic for nic in _nics(answers.of(_LINKS)) if nic.name not in virtual], deadline)
@@ -116,24 +116,24 @@ def lost_cards(node: Node, deadline: Deadline) -> NextBoot:
         nic.name: next_name(nic, naming_rules, [other.name for other in nics], same_scheme=same_scheme) for nic in nics
     }
     known_names = {*next_names.values(), *(name for nic in nics for name in (nic.name, *nic.altnames))}
-    # bridges and bonds that have none of their configured NICs, now or after the boot
-    stranded = {*needed_by.values()} - {user for card, user in needed_by.items() if card in known_names}
-    certain = all(next_names.values()) and not _ADDS_PORT.search(interfaces)
+    # parents (bridges and bonds) that have none of their configured NICs, now or after the boot
+    stranded = {*needed_by.values()} - {parent for card, parent in needed_by.items() if card in known_names}
+    predictable = all(next_names.values()) and not _ADDS_PORT.search(interfaces)
     report = NextBoot()
-    for card, user in needed_by.items():
+    for card, parent in needed_by.items():
         nic_now = next((nic for nic in nics if card in (nic.name, *nic.altnames)), None)
         if nic_now is None and card in known_names:  # a NIC will get this name at the boot
             continue
         its_next_name = next_names[nic_now.name] if nic_now else ""
-        if certain and user in stranded and (added := [nic.name for nic in nics if nic.master == user]):
-            report.by_hand.append(f"{user} is configured with {card}, which doesn't exist, and works with {added[0]}")
+        if predictable and parent in stranded and (added := [nic.name for nic in nics if nic.master == parent]):
+            report.by_hand.append(f"{parent} is configured with {card}, which doesn't exist, and works with {added[0]}")
         elif nic_now is None and any(next_names.values()):
-            report.lost.append(f"{user} needs {card}, which no NIC is called")
+            report.lost.append(f"{parent} needs {card}, which no NIC is called")
         elif nic_now is None or not its_next_name:
             report.uncertain.append(card)
         # a NIC that keeps its name also keeps the alternative names that udev's policies give it
         elif its_next_name != card and not (its_next_name == nic_now.name and card in nic_now.names.values()):
-            report.lost.append(f"{user} needs {card}, which will be called {its_next_name}")
+            report.lost.append(f"{parent} needs {card}, which will be called {its_next_name}")
     return report
 
 
@@ -168,6 +168,7 @@ def pins(files: Mapping[str, str]) -> list[NamingRule]:
     """
     paths = [path for folder in _FOLDERS for path in files if posixpath.dirname(path) == folder]
     rules, links = [], []
+    # a file hides one of the same name in an earlier folder
     for _, path in sorted({posixpath.basename(path): path for path in paths}.items()):
         text = re.sub(r"(?m)^\s*[#;].*", "", files[path]).replace("\\\n", " ")
         if path.endswith(".rules"):
@@ -187,10 +188,10 @@ def _pin(path: str, name: str, conditions: str) -> NamingRule:
 def _nics(text: str) -> Iterator[NodeNic]:
     """Yield the links in the output of ``ip -o link show``, without those of guests."""
     for line in text.split("\n"):
-        if (found := _LINK.match(line)) and not _NO_NIC.fullmatch(found[1]):
-            own = _PERMANENT.search(line) or _OF_LINK.search(line)
+        if (link := _LINK.match(line)) and not _NO_NIC.fullmatch(link[1]):
+            address = _PERMANENT.search(line) or _OF_LINK.search(line)
             altnames, master = tuple(_OTHER_NAME.findall(line)), "".join(_MASTER.findall(line))
-            yield NodeNic(found[1], own[1] if own else "", "permaddr" in line, altnames, master)
+            yield NodeNic(link[1], address[1] if address else "", "permaddr" in line, altnames, master)
 
 
 def _ask_udev(node: Node, nics: list[NodeNic], deadline: Deadline) -> list[NodeNic]:
@@ -204,7 +205,7 @@ def _ask_udev(node: Node, nics: list[NodeNic], deadline: Deadline) -> list[NodeN
     if not nics:
         return []
     net_ids = ask("udevadm", "test-builtin", "net_id")
-    # no udev knows a scheme that is newer than itself
+    # an old udev's net_setup_link changes the NIC if it may; the naming scheme shows that udev is at least so new
     schemes = [re.fullmatch(r"v(\d+)", net_id.get("ID_NET_NAMING_SCHEME", "")) for net_id in net_ids]
     harmless = any(scheme and int(scheme[1]) >= _HARMLESS_SINCE for scheme in schemes)
     links = ask(*(() if harmless else _UNPRIVILEGED), "udevadm", "test-builtin", "net_setup_link")

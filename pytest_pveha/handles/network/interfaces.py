@@ -87,30 +87,30 @@ def cards(interfaces: str) -> dict[str, str]:
         elif name:
             options[name].setdefault(keyword.replace("_", "-"), []).extend(rest)
     needed: dict[str, str] = {}
-    for user in started:  # whatever one needs is started too, and may need others
-        given = options.get(user, {})
-        if "address" in given or {"static", "dhcp"} & {*given.get("iface", ())}:
-            needed.setdefault(_raw(user), "its own address" if _raw(user) == user else user)
-        for master in (given[option][0] for option in _MASTERS if given.get(option)):
-            needed.setdefault(_raw(user), master)
-        for option in sorted(_PORTS & given.keys()):
-            ports = [] if _PATTERNS & set(given[option]) else given[option]
-            needed |= {_raw(port): user for port in ports}
-            started += [link for port in ports for link in (port, _raw(port)) if link not in started]
-    created |= {link for link, given in options.items() if _is_made(given)}
-    return {card: user for card, user in needed.items() if card not in created and _NAME.fullmatch(card)}
+    for iface in started:  # the list grows: an interface's ports are started too, and may have ports
+        its_options = options.get(iface, {})
+        if "address" in its_options or {"static", "dhcp"} & {*its_options.get("iface", ())}:
+            needed.setdefault(_base_link(iface), "its own address" if _base_link(iface) == iface else iface)
+        for master in (its_options[option][0] for option in _MASTERS if its_options.get(option)):
+            needed.setdefault(_base_link(iface), master)
+        for option in sorted(_PORTS & its_options.keys()):
+            ports = [] if _PATTERNS & set(its_options[option]) else its_options[option]
+            needed |= {_base_link(port): iface for port in ports}
+            started += [link for port in ports for link in (port, _base_link(port)) if link not in started]
+    created |= {link for link, its_options in options.items() if _is_created_at_start(its_options)}
+    return {card: iface for card, iface in needed.items() if card not in created and _NAME.fullmatch(card)}
 
 
 def _lines(interfaces: str) -> Iterator[list[str]]:
     return filter(None, (line.partition("#")[0].split() for line in interfaces.replace("\\\n", " ").split("\n")))
 
 
-def _raw(link: str) -> str:
+def _base_link(link: str) -> str:
     """Return the link below a VLAN (``eno1.30``) or an alias (``eno1:0``)."""
     return re.split("[.:]", link)[0]
 
 
-def _is_made(given: dict[str, list[str]]) -> bool:
+def _is_created_at_start(given: dict[str, list[str]]) -> bool:
     """Return whether the network's start makes the link with these options. An ``OVSPort`` is a NIC."""
     return (
         not _MADE.isdisjoint(given)

@@ -29,7 +29,7 @@ Cards = Mapping[tuple[str, str], frozenset[IPv4Interface | IPv6Interface]]
 def name_servers(node: Node, deadline: Deadline | None = None) -> tuple[str, ...]:
     """Return the addresses of the node's name servers, without its own."""
     lines = (line.split() for line in node.command(deadline, "cat", "/etc/resolv.conf").splitlines())
-    return _remote(words[1] for words in lines if words[:1] == ["nameserver"] and len(words) > 1)
+    return _usable_addresses(words[1] for words in lines if words[:1] == ["nameserver"] and len(words) > 1)
 
 
 def gateways(node: Node, deadline: Deadline | None = None) -> tuple[str, ...]:
@@ -45,8 +45,9 @@ def time_servers(node: Node, deadline: Deadline | None = None) -> tuple[str, ...
         rows = [line.split(",") for line in node.command(deadline, "chronyc", "-n", "-c", "sources").splitlines()]
     except ProtocolError:
         words = ("timedatectl", "show-timesync", "--property=ServerAddress", "--value")
-        return _remote(node.command(deadline, *words).split())
-    return _remote(row[2] for row in rows if len(row) > 2 and row[0] in ("^", "="))
+        return _usable_addresses(node.command(deadline, *words).split())
+    # servers and peers, but no local clocks
+    return _usable_addresses(row[2] for row in rows if len(row) > 2 and row[0] in ("^", "="))
 
 
 def file_servers(node: Node, deadline: Deadline | None = None) -> dict[str, str]:
@@ -55,16 +56,16 @@ def file_servers(node: Node, deadline: Deadline | None = None) -> dict[str, str]
         mount.target: address
         for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))
         if not mount.target.startswith(MOUNTED_AT)
-        for address in _remote([mount.option("addr") or ""])
+        for address in _usable_addresses([mount.option("addr") or ""])
     }
 
 
 def resolved(node: Node, host: str, deadline: Deadline | None = None) -> tuple[str, ...]:
     """Return the addresses at which that node finds a host. ProtocolError if it finds none."""
-    if plain := _remote([host]):
+    if plain := _usable_addresses([host]):
         return plain
     lines = node.command(deadline, "getent", "ahosts", host).splitlines()
-    return _remote(line.split()[0] for line in lines if line.split())
+    return _usable_addresses(line.split()[0] for line in lines if line.split())
 
 
 def one_address(nodes: Iterable[Node], host: str, deadline: Deadline | None = None) -> str:
@@ -89,12 +90,12 @@ def configured(config: Mapping[str, str]) -> frozenset[str]:
     """Return the MAC and IP addresses that a guest's configuration gives to its network cards."""
     lines = [value for key, value in config.items() if re.fullmatch(r"(?:net|ipconfig)\d+", key)]
     macs = {mac for card in lines for mac in _MAC.findall(card.lower())}
-    return frozenset(macs | set(_remote(text for card in lines for text in _CONFIGURED.findall(card))))
+    return frozenset(macs | set(_usable_addresses(text for card in lines for text in _CONFIGURED.findall(card))))
 
 
 def reported(reply: object) -> frozenset[str]:
     """Return every IP address in a guest's own list of its network cards."""
-    return frozenset(_remote(_address_texts(reply)))
+    return frozenset(_usable_addresses(_address_texts(reply)))
 
 
 def cards(reply: object, where: str) -> Cards:
@@ -132,7 +133,7 @@ def _address_texts(part: object) -> Iterator[str]:
             yield from _address_texts(entry)
 
 
-def _remote(texts: Iterator[str] | list[str]) -> tuple[str, ...]:
+def _usable_addresses(texts: Iterator[str] | list[str]) -> tuple[str, ...]:
     """Return the usual form of each address among these texts, without those that every machine has."""
     addresses = dict[str, None]()
     for text in texts:

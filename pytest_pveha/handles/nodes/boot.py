@@ -85,9 +85,12 @@ def locked_volumes(node: Node, deadline: Deadline | None = None) -> list[str]:
     for mount in mounts(answers.of(_MOUNTS)):
         if (mount.target, mount.type) != ("/", "zfs"):
             continue
-        holder = _zfs_property(node, mount.source, "encryptionroot", deadline)
-        if holder not in ("", "-") and _zfs_property(node, holder, "keylocation", deadline) == "prompt":
-            volumes.append(holder)
+        encryption_root = _zfs_property(node, mount.source, "encryptionroot", deadline)
+        if (
+            encryption_root not in ("", "-")
+            and _zfs_property(node, encryption_root, "keylocation", deadline) == "prompt"
+        ):
+            volumes.append(encryption_root)
     return volumes
 
 
@@ -114,6 +117,7 @@ def ordering_cycles(node: Node, deadline: Deadline) -> list[tuple[str, ...]]:
     line = quote("systemd-analyze", "--man=no", "--generators=yes", "verify", "default.target")
     result = node.ssh.run(line, deadline=deadline, reads=True)
     said = result.stderr.decode(errors="replace")
+    # systemd may report one cycle several times, beginning at different units
     cycles = {frozenset(units): tuple(dict.fromkeys(units)) for units in map(_UNIT.findall, _CYCLE.findall(said))}
     if not cycles and result.exit_status != 0:
         raise ProtocolError(f"node {node.name}: `{line}` ended with status {result.exit_status}: {said[-200:]}")

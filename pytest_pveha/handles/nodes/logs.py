@@ -85,6 +85,7 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
     result = node.ssh.run(line, deadline=deadline, acts=True)
     output = _checked(node, line, result)
     lines = _parse(output)
+    # the text of each of our markers → the index of its first line
     marker_index = {line.text: index for index, line in reversed(list(enumerate(lines))) if line.unit == OURS}
     cursor = next((match[1] for match in map(_CURSOR.match, reversed(output)) if match), None)
     if cursor is None or text not in marker_index:
@@ -95,11 +96,11 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
     if isinstance(begin, Marker) and begin.text not in marker_index:
         why = _why_lost(node, begin, deadline)
         raise ProtocolError(f"the journal of {node.name} lost what was written before the fault: {why}")
-    written = lines[marker_index[text]].at
+    written_at = lines[marker_index[text]].at
     asked, answered = result.asked_at.utc / SECOND, result.answered_at.utc / SECOND
-    ahead = ClockOffset(written - (asked + answered) / 2, (answered - asked) / 2 + 0.001)
+    ahead = ClockOffset(written_at - (asked + answered) / 2, (answered - asked) / 2 + 0.001)
     earlier_lines = [line for line in lines[: marker_index[text]] if line.unit != OURS]
-    return earlier_lines, Marker(text, cursor, written, ahead)
+    return earlier_lines, Marker(text, cursor, written_at, ahead)
 
 
 def in_memory(node: Node, deadline: Deadline | None = None) -> bool:

@@ -183,9 +183,9 @@ class Units:
         )  # fmt: skip
 
     def arm_for_good(self, tag: str, seconds: float, script: str, deadline: Deadline) -> None:
-        """Make the node run that script in so many seconds. The timer starts anew after a restart of the node.
+        """Make the node run that script in so many seconds, by a timer that starts anew after each boot.
 
-        This ends when the script reaches its last line, ``acted_for_good``.
+        The script must end with the line ``acted_for_good``, which keeps the timer from starting again.
         """
         about = f"[Unit]\nDescription=heals what pytest-pveha broke if no run does ({tag})\n"
         service = f"{about}\n[Service]\nType=oneshot\nExecStart=/bin/sh {script}\n"

@@ -27,15 +27,15 @@ def without_cache(
     memory: Mapping[str, tuple[int, int]], guests: Collection[GuestRow], nodes: Nodes, cluster: Cluster, clock: Clock
 ) -> dict[str, tuple[int, int]]:
     """Return each node's total and used bytes, with ZFS's cache counted as free where the node reports its size."""
-    suspects = [name for name, (total, used) in memory.items() if _may_have_cache(name, total, used, guests)]
+    nodes_to_ask = [name for name, (total, used) in memory.items() if _may_have_cache(name, total, used, guests)]
 
     def reclaimable(node: Node) -> int:
         if node.ssh.exists:
             return _reclaimable(node, clock.deadline(_PATIENCE))
-        least = memory[node.name][0] // _LEAST_SHARE
-        return max(0, cluster.zfs_cache(node.name) - least)
+        min_cache = memory[node.name][0] // _LEAST_SHARE
+        return max(0, cluster.zfs_cache(node.name) - min_cache)
 
-    cache = nodes.named(suspects).answering(reclaimable)
+    cache = nodes.named(nodes_to_ask).answering(reclaimable)
     return {name: (total, max(0, used - cache.get(name, 0))) for name, (total, used) in memory.items()}
 
 

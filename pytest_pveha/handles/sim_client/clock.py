@@ -130,7 +130,7 @@ class _Participant:
             fired = alarm.clear(self.conn.fileno())
             self.send(op="unguard")
             message = self.receive()
-            if message["re"] == "expired":
+            if message["re"] == "expired":  # that was the deadline's notice, and the reply follows
                 message = self.receive()
             self.now = message["now"]
         if failure is not None:
@@ -181,6 +181,7 @@ class _Alarm:
             return self._set.pop(descriptor, None) is None
 
     def _listen(self) -> None:
+        """Call the ``abort`` of each participant that gets a message, until ``close``."""
         while True:
             for descriptor, _ in self._poll.poll():
                 if descriptor == self._end:
@@ -220,7 +221,7 @@ class SiteClock:
         self._waiting = False
         self._shields = 0
         self._spawned = 0
-        self._cpus = self._main.share_cpu()
+        self._cpus = self._main.share_cpu()  # ``close`` restores these CPUs
         self._alarm = _Alarm()
 
     def _me(self) -> _Participant:
@@ -238,12 +239,12 @@ class SiteClock:
 
     def sleep_until(self, mono: int) -> None:
         """Give up this thread's turn until that moment. Only the main thread can be interrupted."""
-        forget()
+        forget()  # the site changes meanwhile, so this thread's cached reads are stale
         me = self._me()
         main = me is self._main
         if main:
             self._raise_if_interrupted()
-            self._waiting = True
+            self._waiting = True  # so that ``interrupt`` asks the site to wake us
         try:
             me.send(op="until", when=mono, ports=sorted(me.asks))
             me.await_grant()
@@ -277,7 +278,7 @@ class SiteClock:
         me = self._me()
         new_attempts = {descriptor: port for descriptor, port in pending.items() if descriptor not in known}
         outcomes = {descriptor: outcome for descriptor, outcome in me.coming.items() if descriptor in known}
-        silent, delays = me.mute(set(new_attempts.values()))
+        silent, delays = me.mute(set(new_attempts.values()))  # only asks the site, and changes nothing
         waiting = select.poll()
         will_answer = {descriptor for descriptor, port in new_attempts.items() if port not in silent}
         for descriptor in will_answer:
@@ -291,7 +292,7 @@ class SiteClock:
                 delay = delays.get(new_attempts[descriptor], 0)
                 outcomes[descriptor] = Decided(begun + delay, connected=events == select.POLLOUT)
                 waiting.unregister(descriptor)
-        decided: dict[int, Decided] = {}
+        decided: dict[int, Decided] = {}  # sleep until each outcome is due; later ones are kept for the next call
         for descriptor, outcome in sorted(outcomes.items(), key=lambda item: (item[1].mono, item[0])):
             if outcome.mono > me.now:
                 if outcome.mono >= until:

@@ -83,7 +83,7 @@ class ProcessHost:
             # paced sites serve users and live clocks: their nodes show the real time unless the inventory sets another
             if inventory.model.simulator is not None and inventory.model.simulator.starts_at is None:
                 command.append("--present")
-        _started[:] = [site for site in _started if site.poll() is None]
+        _started[:] = [site for site in _started if site.poll() is None]  # reap the sites that have ended
         with (runtime / "site.log").open("wb") as log:
             process = subprocess.Popen(
                 command,
@@ -100,10 +100,10 @@ class ProcessHost:
         with contextlib.suppress(BrokenPipeError), process.stdin:
             process.stdin.write(json.dumps(simulator_spec(inventory.written, inventory.base)).encode())
         with process.stdout:
-            first = process.stdout.readline().decode().strip()
-        if first.startswith("refused "):
-            raise UsageError(f"{inventory.path}: simulator: {first.removeprefix('refused ')}")
-        if first != "ready":
+            first_line = process.stdout.readline().decode().strip()
+        if first_line.startswith("refused "):
+            raise UsageError(f"{inventory.path}: simulator: {first_line.removeprefix('refused ')}")
+        if first_line != "ready":
             tail = (runtime / "site.log").read_text(errors="replace").strip().splitlines()[-1:] or ["it said nothing"]
             raise SiteError(f"the simulated site did not start: {tail[0]} (log: {runtime / 'site.log'})")
 
@@ -231,14 +231,14 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
 
 
 def _probes(
-    inventory: InventoryFile, named: Sequence[Probe], ports: Sequence[int], *, tls: bool = True
+    inventory: InventoryFile, declared: Sequence[Probe], ports: Sequence[int], *, tls: bool = True
 ) -> list[dict[str, Any]]:
     """Return the probes of a guest or service, with the simulator's ports. The simulator doesn't answer pings.
 
     A command would reach the real site, so a page takes its place.
     """
     probes: list[dict[str, Any]] = []
-    for port, probe in zip_longest(ports, served_probes(named)):
+    for port, probe in zip_longest(ports, served_probes(declared)):  # a port without a probe gets a TCP probe
         as_page = probe and (probe.http or probe.command)
         original = as_page or (probe and probe.tcp)
         timing = {key: f"{seconds:.3f} s" for key in ("timeout", "every") if (seconds := getattr(original, key, None))}
@@ -248,7 +248,7 @@ def _probes(
             probes.append({"http": {"url": url, **timing, **({"contains": probe.text} if probe.text else {})}})
         else:
             probes.append({"tcp": {"host": "127.0.0.1", "port": port, **timing}})
-    return [*probes, *({probe.kind: True} for probe in named if probe.agent or probe.process)]
+    return [*probes, *({probe.kind: True} for probe in declared if probe.agent or probe.process)]
 
 
 def _pbs(described: Mapping[str, Any], runtime: Path) -> dict[str, Any]:
@@ -266,12 +266,12 @@ def _pbs(described: Mapping[str, Any], runtime: Path) -> dict[str, Any]:
 
 def _pdu(node: str, runtime: Path) -> dict[str, Any]:
     """Return the commands that switch that node's outlets."""
-    asked = ["curl", "--silent", "--show-error", "--fail", "--max-time", "10", "--config", "{secret}"]
+    curl = ["curl", "--silent", "--show-error", "--fail", "--max-time", "10", "--config", "{secret}"]
     outlets = f"http://pdu.pveha.invalid/outlets/{node}"
     from_nodes = {
-        "on": [*asked, "--request", "PUT", "--data", "on", outlets],
-        "off": [*asked, "--request", "PUT", "--data", "off", outlets],
-        "status": [*asked, outlets],
+        "on": [*curl, "--request", "PUT", "--data", "on", outlets],
+        "off": [*curl, "--request", "PUT", "--data", "off", outlets],
+        "status": [*curl, outlets],
         "secret": f"file:{runtime / 'pdu-curl'}",
     }
     verbs = {verb: [*_program("pdu", runtime, node), verb] for verb in ("off", "on", "status")}

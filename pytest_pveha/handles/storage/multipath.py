@@ -209,13 +209,15 @@ def set_path(device: str, verb: str) -> tuple[str, ...]:
 
 
 def _namespaces(controllers: list[nvme.Controller]) -> Iterator[Lun]:
+    """Yield each NVMe namespace as a LUN with one path for each controller. It queues as long as any of them does."""
     for device, wwid in sorted({disk for one in controllers for disk in one.disks}):
-        having = [one for one in controllers if (device, wwid) in one.disks]
-        paths = tuple(Path(one.name, one.live, None, one.source, one.portal) for one in having)
-        yield Lun(wwid, paths, device, *max(one.patience for one in having), subsystem=having[0].subsystem)
+        serving = [one for one in controllers if (device, wwid) in one.disks]
+        paths = tuple(Path(one.name, one.live, None, one.source, one.portal) for one in serving)
+        yield Lun(wwid, paths, device, *max(one.patience for one in serving), subsystem=serving[0].subsystem)
 
 
 def _as_used(lun: Lun, disks: _Disks) -> Lun:
+    """Return the LUN with ``holds_root`` set, and without its multipath device if LVM uses a path directly."""
     devices = {path.device for path in lun.paths}
     lun = replace(lun, holds_root=bool(devices & disks.under_root))
     bypassed = any(device in devices for _, device in disks.groups)
@@ -229,6 +231,7 @@ def _volumes(listed: str, disks: _Disks, luns: list[Lun]) -> Iterator[PhysicalVo
     ``pvs`` hides such a path, or names the multipath device that isn't used (seen with lvm2 2.03.31).
     """
     by_path = {path.device: lun for lun in luns for path in lun.paths}
+    # a LUN may be named by its multipath device, by a path, or by its NVMe device
     by_device = {device: lun for lun in luns for device in disks.maps_on(lun.paths[0].device)} | by_path
     by_device |= {lun.device: lun for lun in luns if lun.subsystem}
     bypassing = {(group, by_path[device]): f"/dev/{device}" for group, device in disks.groups if device in by_path}
@@ -253,6 +256,7 @@ def _mapped(maps: list[dict[str, Any]], polling: str, sessions: Mapping[str, Isc
 
 
 def _path(row: dict[str, Any], sessions: Mapping[str, IscsiSession], *, in_use: bool) -> Path:
+    """Parse a path in multipathd's JSON. It works if device mapper, the checker and any iSCSI session agree."""
     session = sessions.get(row["dev"])
     works = row["dm_st"] == "active" and row["chk_st"] in _WORKS and (session is None or session.logged_in)
     hba, port = (str(row[key]) if str(row.get(key)).startswith("0x") else "" for key in ("host_wwpn", "target_wwpn"))
@@ -358,12 +362,12 @@ def _session(fields: Mapping[str, str], disks: list[str]) -> IscsiSession:
     portal = _PORTAL.fullmatch(fields["Current Portal"]) or _PORTAL.fullmatch(fields["Persistent Portal"])
     if portal is None:
         raise KeyError("Portal")
-    ends = (fields.get(key, "").strip("[]") for key in ("Iface Netdev", "Iface IPaddress"))
+    sources = (fields.get(key, "").strip("[]") for key in ("Iface Netdev", "Iface IPaddress"))
     return IscsiSession(
         number=int(fields["SID"]),
         target=fields["Target"].split(" ")[0],
         portal=(portal[1], int(portal[2])),
-        source=next((end for end in ends if end not in ("", "default", "<empty>")), ""),
+        source=next((source for source in sources if source not in ("", "default", "<empty>")), ""),
         filtered=fields["Iface Transport"] == "tcp",
         logged_in=fields["iSCSI Session State"] == "LOGGED_IN",
         recovery=fields["Recovery Timeout"],

@@ -28,7 +28,7 @@ def storages_on_nodes(storages: Iterable[Defined], nodes: Nodes, addresses: Iter
     for storage in enabled.values():
         if not storage.content & HOLDS_GUESTS:
             continue
-        server = enabled.get(storage.base, storage).server
+        server = enabled.get(storage.base, storage).server  # LVM has the server of its base storage
         if storage.type in _LINSTOR:
             reasons[storage.name] = f"its type is {storage.type}"
         elif server and _is_node(server, hosts):
@@ -45,11 +45,11 @@ def _is_node(server: str, hosts: Collection[str]) -> bool:
 
 def _why_on_nodes(storage: Defined, nodes: Nodes, hosts: Collection[str]) -> str:
     """Ask the nodes what is below a shared volume group or folder. Return why it is on a node, or nothing."""
-    having = Nodes(node for node in nodes if storage.on(node.name))
+    with_storage = Nodes(node for node in nodes if storage.on(node.name))
     if storage.type == LVM:
-        is_on_drbd = any(storage.group in groups for groups in having.each(groups_on_drbd).values())
+        is_on_drbd = any(storage.group in groups for groups in with_storage.each(groups_on_drbd).values())
         return f"its volume group {storage.group} is on DRBD" if is_on_drbd else ""
-    for source in having.each(lambda node: _mounted_from(node, storage.path)).values():
+    for source in with_storage.each(lambda node: _mounted_from(node, storage.path)).values():
         server = source.rpartition(":")[0]
         if source.startswith("/dev/drbd") or (server and _is_node(server, hosts)):
             return f"it is mounted from {source}"

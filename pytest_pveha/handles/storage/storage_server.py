@@ -154,8 +154,8 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
         return drive.storage in hung_storages or (node, _mount_of(path, mounted.get(node, ()))) in hung_mounts
 
     drives = [(sid, node, drive) for sid, node, drive in _drives(site, deadline) if hangs(node, drive)]
-    boots = {node for node, lun in lost if lun.holds_root}
-    boots |= {node for node, mount in hung_mounts if mount.target == "/"}
+    hung_roots = {node for node, lun in lost if lun.holds_root}
+    hung_roots |= {node for node, mount in hung_mounts if mount.target == "/"}
     return Served(
         name=name,
         type=storage.type,
@@ -167,7 +167,7 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
         luns=luns,
         images={node: image for _, node, drive in drives if (image := _image(storage, drive))},
         under_lvm=any(volume.lun == lun for node, lun in lost for volume in sans[node].volumes),
-        boots=tuple(sorted(boots)),
+        boots=tuple(sorted(hung_roots)),
         neighbours=neighbours,
         in_qemu=in_qemu,
     )
@@ -214,7 +214,7 @@ def _first_to_give_up(mounts: list[tuple[str, Mount]], luns: list[tuple[str, Lun
         if mount.is_nfs and (server := storages.nfs_server(node, mount)).gives_up is not None:
             limits.append((server.gives_up, f"{node} fails requests ({server.why})"))
     for node, lun in luns:
-        limits += [(seconds, f"{node} fails requests ({why})") for seconds, why in _patience(lun)]
+        limits += [(seconds, f"{node} fails requests ({why})") for seconds, why in _failure_times(lun)]
     if not limits:
         return None, "no node fails requests"
     return min(limits, key=lambda limit: limit[0])
@@ -224,11 +224,11 @@ def _nfs_servers(storage: Defined, mounted: Mapping[str, list[Mount]]) -> set[Se
     """Return the servers from which the nodes have mounted that storage, if it is NFS."""
     servers = set()
     for node in filter(storage.on, mounted if storage.type == NFS else ()):
-        mount = next((one for one in mounted[node] if one.target == storage.path and one.is_nfs), None)
+        mount = next((entry for entry in mounted[node] if entry.target == storage.path and entry.is_nfs), None)
         if mount is None:
             raise ProtocolError(f"node {node} has no NFS mounted at {storage.path}, the path of {storage.name}")
-        way = storages.nfs_server(node, mount)
-        servers.add((way.server, way.port))
+        server_path = storages.nfs_server(node, mount)
+        servers.add((server_path.server, server_path.port))
     return servers
 
 
@@ -253,10 +253,10 @@ def _portals(storage: Defined, sans: Mapping[str, San], luns: Mapping[str, tuple
                     f"node {node} has no iSCSI session to {storage.target}, the target of {storage.name}"
                 )
             sessions += to_target
-    return {session.portal for session in sessions if session.filtered}
+    return {session.portal for session in sessions if session.filtered}  # a firewall can't cut the others
 
 
-def _patience(lun: Lun) -> Iterator[tuple[float, str]]:
+def _failure_times(lun: Lun) -> Iterator[tuple[float, str]]:
     """Yield after how many seconds without a path the LUN's requests fail at the earliest, and why; nothing for never.
 
     If multipath queues, a session's recovery_tmo only says when it gets the requests back.
@@ -279,8 +279,8 @@ def _patience(lun: Lun) -> Iterator[tuple[float, str]]:
 def _on_luns(defined: Mapping[str, Defined], sans: Mapping[str, San], lost: list[tuple[str, Lun]]) -> set[str]:
     """Return the storages that have one of these LUNs, or may have: shared LVM can be on a layer that we don't know."""
     names = {one.name for one in defined.values() for node, lun in lost if lun in luns_of(one, sans[node])}
-    unplaced = (one for one in _on_sans(defined) if not any(luns_of(one, san) for san in sans.values()))
-    return names | {one.name for one in unplaced if lost and one.type == LVM}
+    on_unknown_luns = (one for one in _on_sans(defined) if not any(luns_of(one, san) for san in sans.values()))
+    return names | {one.name for one in on_unknown_luns if lost and one.type == LVM}
 
 
 def _mount_of(path: str, table: Iterable[Mount]) -> Mount | None:

@@ -186,9 +186,9 @@ class Storages:
         node's own endpoint if it has one, because other endpoints don't wait that long.
         """
         path = api_path("nodes", node, "storage")
-        itself = node if any(endpoint.name == node for endpoint in self._api.endpoints) else None
+        own_endpoint = node if any(endpoint.name == node for endpoint in self._api.endpoints) else None
         try:
-            reply = self._api.get(path, deadline=deadline, at=itself)
+            reply = self._api.get(path, deadline=deadline, at=own_endpoint)
         except UnknownCertificate:
             reply = self._api.get(path, deadline=deadline)
         rows = some_rows(reply.value, f"GET {path}")

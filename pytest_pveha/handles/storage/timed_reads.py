@@ -84,7 +84,7 @@ def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) 
     """
     since_uptime = now - (ours - since) / SECOND
     last_end: dict[str, float] = {}
-    refusing: set[str] = set()
+    already_failing: set[str] = set()
     waits: list[tuple[float, float]] = []
     longest_read, failed, reads = 0.0, 0, 0
     for line in lines:
@@ -92,10 +92,10 @@ def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) 
             raise ProtocolError(f"node {node}: {LOG} has the line {line[:80]!r}")
         device, kind, began, ended, outcome = match[1], match[2], float(match[3]), float(match[4]), match[5]
         if outcome == "good":
-            refusing.discard(device)
+            already_failing.discard(device)
         elif outcome == "failed" and ended < since_uptime:  # as with a LUN that another host has reserved
-            refusing.add(device)
-        if ended >= since_uptime and outcome != "begun" and device not in refusing:
+            already_failing.add(device)
+        if ended >= since_uptime and outcome != "begun" and device not in already_failing:
             waits.append((last_end.get(device, began), ended))
             if kind == "disk":
                 longest_read, failed, reads = (

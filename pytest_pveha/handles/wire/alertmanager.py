@@ -125,6 +125,7 @@ class Alertmanager:
             hold.let_go()
 
     def _login(self) -> dict[str, str]:
+        """Return the header Authorization, if there is a password, and hide its secret from all output."""
         if self.password is None:
             return {}
         redaction.hide(secret := self.password())

@@ -37,11 +37,13 @@ def certificate(host: str, port: int, clock: Clock, deadline: Deadline) -> str:
 
 
 def verified_certificate(host: str, port: int, ca_file: Path, clock: Clock, deadline: Deadline) -> str:
-    """Do the same, but also raise Unreachable unless a CA in that file has signed the certificate for this host."""
+    """Return the certificate's fingerprint; Unreachable unless a CA in that file has signed it for this host."""
     return _fingerprint(host, port, Trust(ca_file=ca_file).context(), clock, deadline)
 
 
 def _fingerprint(host: str, port: int, context: ssl.SSLContext, clock: Clock, deadline: Deadline) -> str:
+    """Make a TLS handshake with that context, and return the certificate's SHA-256 with colons."""
+
     def shown(plain: socket.socket, hold: Hold) -> str:
         with context.wrap_socket(plain, server_hostname=host, do_handshake_on_connect=False) as tls:
             hold.take(tls)
@@ -68,7 +70,7 @@ def host_key(host: str, port: int, clock: Clock, deadline: Deadline, login: SshT
 def host_key_behind(
     jump: SshTarget, host: str, port: int, clock: Clock, deadline: Deadline, login: SshTarget | None = None
 ) -> str:
-    """Do the same through a jump host. Raises AuthRefused if its own key is unknown, or if it refuses ours."""
+    """Return the ``host_key`` through a jump host. AuthRefused if that one's key is unknown, or it refuses ours."""
 
     def shown(plain: socket.socket, hold: Hold) -> str:
         with tunnel(plain, jump, host, port) as channel:
@@ -99,7 +101,7 @@ def speaks_ipmi(host: str, port: int, seconds: float) -> bool:
             sock.send(_ASKING)
             reply = sock.recv(64)
             call.answered("ok", reply.hex(" "))
-            return reply[:1] == b"\x06"
+            return reply[:1] == b"\x06"  # RMCP's version
     except OSError:
         return False
 

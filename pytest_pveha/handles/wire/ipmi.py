@@ -66,10 +66,10 @@ class _Child:
     """A helper process with at most one session. Raises OSError if it can't be started."""
 
     def __init__(self, nursery: _Nursery) -> None:
-        self._channel, theirs = socket.socketpair()
+        self._channel, helper_end = socket.socketpair()
         try:
-            with theirs:
-                self.pid, self._ended = nursery.fork(theirs)
+            with helper_end:
+                self.pid, self._ended = nursery.fork(helper_end)
         except BaseException:
             self._channel.close()
             raise
@@ -115,7 +115,7 @@ class _Child:
     def reap(self) -> None:
         """End the process and close the channel. Only the thread that uses the helper may call this."""
         self.give_up()
-        if self._ended >= 0:
+        if self._ended >= 0:  # the helper's pidfd; -1 once it is reaped
             _await_end(self._ended, FAREWELL_SECONDS)
             with contextlib.suppress(ProcessLookupError):
                 linux.pidfd_send_signal(self._ended, signal.SIGKILL)
@@ -159,9 +159,9 @@ class _Nursery:
             try:
                 if self._orders is not None:
                     with contextlib.suppress(OSError):
-                        return self._forked(self._orders, channel)
+                        return self._request_helper(self._orders, channel)
                     self._end()  # it was killed or hangs: start another
-                return self._forked(self._begin(), channel)
+                return self._request_helper(self._begin(), channel)
             except BaseException:
                 self._end()  # after an interrupt the next caller would read the answer to this one
                 raise
@@ -171,7 +171,7 @@ class _Nursery:
         with self._lock:
             self._end()
 
-    def _forked(self, orders: socket.socket, channel: socket.socket) -> tuple[int, int]:
+    def _request_helper(self, orders: socket.socket, channel: socket.socket) -> tuple[int, int]:
         socket.send_fds(orders, [b"fork"], [channel.fileno()])
         answer, descriptors, _, _ = socket.recv_fds(orders, 64, 1)  # the process id, or without a pidfd the errno
         if not descriptors:
@@ -290,7 +290,7 @@ class IpmiBmc:
         self._calls: set[_Call] = set()
         """The calls that are running, each in its own thread."""
         self._closed = False
-        self._has_helpers = False
+        self._uses_nursery = False
         """Whether this client counts as a user of the process that forks helpers."""
 
     def __repr__(self) -> str:
@@ -302,7 +302,7 @@ class IpmiBmc:
         ciphers = _SUITES if self._cipher is None else (self._cipher,)
 
         def per_cipher(*words: str) -> tuple[tuple[str, ...], ...]:
-            return tuple(self._ipmitool(secret, cipher, "2", *words) for cipher in ciphers)
+            return tuple(self._ipmitool(secret, cipher, "2", *words) for cipher in ciphers)  # two tries of 2 s
 
         return NodeCommands(
             on=per_cipher("chassis", "power", "on"),
@@ -377,13 +377,13 @@ class IpmiBmc:
             self._closed = True
             child, self._idle = self._idle, None
             running = tuple(self._calls)
-            had_helpers = self._has_helpers
+            had_helpers = self._uses_nursery
         for call in running:
             call.abort()
         if child is not None:
             child.farewell()
         if had_helpers:
-            _nursery.leave()
+            _nursery.leave()  # the shared process that forks helpers ends with its last client
 
     def _read(self, deadline: Deadline, use: Callable[[Ask], _T]) -> _T:
         """Return what ``use`` makes of commands that only read."""
@@ -391,6 +391,8 @@ class IpmiBmc:
             return self._use(call, use)
 
     def _power(self, deadline: Deadline, *, fresh: bool) -> PowerReading:
+        """Read the power state, which is bit 0 of the chassis status; over a new session if ``fresh``."""
+
         def chassis(ask: Ask) -> tuple[bool, Instant]:
             asked = self._clock.now()
             return bool(ask(CHASSIS, CHASSIS_STATUS)[0] & 1), asked
@@ -432,13 +434,13 @@ class IpmiBmc:
         deaths = 0
         while True:
             child = None if fresh else self._take_idle()
-            opened = child is not None
+            is_logged_in = child is not None
             try:
                 child = child or self._new_child()
-                call.waits_for(child.give_up)
-                if not opened:
+                call.waits_for(child.give_up)  # an abort of the call now ends this helper
+                if not is_logged_in:
                     self._open(child)
-                    call.answered("login")
+                    call.answered("login")  # the next request gets a new time limit
                 result = use(child)
             except _Died:
                 _reap(child)
@@ -475,16 +477,21 @@ class IpmiBmc:
         self._login.accepted()
 
     def _new_child(self) -> IpmiSession:
-        """Start a helper. A client that never needed one keeps no process alive, even if nobody closes it."""
+        """Return a new helper, not yet logged in. A site that is played in this process supplies its own.
+
+        ``_nursery`` is the shared process that forks helpers, and it ends when its last client closes. A client
+        registers there only at its first helper, so that an unused one can't keep that process alive.
+        """
         if isinstance(transport := transport_of(self._clock), DirectTransport):
             return transport.ipmi()
         with self._lock:
-            if not self._has_helpers and not self._closed:
-                self._has_helpers = True
+            if not self._uses_nursery and not self._closed:
+                self._uses_nursery = True
                 _nursery.enter()
         return _start()
 
     def _take_idle(self) -> IpmiSession | None:
+        """Take the kept session; None if there is none. Close one that has been idle for too long."""
         with self._lock:
             child, self._idle = self._idle, None
         if child is not None and self._clock.now().mono - child.last_used > RENEW_AFTER:
@@ -493,6 +500,7 @@ class IpmiBmc:
         return child
 
     def _put_back(self, child: IpmiSession, fresh: bool) -> None:
+        """Keep the session for the next call. Close it if it is ``fresh``, one is kept already, or we are closed."""
         child.last_used = self._clock.now().mono
         with self._lock:
             if not fresh and self._idle is None and not self._closed:
@@ -553,7 +561,7 @@ class IpmiBmc:
         It tries the next cipher suite if one is refused. After a timeout it tries again until the call is aborted,
         unless a power command may have reached the BMC.
         """
-        del once
+        del once  # ``call.sent`` prevents the repetition here
         words = ("-v", "raw", *(f"{byte:#04x}" for byte in (netfn, command, *data)))
         env = {"PATH": os.environ.get("PATH", os.defpath), "HOME": "/", "LC_ALL": "C"}
         while True:

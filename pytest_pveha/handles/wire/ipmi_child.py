@@ -203,7 +203,7 @@ def _serve(requests: queue.SimpleQueue[bytes], channel: int, session: PyghmiSess
     opened = False
     while True:
         request = json.loads(requests.get())
-        signal.alarm(HANGS)
+        signal.alarm(HANGS)  # its handler raises a Refusal of the kind timeout
         try:
             if request["op"] == "open":
                 session.open(request)
@@ -228,7 +228,7 @@ def _serve(requests: queue.SimpleQueue[bytes], channel: int, session: PyghmiSess
         os.write(channel, json.dumps(answer).encode() + b"\n")
 
 
-def _give_up(*_: object) -> NoReturn:
+def _raise_timeout(*_: object) -> NoReturn:
     raise Refusal("timeout")
 
 
@@ -246,6 +246,7 @@ def _listen(requests: queue.SimpleQueue[bytes], channel: int, parent: int) -> No
             with contextlib.suppress(OSError):  # the parent ended before it read our last answer (ECONNRESET)
                 chunk = os.read(channel, 65536) if descriptor == channel else b""
             if not chunk:
+                # the channel or the parent has ended: SIGTERM makes the main thread close the session
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
                 threading.Event().wait(LAST_WORDS)
                 os._exit(0)
@@ -254,7 +255,7 @@ def _listen(requests: queue.SimpleQueue[bytes], channel: int, parent: int) -> No
                 requests.put(line)
 
 
-def _leave(*_: object) -> NoReturn:
+def _raise_ended(*_: object) -> NoReturn:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     raise Ended
 
@@ -270,13 +271,13 @@ def _help(channel: int, parent: int) -> NoReturn:
     """Serve as a helper until the parent closes the channel or ends."""
     requests: queue.SimpleQueue[bytes] = queue.SimpleQueue()
     threading.Thread(target=_listen, args=(requests, channel, parent), daemon=True).start()
-    signal.signal(signal.SIGALRM, _give_up)
-    signal.signal(signal.SIGTERM, _leave)
-    link = PyghmiSession()
+    signal.signal(signal.SIGALRM, _raise_timeout)
+    signal.signal(signal.SIGTERM, _raise_ended)
+    session = PyghmiSession()
     try:
-        _serve(requests, channel, link)
+        _serve(requests, channel, session)
     except Ended:
-        link.leave()
+        session.leave()
     finally:
         os._exit(0)  # without pyghmi's thread and exit hooks, which have nothing left to do
 
@@ -314,7 +315,7 @@ def main(argv: list[str]) -> None:
         parent = linux.pidfd_open(int(argv[1]))
     except ProcessLookupError:
         return
-    if os.getppid() != int(argv[1]):
+    if os.getppid() != int(argv[1]):  # the parent has ended, and another process may have its id
         return
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # no zombies: the parent sees by the pidfd when a helper ends
     with contextlib.suppress(Refusal):  # reported when a session is opened

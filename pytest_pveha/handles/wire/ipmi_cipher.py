@@ -109,10 +109,10 @@ class _Attempt:
         payload = datagram[16:]
         return payload if datagram[5] & 0x3F == kind + 1 and payload[0] == tag else None
 
-    def _close(self, theirs: bytes) -> None:
-        """Close the session at the BMC, which has few."""
+    def _close(self, session_id: bytes) -> None:
+        """Send Close Session (0x3C) with its two checksums, and await no answer. A BMC has few sessions."""
         head = bytes((0x20, 0x06 << 2))
-        body = bytes((0x81, 0x04, 0x3C)) + theirs
+        body = bytes((0x81, 0x04, 0x3C)) + session_id
         message = head + bytes((-sum(head) & 0xFF,)) + body + bytes((-sum(body) & 0xFF,))
-        (session,) = struct.unpack("<I", theirs)
+        (session,) = struct.unpack("<I", session_id)
         self._sock.send(_RMCP + struct.pack("<BBIIH", _RMCPP, 0, session, 1, len(message)) + message)

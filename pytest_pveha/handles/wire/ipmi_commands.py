@@ -95,6 +95,7 @@ def after_outage(ask: Ask) -> AfterOutage | None:
     except Refused as refusal:
         if refusal.kind != "completion":
             raise
+        # a BMC that only refuses our user does have the setting
         return policy if refusal.code == LACKS_PRIVILEGE else None
 
 
@@ -133,7 +134,7 @@ def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
 
     A user that may not ask for the list has at least the privilege that the session was granted.
     """
-    granted = BmcAccess(user, privilege, PRIVILEGES[privilege] >= PRIVILEGES["OPERATOR"], None)
+    from_session = BmcAccess(user, privilege, PRIVILEGES[privilege] >= PRIVILEGES["OPERATOR"], None)
     others: list[str] = []
     own_limit = None
     user_id, last_id = 1, 1
@@ -142,22 +143,22 @@ def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
             answer = ask(APPLICATION, 0x44, 0x0E, user_id)
         except Refused as refusal:
             if refusal.kind == "completion" and refusal.code == LACKS_PRIVILEGE:
-                return granted
+                return from_session
             if refusal.kind != "completion" or user_id == 1:
                 raise
             break  # the BMC has fewer users than it says
         if len(answer) < 4:
             raise Refused("protocol", f"user access in {len(answer)} bytes")
-        last_id, limit = answer[0] & 0x3F, answer[3] & 0x0F
-        if answer[1] >> 6 != _DISABLED and answer[3] & _MESSAGING and limit != _NO_ACCESS:
+        last_id, privilege_limit = answer[0] & 0x3F, answer[3] & 0x0F
+        if answer[1] >> 6 != _DISABLED and answer[3] & _MESSAGING and privilege_limit != _NO_ACCESS:
             name = bytes(_optional(ask, APPLICATION, 0x46, user_id)).split(b"\x00")[0].decode("ascii", "replace")
             if name == user:
-                own_limit = limit
+                own_limit = privilege_limit
             else:
                 others.append(name)
         user_id += 1
     if own_limit is None:
-        return BmcAccess(user, granted.level, granted.may_switch, tuple(others))
+        return BmcAccess(user, from_session.level, from_session.may_switch, tuple(others))
     levels = {level: name for name, level in PRIVILEGES.items()}
     may_switch = own_limit >= PRIVILEGES["OPERATOR"]
     return BmcAccess(user, levels.get(own_limit, f"level {own_limit}"), may_switch, tuple(others))

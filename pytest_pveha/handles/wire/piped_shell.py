@@ -132,15 +132,15 @@ def own_ssh(user: str, host: str, options: Sequence[str], clock: Clock, *, asks:
 
     ssh uses the local name if neither the argument nor its configuration names a user. Few nodes know that name.
     """
-    way = OwnSsh(user, host, options, clock, asks=asks)
-    if user or way.user == "root" or way.user != _own_name():
-        return way
+    access = OwnSsh(user, host, options, clock, asks=asks)
+    if user or access.user == "root" or access.user != _own_name():
+        return access
     with closing(OwnSsh(user, host, options, clock, asks=False)) as trial:
         try:
             trial.words(())  # this logs in
         except AuthRefused:
             return OwnSsh("root", host, options, clock, asks=asks)
-    return way
+    return access
 
 
 def _own_name() -> str:
@@ -233,6 +233,7 @@ class PipedShell(Ssh):
             return once_per_pass((self, *words), lambda: self._started(words, seconds))
 
     def _started(self, words: Sequence[str], seconds: float) -> CommandResult:
+        """Run and log the program in an idle or new shell. The shell is kept only if nothing was raised."""
         session = self._session()
         deadline, asked_at = self._clock.deadline(seconds), self._clock.now()
         command = words[2] if tuple(words[:2]) == ("sh", "-c") else quote(*words)
@@ -276,6 +277,7 @@ def _yes(value: bool) -> str:
 
 
 def _opened(who: str, words: Sequence[str], clock: Clock, seconds: float, first: Callable[[Deadline], str]) -> _Session:
+    """Start a shell by ``words``, and return it once it has run the command that ``first`` builds."""
     with transcript.Call(clock, "ssh", who, "open a shell") as call:
         session, deadline = _Session(who, words, clock), clock.deadline(seconds)
         session.run(first(deadline), deadline)
@@ -326,10 +328,10 @@ class _Pipes:
         assert self._process.stderr is not None
         self._in, self._out, self._err = self._process.stdin, self._process.stdout, self._process.stderr
         self._open = {self._out.fileno(), self._err.fileno()}
-        self._bell = os.fdopen(os.eventfd(0), "wb", buffering=0)
-        self._any = select.epoll()
-        for descriptor in (*self._open, self._bell.fileno()):
-            self._any.register(descriptor, select.EPOLLIN)
+        self._wakeup = os.fdopen(os.eventfd(0), "wb", buffering=0)
+        self._epoll = select.epoll()
+        for descriptor in (*self._open, self._wakeup.fileno()):
+            self._epoll.register(descriptor, select.EPOLLIN)
         self.closed = False
         self.complaint = b""
         """The end of its standard error."""
@@ -339,7 +341,7 @@ class _Pipes:
         return not self._open
 
     def fileno(self) -> int:
-        return self._any.fileno()
+        return self._epoll.fileno()
 
     def sendall(self, data: bytes) -> None:
         with suppress(BrokenPipeError):  # its standard error says why
@@ -347,10 +349,10 @@ class _Pipes:
                 data = data[self._in.write(data) :]
 
     def recv_ready(self) -> bool:
-        return self._out.fileno() in dict(self._any.poll(0))
+        return self._out.fileno() in dict(self._epoll.poll(0))
 
     def recv_stderr_ready(self) -> bool:
-        return self._err.fileno() in dict(self._any.poll(0))
+        return self._err.fileno() in dict(self._epoll.poll(0))
 
     def recv(self, most: int) -> bytes:
         return self._read(self._out.fileno(), most)
@@ -363,19 +365,19 @@ class _Pipes:
     def _read(self, descriptor: int, most: int) -> bytes:
         if not (data := os.read(descriptor, most)):
             self._open.discard(descriptor)
-            self._any.unregister(descriptor)
+            self._epoll.unregister(descriptor)
         return data
 
     def sever(self) -> None:
         """Wake the reader. Killing ssh wouldn't: the process of a shared login keeps the pipes open."""
         self.closed = True
         with suppress(ValueError, OSError):  # it has just been closed
-            self._bell.write((1).to_bytes(8, "little"))
+            self._wakeup.write((1).to_bytes(8, "little"))
 
     def close(self) -> None:
         self.closed = True
         self._in.close()
         self._process.kill()
         self._process.wait()
-        for file in (self._out, self._err, self._bell, self._any):
+        for file in (self._out, self._err, self._wakeup, self._epoll):
             file.close()

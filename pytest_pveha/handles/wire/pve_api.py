@@ -214,11 +214,11 @@ class PveApi:
 
     @property
     def endpoints(self) -> tuple[Endpoint, ...]:
-        """The names of the endpoints, in their order."""
+        """The endpoints, in their order."""
         return tuple(server.endpoint for server in self._servers)
 
     def shun(self, because: str, names: frozenset[str]) -> None:
-        """Avoid these endpoints for that reason unless ``at`` names them, as long as there are others. None ends it."""
+        """Avoid these endpoints while there are others, unless ``at`` names them. An empty set ends that reason."""
         self._shunned[because] = names
 
     @property
@@ -306,9 +306,10 @@ class PveApi:
     def _read(
         self, connection: _Connection, method: str, path: str, params: Mapping[str, Any], deadline: Deadline
     ) -> Reply:
+        """Send a request that changes nothing, and repeat it up to twice if the connection was reset."""
         with suppress(_Reset):  # the first attempt is nearly always the last, so it does without tenacity's work
             return self._exchange(connection, method, path, params, deadline)
-        self._clock.sleep(0)
+        self._clock.sleep(0)  # raises if a signal has asked the run to stop
         return self._further_attempts(self._exchange, connection, method, path, params, deadline)
 
     def _write_once(
@@ -387,7 +388,7 @@ class PveApi:
         connection.token.resolve()
         asked_at = self._clock.now()
         failure: SiteError
-        try:
+        try:  # ``begin`` returns the function that breaks the connection at the deadline
             with self._clock.guard(deadline, connection.begin(), peers=[connection.server.endpoint.port]):
                 value = connection.call(method, path, params)
         except Exception as error:

@@ -102,7 +102,7 @@ def scrub_pieces(text: str) -> str:
 
 
 def _pieces(secret: str) -> Iterator[str]:
-    """Yield a pattern for each piece. Less than a piece counts beside a cut: at three dots, or in a line of a diff."""
+    """Yield a pattern for each piece of the secret, and for its shorter ends next to ``...`` or in a diff's line."""
     for start in range(max(1, len(secret) - _PIECE + 1)):
         yield re.escape(secret[start : start + _PIECE])
     for size in reversed(range(2, _PIECE)):

@@ -95,7 +95,7 @@ _PAUSES = (1.0, 2.0, 4.0)
 
 _SWITCHING = "ConfigureComponents"
 """The privilege that a power command needs (DMTF's privilege registry, ComputerSystem)."""
-_SWITCHING_TOO = {
+_ALLOW_SWITCHING = {
     *(_SWITCHING, "OperateSystems", "AdministrateSystems"),
     *("VirtualPowerAndResetPriv", "OemPowerControl", "RemoteServerPowerRestartAccess"),
 }
@@ -104,7 +104,7 @@ and Lenovo have their own (NVIDIA/libredfish c094c9e6, tests/mockups, AccountSer
 _ROLES = {"administrator": True, "operator": True, "readonly": False}
 """The roles that every service has (DSP0266, "Roles"), and whether they may switch power."""
 
-_AFTER = "; the power command may have been carried out: read the power state before anything else"
+_MAYBE_CARRIED_OUT = "; the power command may have been carried out: read the power state before anything else"
 
 _T = TypeVar("_T")
 _Document = dict[str, Any]
@@ -232,9 +232,9 @@ class RedfishBmc:
         failure: SiteError
         try:
             with service.limit.guarding():
-                done = use(service)
+                result = use(service)
             self.login.accepted()
-            return done
+            return result
         except Exception as error:
             self.system_path = None  # the next call looks for the machine anew
             failure = service.meaning(error)
@@ -389,7 +389,7 @@ class _Service:
                 return
             raise
         if answer.content.strip():
-            self._document(answer, target)
+            self._document(answer, target)  # only to raise if another web server has answered
 
     def switching(self) -> tuple[str, dict[PowerCommand, str], str, str]:
         """Return the path of the reset action, each command's ResetType, the system's path, and the TLS key's pin."""
@@ -438,6 +438,7 @@ class _Service:
         return state
 
     def _system(self, *, fresh: bool) -> _Document:
+        """Return the machine's document. Look for its path only if that isn't remembered, or if ``fresh``."""
         path = None if fresh else self._bmc.system_path
         if path is None:
             path = self._find_system()
@@ -560,8 +561,8 @@ class _Service:
         yield self._of_the_maker(system, "PowerAutoOn")
         chassis = [self._path(link, "Links/Chassis") for link in self._list(self._part(system, "Links"), "Chassis")]
         for place in chassis[:1]:
-            whole = self._optional(place) or {}
-            power = self._optional(self._link(whole, "Power") or self._link(whole, "PowerSubsystem") or "")
+            enclosure = self._optional(place) or {}
+            power = self._optional(self._link(enclosure, "Power") or self._link(enclosure, "PowerSubsystem") or "")
             yield self._of_the_maker(power or {}, "PowerRestorePolicy")
         attributes = self._part(self._optional(self._link(system, "Bios") or "") or {}, "Attributes")
         yield from (self._text(attributes, key) for key in attributes if key.partition("_")[0] in _RESTORES_IN_BIOS)
@@ -587,7 +588,7 @@ class _Service:
     def access(self) -> BmcAccess:
         """Return our user's role, whether it may switch power, and the other enabled accounts, as far as we may see."""
         user = self._bmc.login.user
-        self._system(fresh=False)  # the login works
+        self._system(fresh=False)  # only to raise if the login fails
         top = self._get(SERVICE_ROOT)
         path = self._link(top, "AccountService")
         service = self._optional(path) if path else None
@@ -607,13 +608,14 @@ class _Service:
                 others.append(name)
         return BmcAccess(user, role, may_switch, tuple(others))
 
-    def _may_switch(self, account: _Document, level: str) -> bool | None:
+    def _may_switch(self, account: _Document, role_name: str) -> bool | None:
+        """Return whether the account's role may switch power, by its privileges or else its name; None if unknown."""
         link = self._link(self._part(account, "Links"), "Role")
         role = self._optional(link) if link else None
         if role is not None and "AssignedPrivileges" in role:
             privileges = [*self._list(role, "AssignedPrivileges"), *self._list(role, "OemPrivileges")]
-            return any(privilege in _SWITCHING_TOO for privilege in privileges)
-        return _ROLES.get(level.casefold())
+            return any(privilege in _ALLOW_SWITCHING for privilege in privileges)
+        return _ROLES.get(role_name.casefold())
 
     # --- documents -------------------------------------------------------------------------------------------------
 
@@ -723,18 +725,18 @@ class _Service:
 
     def meaning(self, error: Exception) -> SiteError:
         """Return the error to raise about the BMC. Errors of our own code are raised as they are."""
-        who, after = self._bmc.who, _AFTER if self._sent else ""
+        who, if_sent = self._bmc.who, _MAYBE_CARRIED_OUT if self._sent else ""
         if isinstance(error, exceptions.HTTPError):
             return self._refusal(error)
         if isinstance(error, TimedOut):
             if slowness := self.limit.slowness():
-                return Unreachable(f"{who} is slow: {slowness}{after}")
+                return Unreachable(f"{who} is slow: {slowness}{if_sent}")
             return Unreachable(
                 f"{who} gave no answer before the deadline: it has no power or network, is very slow, or HTTPS is "
-                f"switched off in it; check its cable, address and port{after}"
+                f"switched off in it; check its cable, address and port{if_sent}"
             )
         if isinstance(error, ProtocolError):
-            return ProtocolError(f"{error}{after}", status=error.status)
+            return ProtocolError(f"{error}{if_sent}", status=error.status)
         if isinstance(error, SiteError):
             error.__context__ = None
             return error.with_traceback(None)
@@ -743,10 +745,10 @@ class _Service:
         # sushy keeps the cause of its own ConnectionError as context only
         wrapped = error.__context__ if isinstance(error, exceptions.ConnectionError) else None
         if misread := protocol_error(who, "the request", wrapped or error):
-            return ProtocolError(f"{misread}{after}")
+            return ProtocolError(f"{misread}{if_sent}")
         cause = root(wrapped or error)
         if isinstance(cause, OSError):
-            return Unreachable(f"{who}: {reason(cause)}; is Redfish (HTTPS) switched on in it?{after}")
+            return Unreachable(f"{who}: {reason(cause)}; is Redfish (HTTPS) switched on in it?{if_sent}")
         raise error
 
     def _refusal(self, error: exceptions.HTTPError) -> SiteError:
@@ -766,9 +768,9 @@ class _Service:
                 f"{who} refused this to user {user!r} (403: {cause}): give the user the role Operator "
                 f"(privilege {_SWITCHING})"
             )
-        after = _AFTER if self._sent and (status >= 500 or status == 408) else ""
-        what = "did not carry out the command" if self._sent and not after else "answered with an error"
-        return ProtocolError(f"{who} {what}: {status}: {cause}{after}", status=status)
+        if_sent = _MAYBE_CARRIED_OUT if self._sent and (status >= 500 or status == 408) else ""
+        what = "did not carry out the command" if self._sent and not if_sent else "answered with an error"
+        return ProtocolError(f"{who} {what}: {status}: {cause}{if_sent}", status=status)
 
 
 def _words(message: _Document) -> str:

@@ -180,7 +180,7 @@ class Ssh:
         """
         send = partial(self._send, command, deadline or self._clock.deadline(READ), acts, input, reads=reads)
         if acts:
-            forget()
+            forget()  # the pass's cached reads are stale after a change
         return send() if acts or input is not None else once_per_pass((self, command), send)
 
     def _send(self, command: str, deadline: Deadline, acts: bool, input: bytes | None, *, reads: bool) -> CommandResult:
@@ -360,7 +360,7 @@ class _Link:
             try:
                 self.execute("true", None)
             finally:
-                self.sent = False
+                self.sent = False  # the caller's own command hasn't been sent
 
     def read(self, program: str) -> tuple[int, bytes, bytes]:
         """Run a reading program in the kept shell, opened if needed; return its status, stdout and stderr."""
@@ -396,11 +396,11 @@ class _Link:
                 # paramiko reports a command that a signal ended like a dead link. A link that can open
                 # another session is alive; a dead one raises here.
                 transport.open_session(timeout=BACKSTOP).close()
-            return status, self._own(out, err, status), login_greeting.own(err.data) or b""
+            return status, self._command_output(out, err, status), login_greeting.own(err.data) or b""
         finally:
             channel.close()
 
-    def _own(self, out: Stream, err: Stream, status: int) -> bytes:
+    def _command_output(self, out: Stream, err: Stream, status: int) -> bytes:
         """Return what the command itself printed. Raises AuthRefused or ProtocolError if it never began."""
         if (output := login_greeting.own(out.data)) is not None:
             return output
@@ -649,6 +649,7 @@ def _entry_matches(patterns: str, host: str) -> bool:
 
 
 def _public_key(line: str) -> paramiko.PKey:
+    """Parse ``TYPE BASE64``, or a line that contains it. Raises UsageError for anything else."""
     words = line.split()
     try:
         # a whole known_hosts line works too: the type is the word before the base64

@@ -109,6 +109,7 @@ class Call:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        """Note an exception as the result unless there is one, and pass the call to listener, log and transcript."""
         if error is not None and not self.result:
             self.answered(self._cause(error), failed=True)
         self.seconds = (self._clock.now().mono - self.began.mono) / SECOND
