@@ -325,7 +325,8 @@ def _against_restarts(
             reasons[sid] = "it is no VM under HA"
         elif sid in roles:
             reasons[sid] = f"it is {roles[sid]}"
-        elif any(sid in group for group in together):
+        elif any(sid in group for group in together) or sid in facts.state.ha.partners:
+            # a stopped partner would stay behind, and take the VM along when it is moved home after a failover
             reasons[sid] = "it must move together with other guests"
         elif target not in alike:  # with a newer QEMU it gets a newer machine type
             reasons[sid] = f"{target} has other software, so it might not migrate back"

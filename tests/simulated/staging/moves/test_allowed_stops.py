@@ -56,6 +56,15 @@ def test_a_guest_with_pending_changes_neither_makes_room_nor_restarts(full: Movi
     assert (emptied.stops, list(emptied.not_restarted)) == ({}, ["vm:110"])
 
 
+def test_a_vm_migrates_live_and_takes_its_stopped_partner_along() -> None:
+    rules = [{"name": "pair", "affinity": "positive", "guests": ["vm:110", "vm:111"]}]
+    night = Night(at_home(110, ha=True), at_home(111, ha=True, state="stopped"), blocks=RESTART, rules=rules)
+    night.empty()
+    partner = night.world.guests[111]
+    assert (night.told("guest_process_stop"), partner.config_node) == ([], night.where(110))
+    assert (night.end(), night.where(110), partner.config_node) == ([], HOME, HOME)
+
+
 def test_a_stop_for_memory_allows_no_stop_of_a_guest_that_cannot_move(tmp_path) -> None:
     site = Moving(tmp_path, guest(storage="local-lvm"))
     site.consent(stops_for_memory=["vm:110"], restart_once=["vm:110"])
