@@ -246,7 +246,17 @@ def _node(
     place = Place(name, inventory.base, clock, refusals)
     bmc = _bmc(inventory, block, place)
     machine = block.bmc.machine if block.bmc else ""
-    node = Node(name, ssh, bmc, clock, tuple(ports), identity, block.room or "", bmc_address, machine)
+    node = Node(
+        name,
+        ssh,
+        bmc,
+        clock,
+        ports=tuple(ports),
+        bmc_identity=identity,
+        room=block.room or "",
+        bmc_address=bmc_address,
+        bmc_system=machine,
+    )
     if block.pdu is not None:
         _refuse_unusable(inventory, f"nodes.{name}.pdu", block.pdu)
         assert isinstance(block.pdu, PduDriver)
@@ -355,9 +365,9 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
     ports += [TcpProbe(*page.place, new_addresses) for page in pages if page.timeout is None]
     return Guest(
         sid,
-        "",
-        None,
-        tuple(port for port in dict.fromkeys(ports) if port.timeout is None),
+        tier="",
+        preferred_node=None,
+        probes=tuple(port for port in dict.fromkeys(ports) if port.timeout is None),
         slow_ports=tuple(port for port in ports if port.timeout is not None),
         pages=pages,
         clients=clients,

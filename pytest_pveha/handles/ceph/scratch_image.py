@@ -81,15 +81,15 @@ class ScratchImage:
         body = an_object(_json(text, where), where)
         rows = body.rows("lines")
         return Logged(
-            tuple(
+            windows=tuple(
                 WriteWindow(
                     row.count("since"), row.count("until"), _took(row.values.get("took"), where), row.count("hung")
                 )
                 for row in rows
                 if "error" not in row.values
             ),
-            tuple(row.word("error")[:200] for row in rows if "error" in row.values),
-            answered - body.count("now"),
+            errors=tuple(row.word("error")[:200] for row in rows if "error" in row.values),
+            ahead=answered - body.count("now"),
         )
 
     def exists(self, node: Node, deadline: Deadline) -> bool:

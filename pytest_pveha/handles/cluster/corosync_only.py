@@ -78,7 +78,7 @@ class BareCluster(Cluster):
         """Return the guests that run on the members, by their processes. Stopped guests are missing."""
         online = self.membership(deadline).online
         return {
-            sid: GuestRow(sid, "", node.name, "running", None, 0)
+            sid: GuestRow(sid, name="", node=node.name, status="running", ha_state=None, memory=0)
             for node in self._nodes
             if online.get(node.name)
             for sid in sorted(node.processes(deadline).ages)

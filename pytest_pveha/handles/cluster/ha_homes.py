@@ -31,7 +31,8 @@ def homes(rules: Rules, nodes: Collection[str]) -> dict[str, frozenset[str]]:
     homes_of |= {sid: home for sid, home in best_by_rule.items() if _fails_back(rules, sid)}
     for bundle in together(rules):
         with_rule = [sid for sid in sorted(bundle) if sid in best_by_rule]
-        if anywhere & bundle or not all(_fails_back(rules, sid) for sid in bundle if with_rule):
+        lacks_failback = bool(with_rule) and not all(_fails_back(rules, sid) for sid in bundle)
+        if anywhere & bundle or lacks_failback:
             anywhere |= bundle
         homes_of |= dict.fromkeys(bundle, frozenset().union(*(best_by_rule[sid] for sid in with_rule)))
     homes_of |= dict.fromkeys(anywhere, frozenset(nodes))
@@ -116,7 +117,9 @@ def apart(rules: Rules) -> dict[str, frozenset[str]]:
     bundles = {sid: bundle for bundle in together(rules) for sid in bundle}
     kept_from: dict[str, set[str]] = {}
     for positive, sids in company(rules):
-        for sid in () if positive else sids:
+        if positive:
+            continue
+        for sid in sids:
             for member in bundles.get(sid, (sid,)):
                 kept_from.setdefault(member, set()).update(sids - {sid})
                 for rival in sids - {sid}:

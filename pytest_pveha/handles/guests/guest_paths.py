@@ -160,7 +160,9 @@ def _of_lxc(key: str, value: str, hooks: str) -> Iterator[HostPath]:
             and not f"{source}/".startswith(_SYSTEM)
         )
         if source.startswith("/") and (holds_data or "optional" not in mount_options):
-            yield HostPath(source, key, holds_data, "optional" in mount_options, _made_by(hooks, source))
+            yield HostPath(
+                source, key, holds_data, optional="optional" in mount_options, by_hook=_made_by(hooks, source)
+            )
     elif _LXC_FILES.fullmatch(key) and value.startswith("/"):
         yield HostPath(value, key)
     elif _LXC_COMMANDS.fullmatch(key):
@@ -188,7 +190,9 @@ def _of_command(line: str) -> list[str]:
         return _of_command(" ".join(operands[1:2]))
     if any(map(_SHELL_SYNTAX.search, words)):  # we can't tell what the shell makes of the operands
         return [] if _SHELL_SYNTAX.search(program) or re.search(r"[;|]", line) else [program]
-    return [program, *(operands if name in _OPERANDS_MUST_EXIST else operands[:1] if name in _SHELLS else [])]
+    if name in _OPERANDS_MUST_EXIST:
+        return [program, *operands]
+    return [program, *operands[:1]] if name in _SHELLS else [program]
 
 
 def exists(node: Node, path: str, deadline: Deadline | None = None) -> bool:

@@ -28,11 +28,11 @@ class Counts:
 def counts(status: JsonObject) -> Counts:
     balloon = status.part("ballooninfo")
     return Counts(
-        status.count("uptime"),
-        balloon.count("minor_page_faults") if "minor_page_faults" in balloon.values else None,
-        failed_requests(status) if "blockstat" in status.values else None,
-        status.word("qmpstatus", ""),
-        sum(disk.count("wr_operations", 0) for _, disk in status.part("blockstat").parts()),
+        age=status.count("uptime"),
+        page_faults=balloon.count("minor_page_faults") if "minor_page_faults" in balloon.values else None,
+        failed=failed_requests(status) if "blockstat" in status.values else None,
+        state=status.word("qmpstatus", ""),
+        writes=sum(disk.count("wr_operations", 0) for _, disk in status.part("blockstat").parts()),
     )
 
 

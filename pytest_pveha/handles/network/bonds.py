@@ -165,7 +165,9 @@ def _member(text: str, *, lacp: bool) -> Member:
     link = _value(text, "MII Status")
     # our own end's state comes before the partner's; if it isn't shown, the port counts as in use
     state = int(_value(text.partition("details partner lacp pdu:")[0], "port state", str(_IN_USE)))
-    return Member(name, link == "up", aggregator, not lacp or state & _IN_USE == _IN_USE, link)
+    return Member(
+        name, up=link == "up", aggregator=aggregator, agreed=not lacp or state & _IN_USE == _IN_USE, link=link
+    )
 
 
 def _value(text: str, key: str, otherwise: str | None = None) -> str:

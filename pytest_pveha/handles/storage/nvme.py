@@ -50,10 +50,10 @@ def controllers(listed: str) -> Iterator[Controller]:
         limits = [(float(files[key]), f"{key} {files[key]}") for key in _TIMEOUTS if files[key].isdecimal()]
         yield Controller(
             name,
-            files["subsysnqn"],
-            files["state"] == "live",
-            address.get("traddr", ""),
-            address.get("host_iface") or address.get("src_addr") or address.get("host_traddr", ""),
-            min(limits, default=(math.inf, "fast_io_fail_tmo off")),
-            tuple((path[1] + path[2], wwid) for file, wwid in files.items() if (path := _PATH.fullmatch(file))),
+            subsystem=files["subsysnqn"],
+            live=files["state"] == "live",
+            portal=address.get("traddr", ""),
+            source=address.get("host_iface") or address.get("src_addr") or address.get("host_traddr", ""),
+            patience=min(limits, default=(math.inf, "fast_io_fail_tmo off")),
+            disks=tuple((path[1] + path[2], wwid) for file, wwid in files.items() if (path := _PATH.fullmatch(file))),
         )

@@ -342,11 +342,11 @@ def _defined(row: JsonObject) -> Defined:
 
 def _found(row: JsonObject) -> StorageOnNode:
     return StorageOnNode(
-        row.truth("active", False),
-        row.truth("enabled", True),
-        row.count("total", 0),
-        row.count("used", 0),
-        _content(row),
+        active=row.truth("active", False),
+        enabled=row.truth("enabled", True),
+        total=row.count("total", 0),
+        used=row.count("used", 0),
+        content=_content(row),
     )
 
 

@@ -98,11 +98,10 @@ def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) 
         if ended >= since_uptime and outcome != "begun" and device not in already_failing:
             waits.append((last_end.get(device, began), ended))
             if kind == "disk":
-                longest_read, failed, reads = (
-                    max(longest_read, ended - began),
-                    failed + (outcome == "failed"),
-                    reads + 1,
-                )
+                longest_read = max(longest_read, ended - began)
+                reads += 1
+                if outcome == "failed":
+                    failed += 1
         last_end[device] = ended
         if kind == "path" and outcome == "failed":  # its reader has ended, so it doesn't hang
             del last_end[device]
@@ -111,7 +110,9 @@ def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) 
         raise ProtocolError(f"node {node} has read nothing from the storage since the fault")
     begin, end = max(_joined([*waits, *hanging]), key=lambda wait: wait[1] - wait[0])
     span = (ours - round((now - begin) * SECOND), ours - round((now - end) * SECOND))
-    return ReadStall(max(0.0, longest_read - SLACK), math.inf if hanging else end - begin + SLACK, span, failed, reads)
+    at_least = max(0.0, longest_read - SLACK)
+    at_most = math.inf if hanging else end - begin + SLACK
+    return ReadStall(at_least, at_most, span, failed, reads)
 
 
 def _joined(waits: list[tuple[float, float]]) -> list[tuple[float, float]]:
