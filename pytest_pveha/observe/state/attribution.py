@@ -8,6 +8,7 @@ from functools import cache, partial
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.cluster.ha_homes import together
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import twice
@@ -69,7 +70,7 @@ def keep_places(observer: Observer, note: Note) -> None:
 def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> HealTarget:
     """Return the state to heal to. Guests that people moved, stopped or paused stay as they are.
 
-    So do guests whose HA rule or group they changed.
+    So do guests whose HA rule or group they changed, and those that HA has moved along with a partner.
     What was seen once is remembered, because the cluster soon forgets its tasks.
     """
     if not observer.site.cluster.proxmox:
@@ -91,9 +92,39 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Hea
     changed_by_people = observer.left_to_others | {change.subject for change in changes if change in observer.explained}
     kept_places = {sid: now.guests[sid] for sid in changed_by_people if sid in found.guests and sid in now.guests}
     services = {sid: now.services[sid] for sid in kept_places if sid in now.services}
-    return HealTarget(
-        replace(found, guests=found.guests | kept_places, services=found.services | services), unclear, why
-    )
+    meant = replace(found, guests=found.guests | kept_places, services=found.services | services)
+    try:
+        return HealTarget(_with_partners(observer, meant, now), unclear, why)
+    except SiteError as error:
+        observer.tolerate(_UNCLEAR, error)
+        return HealTarget(meant, unclear | _misplaced(meant, now), f"{_UNCLEAR}: {error}")
+
+
+def _with_partners(observer: Observer, meant: Snapshot, now: Snapshot) -> Snapshot:
+    """Return the state to heal to, in which a guest belongs where it is if a rule keeps it with one that does.
+
+    HA migrates such guests as one, so moving this one home would take its partner away (pve-ha-manager 5.2,
+    Manager.pm, queue_resource_motion). Raises SiteError if the rules can't be read.
+    """
+    misplaced = _misplaced(meant, now)
+    if not misplaced:
+        return meant
+    guests, services = dict(meant.guests), dict(meant.services)
+    for bundle in together(observer.site.cluster.ha_rules()):
+        in_place = [Placement.of(now.services.get(sid)) for sid in bundle - misplaced]
+        nodes_of_partners = {partner.node for partner in in_place if partner.state == "started"}
+        for sid in bundle & misplaced:
+            node = Placement.of(now.services[sid]).node
+            if node in nodes_of_partners:
+                guests[sid] = str(Placement.of(guests[sid])._replace(node=node))
+                services[sid] = str(Placement.of(services[sid])._replace(node=node))
+    return replace(meant, guests=guests, services=services)
+
+
+def _misplaced(meant: Snapshot, now: Snapshot) -> set[str]:
+    """Return the HA guests that aren't on the node where they belong."""
+    sids = meant.guests.keys() & meant.services.keys() & now.services.keys()
+    return {sid for sid in sids if Placement.of(now.services[sid]).node != Placement.of(meant.services[sid]).node}
 
 
 def is_retired(observer: Observer, sid: str) -> bool:

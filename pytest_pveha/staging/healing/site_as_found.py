@@ -82,7 +82,7 @@ class _Asked(NamedTuple):
     at: int
     """Mono ns."""
     moves_home: int = 0
-    """How often we have asked for the guest's move home so far."""
+    """How often we have asked for the guest's move home since it was last there."""
 
 
 def heal_site(
@@ -270,11 +270,13 @@ def _request(
     obstacles = _Obstacles(observer)
     reasons = set()
     for sid in _ours_under_ha(observer, meant, now):
+        was = Placement.of(found.guests[sid])
+        guest = Placement.of(now.guests.get(sid, "absent"))
+        if sid in last_requests and guest.node == was.node:  # its migration has worked, so it needs no relocation
+            last_requests[sid] = _Asked(last_requests[sid].at)
         if not _is_due(last_requests.get(sid), mono):
             continue
         moves_so_far = last_requests[sid].moves_home if sid in last_requests else 0
-        was = Placement.of(found.guests[sid])
-        guest = Placement.of(now.guests.get(sid, "absent"))
         service = Placement.of(now.services.get(sid, "")).state
         is_at_rest = service == "started" or service == was.state == "stopped"
         if is_at_rest and guest.node != was.node:
@@ -287,9 +289,8 @@ def _request(
             last_requests[sid] = _Asked(mono, moves_so_far)
             repairs.ask(_moving(sid, guest.node, was.node))
             move(sid, was.node, site.clock.deadline(READ))
-            last_requests[sid] = _Asked(
-                mono, moves_so_far + 1
-            )  # a lost request doesn't show that the VM can't migrate live
+            # it counts only now, because a lost request doesn't show that the VM can't migrate live
+            last_requests[sid] = _Asked(mono, moves_so_far + 1)
         elif service == "error" and Placement.of(found.services[sid]).state == "started":
             last_requests[sid] = _Asked(mono, moves_so_far)  # disabled first, then started like any stopped service
             repairs.ask(_disabling(sid))

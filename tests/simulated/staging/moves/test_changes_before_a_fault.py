@@ -29,9 +29,9 @@ ANNA = "anna@pve"
 HEALERS = [pytest.param("the run", marks=pytest.mark.slow), "pveha heal"]
 
 
-def night_with(*guests: dict) -> tuple[Night, Snapshot]:
+def night_with(*guests: dict, **spec) -> tuple[Night, Snapshot]:
     consent = CONSENT | {"cluster": "orcl", "faults": ["maintenance", "test-guests"], "bystanders": "all"}
-    night = Night(*guests, blocks={"production": "all", "consent": consent})
+    night = Night(*guests, blocks={"production": "all", "consent": consent}, **spec)
     night.site.clock.sleep(30)
     found = take_with_retries(night.observer)
     SnapshotLine("found", found.to_json()).write_to(night.observer.write)
@@ -53,6 +53,17 @@ def test_a_migration_without_a_request_stays_if_no_fault_can_have_caused_it(keep
     heal_site(night.observer, found, 300, keeps_migrations=keeps_migrations)
     heal_site(healer(night, "pveha heal"), found, 300)
     assert night.where(101) == node
+
+
+@pytest.mark.parametrize("state", ["started", "stopped"])
+def test_a_partner_stays_with_the_guest_that_a_colleague_has_migrated(state: str) -> None:
+    pair = {"name": "pair", "affinity": "positive", "guests": ["vm:101", "vm:102"]}
+    night, found = night_with(guest(102, node="pve1", ha=True, state=state), rules=[pair])
+    migrate(night, "pve3")
+    night.truth.clear()
+    heal_site(night.observer, found, 300)
+    assert [event for event in night.truth if event["kind"] == "service_state"] == []
+    assert [night.world.guests[vmid].config_node for vmid in (101, 102)] == ["pve3", "pve3"]
 
 
 @pytest.mark.parametrize("cause", ["a failed start", "our request"])

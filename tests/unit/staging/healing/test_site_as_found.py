@@ -116,6 +116,16 @@ def test_a_guest_that_cannot_move_alive_is_relocated_if_that_is_allowed(allowed:
     assert healer.asked == [f"{move} vm:101 pve1" for move in ("migrate", "migrate", third, "migrate")]
 
 
+def test_a_guest_that_keeps_leaving_its_home_is_never_relocated() -> None:
+    """Its migrations work, so a restart would gain nothing."""
+    healer, asked = Healer(), dict[str, _Asked]()
+    away = replace(FOUND, services={"vm:101": "started@pve2"}, guests={**FOUND.guests, "vm:101": "running@pve2"})
+    for step, now in enumerate([away, FOUND] * 4):
+        healer.clock.seconds = step * 35
+        healer.request(FOUND, now, asked)
+    assert healer.asked == ["migrate vm:101 pve1"] * 4
+
+
 def test_a_guest_that_had_to_be_started_first_is_moved_alive() -> None:
     """What it was asked for besides does not count as a way home."""
     healer, asked = Healer(), dict[str, _Asked]()
