@@ -91,6 +91,8 @@ class GuardedMoves:
         """All that guests have suffered in this run."""
         self.shut_down: dict[str, PlannedMove] = {}
         """How each guest responded before we shut it down."""
+        self.taken_over: set[str] = set()
+        """The guests that somebody else has stopped, moved or removed while we moved them."""
         self.moved = LaterWatch(self._observer)
         self.passed_routes: set[frozenset[str]] = set()
         """The pairs of nodes between which a test guest has migrated in both directions."""
@@ -375,7 +377,9 @@ class GuardedMoves:
         move, changes = watch.move, self.changes
         silences = changes.of(Silent, move.sid)
         ended_silences = silences
-        if not watch.theirs:
+        if watch.theirs:
+            self.taken_over.add(move.sid)
+        else:
             ended_silences = [silence for silence in silences if move.liveness.show_life(by_network=silence.by_network)]
         changes.close(*changes.of(Stopped, move.sid), *ended_silences)
         is_well = watch.works and ended_silences == silences

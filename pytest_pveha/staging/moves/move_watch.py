@@ -193,7 +193,11 @@ class MoveWatch:
 
         While the guest is still on its source, an answer only updates ``last_good``.
         """
-        trouble = self._trouble(state or self._site.cluster.guest_state(row.sid, row.node))
+        state = state or self._site.cluster.guest_state(row.sid, row.node)
+        if self.first_good and state.status == "stopped" and self._was_done_by_others(ChangeKind.DOWN):
+            self.theirs = True
+            return
+        trouble = self._trouble(state)
         if self.move.liveness.ways:
             self._observer.note(f"responds/{row.sid}", "no" if trouble else "yes", asked, self._clock.now(), "move")
         if moving and row.node == self.move.source:

@@ -7,8 +7,10 @@ HA ignores the VM meanwhile, because its own relocation stops a VM by force that
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from pytest_pveha.clock import heed_interrupt
+from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import hold, ignored_by_ha, release
 from pytest_pveha.staging.moves.mover import Goal, Mover
@@ -36,6 +38,10 @@ def restart(
     hold(site, ignored)
     trouble = guarded_moves.move_all([move.as_restart()], leaving=True, may_go=may_go)
     if trouble.has_occurred:
+        return trouble
+    if move.sid in guarded_moves.taken_over and site.cluster.guests_on(move.target).get(move.sid) == "stopped":
+        release(site, replace(ignored, before="stopped"))  # as HA would have noted that shutdown itself
+        changes.close(ignored, state=ChangeLine.THEIRS)
         return trouble
     release(site, ignored)
     changes.close(ignored)

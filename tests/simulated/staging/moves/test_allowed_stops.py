@@ -98,6 +98,22 @@ def test_the_undo_of_a_restart_is_recorded_before_the_vm_stops() -> None:
     assert sorted(recorded) == ["Held", "Moved", "Stopped"]
 
 
+def test_a_vm_that_a_colleague_shuts_down_right_after_its_restart_stays_off() -> None:
+    night = Night(at_home(110, ha=True), blocks=RESTART)
+    vm, answers = night.world.guests[110], []
+
+    def shut_down() -> None:
+        answers[:] = [event for event in night.truth if event["kind"] == "guest_answers" and event["vmid"] == 110]
+        if answers and night.where(110) and night.sim.now > answers[0]["at"] + 4:
+            night.world.requests.shut_down(110, "anna@pve")
+
+    night.sim.every(1, shut_down)
+    night.empty()
+    assert night.sim.now - answers[0]["at"] < 120
+    assert (night.end(), night.harm, night.told("guest_process_start")) == ([], [], [110])
+    assert (vm.processes, night.resource("vm:110")["state"]) == ({}, "stopped")
+
+
 def test_a_vm_that_we_cannot_see_respond_is_not_restarted() -> None:
     night = Night(at_home(110, ha=True, agent=False), blocks=RESTART)
     night.sim.replace("guest_reachable", lambda reachable, guest, node: reachable and guest.vmid != 110)
