@@ -69,6 +69,9 @@ class Server:
         asyncio.run_coroutine_threadsafe(asyncio.sleep(0), self._loop).result(10)
         return self._logins
 
+    def allow_only(self, key_exchange: str) -> None:
+        self._acceptor.update(kex_algs=[key_exchange])
+
     def _serve(self, ready: threading.Event) -> None:
         asyncio.set_event_loop(self._loop)
         self._loop.run_until_complete(self._listen(0))
@@ -729,6 +732,12 @@ def test_asking_for_a_host_key_ends_with_a_login_only_if_we_trust_it(bench: Benc
     assert bench.server.logins == 0
     assert host_key(*where, bench.within(), bench.target()) == public(bench.server.host_key)
     assert bench.server.logins == 1
+
+
+def test_a_server_that_allows_none_of_our_algorithms_is_not_unreachable(bench: Bench) -> None:
+    bench.server.allow_only("curve448-sha512")
+    with pytest.raises(ProtocolError, match="no algorithm in common"):
+        host_key("127.0.0.1", bench.server.port, bench.clock, bench.within())
 
 
 def test_a_host_key_is_read_only_through_a_known_jump_host(bench: Bench) -> None:

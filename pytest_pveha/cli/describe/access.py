@@ -15,7 +15,7 @@ from pytest_pveha.cli.describe.node_addresses import API_PORT as API_PORT
 from pytest_pveha.cli.describe.node_addresses import CONTACT as CONTACT
 from pytest_pveha.cli.describe.node_addresses import AddressSearch
 from pytest_pveha.clock import READ, Clock
-from pytest_pveha.errors import AuthRefused, SiteError, UsageError
+from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.json_reply import some_rows
 from pytest_pveha.handles.wire.first_contact import host_key, host_key_behind, is_known, verified_certificate
@@ -33,6 +33,7 @@ SSH_PORT = 22
 KNOWN_HOSTS = "~/.ssh/known_hosts"
 
 _OTHER_PORT = "Its API responds, so SSH may need --ssh-port or --ssh-jump, or fail2ban has banned this machine"
+_OTHER_ALGORITHMS = "`journalctl -u ssh` there lists the ones that we offer; allow one of them in sshd_config"
 _OTHER_ADDRESS = (
     "If the node has another address, give the token SDN.Audit so that we can see its bridges, or write that address "
     "into the inventory. Otherwise use --ssh-jump or --forwards"
@@ -126,8 +127,10 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
         if place and (access.ca_file or fingerprint_by_node.get(node)):
             endpoints.append(joined(*place))
             fingerprints[endpoints[-1]] = fingerprint_by_node.get(node, "")
-        _shell(access, node, address.host, draft, clock)
-        if ("nodes", node, "ssh") in draft.unread and members.online.get(node):
+        error = _shell(access, node, address.host, draft, clock)
+        if isinstance(error, ProtocolError):
+            draft.unread["nodes", node, "ssh"] += f". {_OTHER_ALGORITHMS}"
+        elif error and members.online.get(node):
             draft.unread["nodes", node, "ssh"] += f". {_OTHER_PORT if address.responds else _OTHER_ADDRESS}"
     if not trusts_ca:
         fingerprints = {endpoint: pin for endpoint, pin in fingerprints.items() if pin}
@@ -181,8 +184,8 @@ def _host_key(access: Access, host: str, port: int, clock: Clock) -> str:
         raise UsageError(str(error)) from None
 
 
-def _shell(access: Access, node: str, address: str, draft: Draft, clock: Clock) -> None:
-    """Put a node's address and SSH settings into the draft, with its host key if we can fetch that."""
+def _shell(access: Access, node: str, address: str, draft: Draft, clock: Clock) -> SiteError | None:
+    """Put a node's address, SSH settings and host key into the draft. Return the error if we can't fetch the key."""
     host, port = access.forwards.to(address, access.ssh_port) or (address, access.ssh_port)
     draft.put("nodes", node, "address", value=host)
     ssh: dict[str, Any] = {"user": access.ssh_user}
@@ -203,7 +206,8 @@ def _shell(access: Access, node: str, address: str, draft: Draft, clock: Clock) 
         draft.unread["nodes", node, "ssh"] = str(error)
         why = "SSH did not respond; write host_key instead, as ssh-keyscan prints it"
         draft.put("nodes", node, "ssh", "known_hosts", value=access.known_hosts, guess=why)
-    else:
-        draft.put("nodes", node, "ssh", "host_key", value=key)
-        if not is_known(host, port, key):
-            draft.unconfirmed["nodes", node, "ssh", "host_key"] = "it is in /etc/ssh/ssh_host_*_key.pub on the node"
+        return error
+    draft.put("nodes", node, "ssh", "host_key", value=key)
+    if not is_known(host, port, key):
+        draft.unconfirmed["nodes", node, "ssh", "host_key"] = "it is in /etc/ssh/ssh_host_*_key.pub on the node"
+    return None

@@ -11,9 +11,10 @@ from pathlib import Path
 
 import paramiko
 from paramiko.hostkeys import HostKeys
+from paramiko.ssh_exception import IncompatiblePeer
 
 from pytest_pveha.clock import Clock, Deadline, LiveClock
-from pytest_pveha.errors import AuthRefused, PvehaError, Unreachable, UsageError
+from pytest_pveha.errors import AuthRefused, ProtocolError, PvehaError, Unreachable, UsageError
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.name_lookup import ways
 from pytest_pveha.handles.wire.ssh import SshTarget, shown_host_key, tunnel
@@ -61,6 +62,7 @@ def host_key(host: str, port: int, clock: Clock, deadline: Deadline, login: SshT
 
     Raises:
         Unreachable: there is no SSH server.
+        ProtocolError: it allows none of our algorithms.
     """
     return _identify(
         "ssh", "show the host key", host, port, clock, deadline, lambda plain, hold: shown_host_key(plain, login)
@@ -125,6 +127,8 @@ def _identify(
         return identity
     except (AuthRefused, Unreachable, UsageError):  # about a jump host
         raise
+    except IncompatiblePeer as error:
+        raise ProtocolError(f"{host}:{port} has no algorithm in common with us: {error}") from None
     except (OSError, EOFError, paramiko.SSHException, PvehaError) as error:
         raise Unreachable(f"{host}:{port} did not identify itself: {reason(error)}") from None
     finally:
