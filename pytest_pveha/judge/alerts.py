@@ -142,6 +142,7 @@ def alerted(facts: RunFacts, levels: Levels) -> Alerted | None:
             continue
         result = _AlertsOfFault(facts, fault, fault.alert, fault.bounds, monitoring.within).result()
         if result.finding is not None:
+            # the site may have lowered the finding to a warning
             (finding,) = levels.of([result.finding])
             result = replace(result, finding=finding, verdict=finding.verdict if finding.counts else "warning")
         results.append(result)
@@ -159,6 +160,7 @@ class _AlertsOfFault:
     def __init__(
         self, facts: RunFacts, fault: FaultRecord, target: AlertTarget, effect: tuple[int, int], within: float
     ) -> None:
+        """Work out how long the fault lasted, when its alert was due, and until when an alert can belong to it."""
         self._monitoring: AlertFacts = facts.alerts
         self._fault = fault
         self._target = target
@@ -174,7 +176,7 @@ class _AlertsOfFault:
         self._first_fault = min(injections, default=self._begin)
         healed = self._end if fault.heal_at is None else fault.heal_at
         later_faults = [injection for injection in injections if injection > max(healed, self._begin)]
-        self._closed = min([healed + allowed, *later_faults])
+        self._attributed_until = min([healed + allowed, *later_faults])
         """From when on an alert belongs to something else."""
 
     def _possible_ends(self, facts: RunFacts) -> Iterator[int]:
@@ -221,30 +223,36 @@ class _AlertsOfFault:
         words, finding = self._why_not_in_time(new, first_alert, when_in_words)
         return replace(result, result=words, finding=finding)
 
-    def _why_not_in_time(self, new: Sequence[AlertLine], first: AlertLine | None, came: str) -> tuple[str, Finding]:
+    def _why_not_in_time(
+        self, new: Sequence[AlertLine], first: AlertLine | None, when_in_words: str
+    ) -> tuple[str, Finding]:
         """Return why no alert came in time, in a few words and as a finding. Each doubt outranks a failure.
 
         Args:
-            first: the first of the ``new`` alerts that counts; ``came`` says in words when it appeared.
+            first: the first of the ``new`` alerts that counts; ``when_in_words`` says in words when it appeared.
         """
         if why := self._why_unread(min(self._due, self._end)):
             return "can't tell", self._finding(UNREAD, why)
         maybe_in_time = [alert for alert in new if (alert.low or 0) < self._due]
         doubts = self._doubts(maybe_in_time)
         if self._end < self._due:
-            return self._too_short(came, doubts)
+            return self._too_short(when_in_words, doubts)
 
         already_open = [alert for alert in self._monitoring.alerts.values() if self._was_open_for_target(alert)]
         of_earlier_faults = [alert.name for alert in already_open if alert.high > self._first_fault]
         if of_earlier_faults:
             return "not proven (an alert was still open)", self._finding(STILL_OPEN, some(of_earlier_faults))
         if first in maybe_in_time:
-            too_close = self._finding(UNCLEAR, f"{came}, too close to the objective")
-            return f"can't tell ({came})", too_close.advising("Lower `alerts.every`, or shorten the rule's delay")
+            too_close = self._finding(UNCLEAR, f"{when_in_words}, too close to the objective")
+            return f"can't tell ({when_in_words})", too_close.advising(
+                "Lower `alerts.every`, or shorten the rule's delay"
+            )
         if doubts:
             return "can't tell", self._finding(UNCLEAR, some(doubts))
         if first is not None:
-            return f"{came}, too late", self._finding(LATE, f"{first.name}, {came.removeprefix('alert ')}")
+            return f"{when_in_words}, too late", self._finding(
+                LATE, f"{first.name}, {when_in_words.removeprefix('alert ')}"
+            )
 
         others = [f"{alert.name} was open before the fault" for alert in already_open]
         for alert in maybe_in_time:
@@ -274,6 +282,7 @@ class _AlertsOfFault:
             return True
 
         may_mean_node = names_node or names_nothing
+        # the inventory lists this alert for the fault, so it needn't name the target
         if target.alerts and (may_mean_node or WHOLE in alert.topics):
             return True
         # a neighbour may report what it misses: a link, a vote, an OSD
@@ -313,11 +322,11 @@ class _AlertsOfFault:
             return "may be older than the fault, since the alerts couldn't be read before"
         if alert.started < self._begin:
             return "began before the fault by its own time; check the monitoring's clock"
-        return "may belong to a later fault" if alert.high > self._closed else ""
+        return "may belong to a later fault" if alert.high > self._attributed_until else ""
 
     def _is_new(self, alert: AlertLine) -> bool:
         """Return whether the alert may have appeared in the time that belongs to this fault."""
-        return alert.high > self._begin and (alert.low or 0) < self._closed
+        return alert.high > self._begin and (alert.low or 0) < self._attributed_until
 
     def _was_open_for_target(self, alert: AlertLine) -> bool:
         """Return whether the alert is about the target, and was already open when the fault began."""

@@ -65,7 +65,7 @@ class BlindSpots:
             if not subject.startswith("node:"):
                 streaks = _unknown_during(streaks, offline, _NO_NETWORK)
             if self._kind(probe) in THROUGH_ITS_NODE:
-                streaks = _unknown_during(streaks, self._behind_its_node(subject), _NODE_CUT_OFF)
+                streaks = _unknown_during(streaks, self._times_on_unreachable_node(subject), _NODE_CUT_OFF)
             corrected[probe] = streaks
         return corrected
 
@@ -82,7 +82,7 @@ class BlindSpots:
         return spans
 
     def _total_silences(self) -> Iterator[tuple[int, int]]:
-        """Yield the times after the first answer in which nothing came from the site. The last ends at ``NEVER``."""
+        """Yield each gap between the site's answers to all probes. The time after the last answer ends at ``NEVER``."""
         answers = [streak for streak in chain(*self.runs.values()) if self._came_from_the_site(streak)]
         if not answers:
             return
@@ -95,20 +95,21 @@ class BlindSpots:
         if answered_until < NEVER:
             yield answered_until, NEVER
 
-    def _came_from_the_site(self, run: Samples) -> bool:
+    def _came_from_the_site(self, streak: Samples) -> bool:
         """Return whether the streak shows that the network worked all the time.
 
         SSH is asked too seldom for that, and a command may not use the network.
         """
-        kind = self._kind(run.probe)
+        kind = self._kind(streak.probe)
         if kind in THROUGH_ITS_NODE:
-            return run.answer != "unknown"
-        return kind in _DIRECT and (run.answer == "good" or run.saw == "ECONNREFUSED")
+            return streak.answer != "unknown"
+        return kind in _DIRECT and (streak.answer == "good" or streak.saw == "ECONNREFUSED")
 
     def _fell_silent_without_cause(self, node: str, begin: int, end: int) -> bool:
         """Return whether the node answered until ``begin`` and then fell silent, without a fault or a reboot."""
         answered_before = missed_a_question = False
         for streak in self.runs[f"node:{node}"]:
+            # look only at the silence and the last seconds before it
             if streak.last_end < begin - RECONNECTS or streak.first >= end:
                 continue
             if self._came_from_the_site(streak):
@@ -129,7 +130,7 @@ class BlindSpots:
                 return True
         return False
 
-    def _behind_its_node(self, sid: str) -> Iterator[tuple[int, int]]:
+    def _times_on_unreachable_node(self, sid: str) -> Iterator[tuple[int, int]]:
         """Yield the times in which the guest may have run on a node that our questions didn't reach.
 
         Its users reach it there until the node resets.

@@ -69,6 +69,7 @@ def caveat(test: Mapping[str, Any]) -> str:
     caveats = []
     if _is_unproven(test, "recovery_time"):
         caveats.append(NO_RECOVERY)
+    # only tests of Ceph claim ``unserved``
     if _claims(test, "unserved") and _is_unproven(test, "write_stall"):
         caveats.append(NO_WRITES)
     if name == "test_failback" and not any(claim["low"] for claim in _claims(test, "moves")):

@@ -73,10 +73,11 @@ def _measured(test: TestFacts) -> list[WriteStall]:
     """Return the stalls of the canaries that no fault hit. Of several at the same time, only the longest is kept."""
     stalls: list[WriteStall] = []
     for sid in scene.canaries_on_ceph(test):
-        own_trouble = _own_trouble(test, sid)
-        stalls += [stall for stall in _gaps(test, sid) if not touches(stall.span, own_trouble)]
+        disturbed = _times_disturbed(test, sid)
+        stalls += [stall for stall in _gaps(test, sid) if not touches(stall.span, disturbed)]
     kept: list[WriteStall] = []
     for stall in sorted(stalls, key=lambda stall: -stall.low):
+        # a stall whose middle lies within a longer one is the same stall
         middle = stall.begin + stall.low // 2
         if not touches((middle, middle), [longer.span for longer in kept]):
             kept.append(stall)
@@ -89,8 +90,8 @@ def _gaps(test: TestFacts, sid: str) -> Iterator[WriteStall]:
         if not life.seen:  # without its uptime, this boot's times can't be related to our clock
             continue
         for reading in life.readings:
-            for start, stop in reading.long:  # by the guest's clock, which counts in steps
-                _, began_by = life.ours(start)
+            for start, stop in reading.long:  # the gaps by the guest's clock, which is exact to a ``STEP``
+                _, began_by = life.ours(start)  # the same moment by our clock
                 yield WriteStall(began_by, max(0, stop - start - STEP), stop - start + STEP)
         last = life.readings[-1]
         waiting = since_last_write(last)
@@ -98,21 +99,21 @@ def _gaps(test: TestFacts, sid: str) -> Iterator[WriteStall]:
             yield WriteStall(last.answered - waiting, waiting, None)
 
 
-def _own_trouble(test: TestFacts, sid: str) -> list[Span]:
+def _times_disturbed(test: TestFacts, sid: str) -> list[Span]:
     """Return when the canary says nothing about other guests, because a fault hit it, or it was moved or backed up."""
-    names = {sid, scene.running(test).get(sid, "")}
+    guest_and_node = {sid, scene.running(test).get(sid, "")}
     spans = history.asked_for(test, sid)
     for fault in test.injected_faults():
         hit = {*fault.down, *fault.hung}
         if fault.proves == _CUT:
             hit.update(fault.of)
-        if names & hit:
+        if guest_and_node & hit:
             spans.append(_in_force(fault))
     return spans
 
 
 def _unmeasured(test: TestFacts) -> Iterator[WriteStall]:
-    """Yield a stall for each fault that may have taken OSDs away while no canary wrote elsewhere."""
+    """Yield a stall for each fault that may have taken OSDs away, if no undisturbed canary wrote meanwhile."""
     for fault in test.injected_faults():
         takes_osds = fault.proves in _TAKE_OSDS or not set(fault.down).isdisjoint(test.scene.nodes)
         if takes_osds and not any(_wrote_during(test, sid, fault) for sid in scene.canaries_on_ceph(test)):
@@ -122,7 +123,7 @@ def _unmeasured(test: TestFacts) -> Iterator[WriteStall]:
 def _wrote_during(test: TestFacts, sid: str, fault: FaultRecord) -> bool:
     """Return whether one boot of the canary was read before and after the fault, and nothing hit it meanwhile."""
     begin, end = _in_force(fault)
-    if touches((begin, end), _own_trouble(test, sid)):
+    if touches((begin, end), _times_disturbed(test, sid)):
         return False
     for life in lives_of(test, sid):
         readings = life.seen
@@ -166,7 +167,7 @@ def _on_inactive_groups(test: TestFacts, of_all_guests: list[WriteStall]) -> Ite
 
 
 def _cut_off(test: TestFacts, test_guests: frozenset[str]) -> Iterator[WriteStall]:
-    """Yield the time for which production guests had no way to Ceph."""
+    """Yield a stall for each cut of Ceph's network that hit production guests. It lasted until the heal at least."""
     for fault in test.injected_faults():
         guests = tuple(sid for sid in fault.down if sid not in test_guests)
         if fault.proves == _CUT and guests and fault.bounds is not None:

@@ -111,6 +111,7 @@ def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
         return replace(not_proven, findings=(NOT_WATCHED(claim.subject, measure=claim.measure, why=why_unwatched),))
     if claim.subject in left_down(test):
         return replace(not_proven, findings=(LEFT_DOWN(claim.subject, measure=claim.measure),))
+    # "none" means at most 0
     if claim.op == "none" and claim.objective is None:
         not_proven = replace(not_proven, objective=0)
 
@@ -176,7 +177,7 @@ def _downtime_for_users(test: TestFacts, claim: ClaimLine, measured: Measured) -
 
 
 def _missed_objective(claim: ClaimLine, result: ClaimVerdict, details: str) -> Finding:
-    """Return the finding of a rejected claim. A headline that names neither subject nor value gets both in front."""
+    """Return the finding of a rejected claim. If its headline names neither subject nor value, put both in front."""
     row = result.to_json()
     code = _finding_code(claim)
     if "{subject}" not in code.headline and "{value}" not in code.headline:

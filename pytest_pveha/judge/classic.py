@@ -172,7 +172,7 @@ class ClassicOutcome:
 
 
 def _badness(claim: Mapping[str, Any]) -> tuple[int, float]:
-    """Return a sort key: a miss by its distance from the objective, and a figure that met it by its length."""
+    """Return a sort key for claims, the worst last: by verdict, then by the size of the miss, or else by the value."""
     rank, past_objective = figures.strain(claim)
     if claim["verdict"] != "accepted" or claim["high"] is None:
         return rank, past_objective
@@ -200,7 +200,7 @@ def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
     one node takes nothing from its result on another.
     """
     cells = (verdict.get("coverage") or {}).get("cells") or ()
-    injected = {cell["fault"] for cell in cells if cell["here"]}
+    injected = {cell["fault"] for cell in cells if cell["here"]}  # ``here``: this run has tried it
     tests = []
     for test in verdict["tests"]:
         passed_without_fault = cells and test["verdict"] == "accepted" and lacks_its_fault(test["id"], injected)
@@ -217,21 +217,21 @@ def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
 
 def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutcome:
     """Return the worst result of the classic test's own and related tests. Related ones alone can only fail it."""
-    own = _named(classic.tests, tests)
-    main = _main_tests(classic, own)
-    related = [test for test in _named(classic.related, tests) if test not in own and _was_judged(test)]
+    own_tests = _named(classic.tests, tests)
+    main_tests = _main_tests(classic, own_tests)
+    related = [test for test in _named(classic.related, tests) if test not in own_tests and _was_judged(test)]
     # the forecast for the production guests is about a power cut too
     if classic.id == "power-cut":
         related += [test for test in tests if test["id"] == verdicts.COME_BACK]
-    if not main:
+    if not main_tests:
         related = [test for test in related if test["verdict"] != "accepted"]
 
-    counted = sorted([*main, *related], key=lambda test: verdicts.WORST_FIRST.index(_about_its_fault(test)))
+    counted = sorted([*main_tests, *related], key=lambda test: verdicts.WORST_FIRST.index(_about_its_fault(test)))
     if not counted:
-        return _left_out(classic, own)
+        return _left_out(classic, own_tests)
     worst = counted[0]
-    note = _caveat(classic, counted, own) if worst["verdict"] == "accepted" else worst["reason"]
-    return ClassicOutcome(classic, _about_its_fault(worst), tuple(counted), _main_claim(classic, main), note)
+    note = _caveat(classic, counted, own_tests) if worst["verdict"] == "accepted" else worst["reason"]
+    return ClassicOutcome(classic, _about_its_fault(worst), tuple(counted), _main_claim(classic, main_tests), note)
 
 
 def _about_its_fault(test: Mapping[str, Any]) -> str:
@@ -251,15 +251,15 @@ def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> ClassicOutc
     """Return the result of a classic test of which no test counts: waived, not applicable, or else not tested."""
     if waived := [test for test in own if test["verdict"] == "waived"]:
         return ClassicOutcome(classic, "waived", note=waived[0]["reason"])
-    # the run lists each of its alternatives
+    # it doesn't apply only if the run says so of each of its alternative tests
     if all(_named([path], own) for path in classic.tests if path != _WITHOUT_DEVICE):
         return ClassicOutcome(classic, NOT_APPLICABLE, note=own[0]["reason"])
     return ClassicOutcome(classic, NOT_TESTED)
 
 
-def _caveat(classic: Classic, counted: Sequence[Mapping[str, Any]], own: Sequence[Mapping[str, Any]]) -> str:
+def _caveat(classic: Classic, counted: Sequence[Mapping[str, Any]], own_tests: Sequence[Mapping[str, Any]]) -> str:
     """Return what an accepted classic test didn't prove; empty if it proved all that its name suggests."""
-    if any(test["verdict"] == "waived" for test in own):
+    if any(test["verdict"] == "waived" for test in own_tests):
         return PARTLY_WAIVED
     if _MIGRATION in classic.related and not _named([_MIGRATION], counted):
         return NO_MIGRATION

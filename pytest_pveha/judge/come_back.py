@@ -60,7 +60,7 @@ class GuestRecovery:
         return max(self.guest.waits, self.boot.slow_start if self.boot else 0.0)
 
     @property
-    def _surely(self) -> float:
+    def _at_least(self) -> float:
         """The sum of the measured lower bounds. Any node may be CRM master when it fails, so the slower case counts."""
         return self._least_boot + max((timed.low for timed in self.failovers.values()), default=0.0)
 
@@ -87,7 +87,7 @@ class GuestRecovery:
         rto = self.guest.rto
         if rto is None or not self.guest.restarts:
             return "unknown"
-        if self._surely > rto:
+        if self._at_least > rto:
             return "no"
         if self.latest > rto or self._was_still_booting:
             return "maybe"
@@ -102,7 +102,7 @@ class GuestRecovery:
             return "not applicable"
         if self.in_time == "no" or FAILED in self.shown.values():
             return "rejected"
-        # ``why`` is a reason why it may not restart
+        # ``guest.why`` says why it may not restart
         if self.in_time == "maybe" or self.guest.why or not self.guest.restarts:
             return "warning"
         if self.in_time == "unknown":
@@ -114,7 +114,7 @@ class GuestRecovery:
     def findings(self) -> Iterator[Finding]:
         """Yield a failure if the guest would surely miss its RTO, and a warning if it may."""
         if self.in_time == "no":
-            yield WOULD_MISS_RTO(self.sid, rto=self.guest.rto, least=round(self._surely, 1))
+            yield WOULD_MISS_RTO(self.sid, rto=self.guest.rto, least=round(self._at_least, 1))
         elif self.in_time == "maybe":
             late = MAY_MISS_RTO(self.sid, rto=self.guest.rto, latest=round(self.latest))
             if self._was_still_booting:
@@ -199,9 +199,9 @@ class ComeBack:
         self._answers: list[GuestRecovery] = []
         if facts.outlook is None:
             return
-        self._new = recovery_times.measured(facts)
-        self._times = times = recovery_times.updated(facts.outlook.earlier, self._new)
-        shown = ShownOnNodes(facts, facts.outlook, self._new.boots)
+        self._measured_now = recovery_times.measured(facts)
+        self._times = times = recovery_times.updated(facts.outlook.earlier, self._measured_now)
+        evidence = ShownOnNodes(facts, facts.outlook, self._measured_now.boots)
         doubts = _doubts(facts, tests, facts.outlook.guests)
         recovered_on = _recovered_on(tests)
         for sid, guest in facts.outlook.guests.items():
@@ -209,8 +209,8 @@ class ComeBack:
             if boot is not None and changed_settings(boot.settings, guest.settings):
                 boot = None  # it was measured with other hardware
             came_back = recovered_on.get(sid, set()).issuperset(guest.nodes)
-            needs = shown.of(sid, guest)
-            self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, needs, doubt, came_back))
+            seen_to_work = evidence.of(sid, guest)
+            self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, seen_to_work, doubt, came_back))
 
     def entries(self, levels: Levels) -> list[TestVerdict]:
         """Return the entry among the run's tests, if there is something to add to them."""
@@ -228,7 +228,7 @@ class ComeBack:
                 if claim.measure == recovery_time.__name__ and claim.verdict in ("rejected", "warning"):
                     return  # a measured recovery says it better than a sum
         for answer in self._answers:
-            if self._new.failovers or answer.sid in self._new.boots:
+            if self._measured_now.failovers or answer.sid in self._measured_now.boots:
                 yield from answer.findings()
 
     def to_json(self) -> dict[str, Any] | None:

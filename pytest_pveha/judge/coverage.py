@@ -103,13 +103,13 @@ class CoveringTest(Protocol):
 def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> Coverage:
     """Return the coverage map after this run: each cell with its newest proof, and with this run's worst verdict."""
     history = facts.history or HistoryLine()
-    wanted = _wanted(history, facts)
+    provable = _provable_cells(history, facts)
     all_proofs = [*earlier_proofs(facts), *proofs(tests, facts)]
-    unlisted = {proof.cell for proof in all_proofs if not _is_listed(proof.cell, wanted)}
+    proven_besides = {proof.cell for proof in all_proofs if not _is_listed(proof.cell, provable)}
     tried = [(cell, test.verdict) for cell, test in _tried(tests, facts) if test.verdict in WORST_FIRST]
 
     cells = []
-    for cell in sorted(wanted | unlisted):
+    for cell in sorted(provable | proven_besides):
         fitting_proofs = [proof for proof in all_proofs if _fits(proof.cell, cell)]
         newest = max(fitting_proofs, key=lambda proof: proof.at, default=None)
         age = None if newest is None else _age(newest.at, facts.finished or "")
@@ -156,7 +156,7 @@ def plain_role(role: str) -> str:
     return "other" if role.startswith("other") else ""
 
 
-def _wanted(history: HistoryLine, facts: RunFacts) -> set[Cell]:
+def _provable_cells(history: HistoryLine, facts: RunFacts) -> set[Cell]:
     """Return the cells that can be proven: for the subjects that the run named, and for each node or HA guest found."""
     site = facts.found or {}
     found_on_site = {"nodes": mapping(site.get("nodes")), "guests": mapping(site.get("services"))}

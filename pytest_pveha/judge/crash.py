@@ -50,7 +50,7 @@ def lines_that_count(lines: Sequence[Line]) -> Sequence[Line]:
         if line.kind in _RESULTS_OF_A_HEAL:
             kept_lines.append(at_the_crash)
         elif line.kind == AuditLine.KIND:
-            kept_lines += _as_return(at_the_crash)
+            kept_lines += _as_return_step(at_the_crash)
     return kept_lines
 
 
@@ -70,10 +70,10 @@ def _without_unfinished_passes(lines: Sequence[Line], unchecked: Collection[str]
     return kept
 
 
-def _as_return(audit: Line) -> list[Line]:
-    """Turn a heal's audit with findings into the lines of a step ``return[NODE]``; none without findings.
+def _as_return_step(audit: Line) -> list[Line]:
+    """Turn a heal's audit with findings into the lines of a step ``return[NODE]``; return none without findings.
 
-    So harm to guests that the heal moved home counts against that step.
+    The heal has moved guests home. Harm that its audit found in them then fails that step.
     """
     findings = AuditLine.from_json(audit.data).findings
     if not findings:

@@ -77,7 +77,7 @@ def death_if_seen(test: TestFacts, node: str, *, by_api: bool = True) -> Death |
         except Inconclusive:
             return None
 
-    return test.once(("death", node, by_api), seen)
+    return test.once(("death", node, by_api), seen)  # cached
 
 
 def _silences(test: TestFacts, node: str) -> list[_Silence]:
@@ -101,7 +101,9 @@ def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
         first, last = streaks[0], streaks[-1]
         if answer == "bad":
             low = begin if previous_streak is None else previous_streak.last
+            # by when the node was surely silent
             high = away_by(previous_streak, first) if is_new_journal else first.first_end
+            # a gap above the probe's limit leaves the moment of the death unknown
             gap = first.first - low
             silences.append(_Silence(low, high, last.last_end, unasked=gap if gap > test.limit(probe) else 0))
         previous_streak = last

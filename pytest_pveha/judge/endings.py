@@ -86,7 +86,7 @@ def _skipped_as(verdict: str, close: TestClose) -> str | None:
 
 
 def out_of_scope(test: TestFacts) -> Finding | None:
-    """Return why the test doesn't apply to the live site, if it said so before it broke anything; else None."""
+    """Return the reason if the test skipped itself as "not applicable" before any fault; else None."""
     if not test.closes or test.faults:
         return None
     for close in test.closes:
@@ -132,6 +132,7 @@ def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
     """Return the findings of a test's end: those that its error carries, or else one for the error's class."""
     outcome, error = close.outcome, close.error or ""
     message = _skipped_as("not proven", close) or close.reason or "no reason was given"
+    # after a fault of this test, that is no mere refusal to begin
     if error == "SiteDirty" and _broke_something(test):
         return [DIRTY(message=message)]
     if outcome == "interrupted":

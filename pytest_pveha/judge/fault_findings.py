@@ -53,7 +53,7 @@ MARKED_OUT: Final = define(
 
 
 def explained(test: TestFacts, finding: Finding) -> Finding:
-    """Return the finding; reworded if a site's shell fault with ``resets_node=False`` took that node or guest down."""
+    """Reword a finding about a lost node or guest if a site's own fault there promised not to reset the node."""
     if finding.code == "other-node-lost":
         node, what = finding.subject, "dropped out of the cluster"
     elif finding.code == "bystander-down":
@@ -79,7 +79,7 @@ def of_long_absence(test: TestFacts) -> list[Finding]:
     fault = test.faults[0]
     if fault.before is None:
         return []
-    for seen in test.told("ceph/in"):
+    for seen in test.told("ceph/in"):  # the changes of the number of OSDs that are in
         if seen.high >= fault.before and _has_fallen(seen):
             return [MARKED_OUT("", f"{seen.new} of {seen.old} OSDs stayed in", nodes=list(fault.of))]
     return []
@@ -128,6 +128,7 @@ def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -
     if fired.low <= undone_at:
         return False
 
+    # each other fault must lie outside the time in which the timer acted
     for other in others:
         was_healed_before = other.healed_at is not None and other.healed_at < fired.low
         began_long_after = other.before is not None and other.before > fired.high + _SELF_HEAL_TIME

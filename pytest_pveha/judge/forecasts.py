@@ -47,7 +47,7 @@ class GuestCheck:
 
     @property
     def _results(self) -> dict[str, Result]:
-        """For the node, the start and the response: the sentence to print on a miss → whether the forecast held."""
+        """Whether the forecast of node, start and response held. Each key is the sentence to print on a miss."""
         results: dict[str, Result] = {}
         if self.node:
             expected = " or ".join(self.nodes) or "no node"
@@ -134,14 +134,15 @@ class _Loss:
     """Compares the forecast for one fault with what was seen after that fault."""
 
     def __init__(self, test: TestFacts, line: ForecastLine, fault: FaultRecord, bounds: tuple[int, int]) -> None:
+        """Note when the fault began and took effect (``bounds``), and until when its forecast is valid (mono ns)."""
         self._test = test
         self._lost = line.lost
         self._fault = fault
         self._effect_low, self._effect_high = bounds
         self._begin = self._effect_low if fault.before is None else fault.before
-        self._valid_until, self._why_invalid = min(self._upsets(), default=(1 << 63, ""))
+        self._valid_until, self._why_invalid = min(self._invalidating_events(), default=(1 << 63, ""))
 
-    def _upsets(self) -> Iterable[tuple[int, str]]:
+    def _invalidating_events(self) -> Iterable[tuple[int, str]]:
         """Yield each moment, with a reason, from which on the forecast no longer applies.
 
         A node that is back may keep or take guests, or delay the expiry of a lock.
@@ -181,7 +182,7 @@ class _Loss:
         ``placed`` is the change in which HA did so; None if there was none.
         """
         if placed is not None:
-            return None if placed.old is None else placed.low
+            return None if placed.old is None else placed.low  # a first reading has no ``old``
         # the run heals the fault right after it has watched HA in vain
         waited_in_vain = any(expectation.outcome == "not_met" for expectation in self._test.expects)
         return self._fault.heal_at if waited_in_vain else None

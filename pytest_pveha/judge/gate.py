@@ -104,14 +104,15 @@ def judge_end(facts: RunFacts, earlier: Sequence[TestVerdict], levels: Levels) -
     verdicts = {test.verdict for test in earlier if test.verdict not in UNCOUNTED}
     if "dirty" not in verdicts:  # otherwise a test has already reported that
         findings += [DIRTY(message=message) for message in facts.unhealed]
+    # only a run that would otherwise be accepted must prove that it left the site as found
     if verdicts == {"accepted"} and not any(finding.counts for finding in findings):
-        findings += _against_acceptance(facts, findings)
+        findings += _unless_left_as_found(facts, findings)
     if not findings:
         return None
     return TestVerdict.of(END, _END_TITLE, findings, f"with a warning: {in_words(findings)}")
 
 
-def _against_acceptance(facts: RunFacts, warnings: Sequence[Finding]) -> list[Finding]:
+def _unless_left_as_found(facts: RunFacts, warnings: Sequence[Finding]) -> list[Finding]:
     """Return a finding if a finished run with faults didn't compare the site at its end, or found it changed.
 
     A difference that one of the ``warnings`` names doesn't count. Earlier versions recorded differences without a

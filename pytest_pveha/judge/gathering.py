@@ -67,18 +67,19 @@ def gather(lines: Sequence[Line]) -> RunFacts:
         facts.last = lines[-1]
     _add_changes(facts, lines)
     faults_by_name: dict[str, FaultRecord] = {}
-    moves: dict[str, tuple[str, str]] = {}  # id of an open move → its guest, and that guest's own node
+    open_moves: dict[str, tuple[str, str]] = {}  # id of an open move → its guest, and that guest's own node
     for line in lines:
         model = KINDS.get(line.kind)
         if model is None:
             continue
         if model is kinds.ChangeLine:
-            _track_move(moves, kinds.ChangeLine.from_json(line.data))
+            _track_move(open_moves, kinds.ChangeLine.from_json(line.data))
         elif issubclass(model, FaultLine):
             known_faults = len(facts.faults)
             _add_fault_line(facts, faults_by_name, line, model.from_json(line.data))
+            # a new fault remembers which guests the run has moved away at this point
             for new_fault in facts.faults[known_faults:]:
-                new_fault.evacuated = dict(moves.values())
+                new_fault.evacuated = dict(open_moves.values())
         elif issubclass(model, kinds.AboutAlerts):
             _add_alert_line(facts.alerts, line, model)
         elif model in _RUN_LINES:
@@ -102,13 +103,13 @@ def _add_changes(facts: RunFacts, lines: Sequence[Line]) -> None:
             facts.unhealed.append(note.text)
 
 
-def _track_move(moves: dict[str, tuple[str, str]], change: kinds.ChangeLine) -> None:
-    """Update ``moves``, which has the guest and its own node for each move that the run hasn't undone."""
+def _track_move(open_moves: dict[str, tuple[str, str]], change: kinds.ChangeLine) -> None:
+    """Update ``open_moves``, which has the guest and its own node for each move that the run hasn't undone."""
     home = (change.params or {}).get("home")
     if change.state != change.OPEN:
-        moves.pop(change.change, None)
+        open_moves.pop(change.change, None)
     elif isinstance(home, str):
-        moves[change.change] = change.guest, home
+        open_moves[change.change] = change.guest, home
 
 
 def _share_events(facts: RunFacts) -> None:

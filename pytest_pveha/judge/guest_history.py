@@ -57,6 +57,7 @@ def unseen_ends(test: TestFacts, sid: str) -> list[Seen]:
     """Return the ends of the guest's processes that only a node's journal shows: we never saw them run there."""
     unseen = []
     for end in test.told(seen_name("ended", sid)):
+        # did we see a process on that node shortly before this end?
         stays = spells_of(test, seen_name("runs", sid, node_of(end)), value="running", until=NEVER)
         if not touches((end.low - SOON, end.high), [stay.possibly for stay in stays]):
             unseen.append(end)
@@ -100,9 +101,10 @@ def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Spa
 def _end_of_move(test: TestFacts, sid: str, begin: int, arrival: Seen) -> int:
     """Return when a move ended: when HA reported the ``arrival``, or when the guest then started on its new node.
 
-    A container is stopped for a move, and its start up to two minutes later belongs to the move.
+    A container is stopped for a move. Its start belongs to the move if it follows the arrival within ``SOON``.
     """
     for process in test.told(seen_name("runs", sid, Placement.of(arrival.new).node)):
+        # the first process that began there since the move did
         if process.old == "gone" and process.low >= begin:
             return max(arrival.high, process.high) if process.high <= arrival.high + SOON else arrival.high
     return arrival.high
@@ -160,8 +162,8 @@ def causes(test: TestFacts, sid: str, what: ChangeKind) -> list[tuple[ChangeAuth
     An empty ``sid`` means any guest. A guest that we didn't record before the fault may be under HA.
     """
     change = Change(what, sid, managed=sid not in test.scene.guests or test.scene.guest(sid).ha)
-    traces = ChangeClues([PveTask(task.type, task.id, task.node, task.begin, task.end) for task in test.tasks or ()])
-    return [(cause, cause.task) for cause in who_did(change, traces) if cause.task]
+    clues = ChangeClues([PveTask(task.type, task.id, task.node, task.begin, task.end) for task in test.tasks or ()])
+    return [(cause, cause.task) for cause in who_did(change, clues) if cause.task]
 
 
 def tasks(test: TestFacts, sid: str, what: ChangeKind) -> list[Span]:
@@ -223,6 +225,7 @@ def live_migrations(test: TestFacts, sid: str) -> list[Span]:
         return []
     by_people = [*requested_moves(test, sid), *held_up_by_others(test, sid)]
     migrations = []
+    # a migration is live if HA neither stopped nor relocated the VM in its course
     for move in moves(test, sid, ASKED_FOR):
         states = {Placement.of(seen.new).state for seen in test.told(f"service/{sid}") if touches(seen.span, [move])}
         if states.intersection(ASKED_FOR) == {"migrate"} and not touches(move, by_people):
@@ -312,8 +315,8 @@ def _unexplained_silences(test: TestFacts, sid: str, probe: str) -> list[ValuePe
 def _repeated_brief_outages(test: TestFacts, probe: str, brief: Sequence[Span]) -> list[Interruption]:
     """Return interruptions for the ``brief`` silences if they have three outages, or ten seconds in all; else none.
 
-    The first silence becomes one interruption, and all later ones a second, because a fault or a reboot may explain
-    one.
+    Callers excuse one interruption for a fault or a reboot. So the first silence becomes one interruption, and all
+    later ones together a second.
     """
     counted = [outage for outage in outages_of(test, probe) if outage.low >= SECOND and touches(outage.surely, brief)]
     total = sum(outage.low for outage in counted)

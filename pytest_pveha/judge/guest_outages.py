@@ -63,9 +63,10 @@ def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
     """
     rows = []
     for name, test in broken_tests(facts).items():
+        # without the run's own test guests
         for sid in scene.running(test).keys() - production.own(facts):
-            for seen in _of_guest(test, sid):
-                outage = _until_it_responds(facts, test, sid, seen) if test.moves else seen
+            for within_test in _of_guest(test, sid):
+                outage = _until_it_responds(facts, test, sid, within_test) if test.moves else within_test
                 row = {"guest": sid, "test": name, **_row(facts, test, sid, outage)}
                 rows.append((outage.began_by, sid, row))
     rows.sort(key=lambda entry: entry[:2])
@@ -106,6 +107,7 @@ def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage:
     begin = _with_shutdown(evacuation, sid, outage.spell.begin)
     for test in broken_tests(facts).values():
         for _, stay in stays_of(test, sid):
+            # look for the first process that began after the outage did
             if stay.begin[0] <= outage.began_by:
                 continue
             response = _first_response(test, sid, stay)
@@ -136,7 +138,7 @@ def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None
 
 def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
     """Yield the outages that the guest's probes saw, and then each gap between its processes that they missed."""
-    gaps = list(_without_process(test, sid))
+    gaps = list(_gaps_between_processes(test, sid))
     probed = _confirmed_outages(test, sid, gaps)
     yield from probed
 
@@ -144,6 +146,7 @@ def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
     for gap in gaps:
         has_restarted = gap.end[1] < NEVER
         its_migrations = [task for task in migrations if has_restarted and touches(gap.end, [task])]
+        # a probe has seen this gap already
         if any(touches(outage.spell.possibly, [gap.possibly, *its_migrations]) for outage in probed):
             continue
         if its_migrations:  # the pause of a live migration, too short for the probes
@@ -201,7 +204,7 @@ def _seen_in_move(test: TestFacts, sid: str) -> list[Downtime]:
     return downtimes
 
 
-def _without_process(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
+def _gaps_between_processes(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
     """Yield the time from the end of each of the guest's processes to the start of the next, or to our last probe.
 
     In a live migration the two overlap, and the period has no length.
@@ -215,6 +218,7 @@ def _without_process(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
         else:
             start_low, start_high = following.begin
         end_low, end_high = stay.end
+        # if the next process began first, the gap begins where it ends
         yield ValuePeriod((min(end_low, start_low), min(end_high, start_high)), (start_low, start_high))
 
 

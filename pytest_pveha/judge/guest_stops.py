@@ -43,13 +43,13 @@ def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
     A row isn't ``complete`` if the guest may have stopped more often than it says.
     """
     tests = [test for test in broken_tests(facts).values() if test.moves or _tried(test)]
-    running = [(test, set(_running(facts, test))) for test in tests]
+    running_by_test = [(test, set(_running(facts, test))) for test in tests]
     guests: set[str] = set()
-    harm: list[Finding] = []
-    for test, sids in running:
+    audit_findings: list[Finding] = []
+    for test, sids in running_by_test:
         guests |= sids
-        harm += test.audit_findings()
-    return [_row(facts, sid, running, harm) for sid in sorted(guests - production.own(facts))]
+        audit_findings += test.audit_findings()
+    return [_row(facts, sid, running_by_test, audit_findings) for sid in sorted(guests - production.own(facts))]
 
 
 def _tried(test: TestFacts) -> list[FaultRecord]:
@@ -114,7 +114,7 @@ def _stops(test: TestFacts, sid: str) -> Iterator[tuple[str, Span]]:
     """Yield how and when each of the guest's processes ended, and ``UNKNOWN`` for each end that we may have missed."""
     stays = without_doubles(stays_of(test, sid))
     if not stays or history.unseen_ends(test, sid) or _may_have_died_on_arrival(test, sid, stays):
-        yield UNKNOWN, (0, NEVER)
+        yield UNKNOWN, (0, NEVER)  # at any time
     for index, (node, stay) in enumerate(stays):
         if not stay.has_ended:
             if not _watched_to_the_end(test, node):

@@ -26,12 +26,12 @@ def findings(test: TestFacts) -> list[Finding]:
     If the network never came back, the finding names the guests that the fault may have left down.
     """
     last_look = max((streak.last_end for streak in test.runs), default=0)
-    lost = sum(min(end, last_look) - begin for begin, end in test.without_network)
-    if lost < NOTICED or not test.injection_times():
+    offline_ns = sum(min(end, last_look) - begin for begin, end in test.without_network)
+    if offline_ns < NOTICED or not test.injection_times():
         return []
-    seconds = int(seconds_down(lost))
-    hit = sorted(scene.running(test).keys() - scene.bystanders(test).keys())
+    seconds = int(seconds_down(offline_ns))
+    hit_guests = sorted(scene.running(test).keys() - scene.bystanders(test).keys())
     _, network_back = test.without_network[-1]
-    if network_back < NEVER or not hit:
+    if network_back < NEVER or not hit_guests:
         return [NETWORK_LOST(seconds=seconds)]
-    return [NETWORK_LOST("", f"the fault may have left {', '.join(hit)} down", seconds=seconds)]
+    return [NETWORK_LOST("", f"the fault may have left {', '.join(hit_guests)} down", seconds=seconds)]

@@ -166,6 +166,7 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     proves_nothing = all(claim.verdict == "not proven" for claim in claims)
     if proves_nothing and not _counting(findings):
         findings += _why_nothing_is_proven(test)
+    # these two steps reword findings, and change no verdict
     findings = [slow_phase.explained(test, finding) for finding in findings]
     findings = [fault_findings.explained(test, finding) for finding in findings]
     forecasts = checked(test)

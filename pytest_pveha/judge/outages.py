@@ -110,7 +110,7 @@ def _outage(
     before: Samples | None,
     bad: list[Samples],
     after: Samples | None,
-    runs: Sequence[Samples],
+    all_streaks: Sequence[Samples],
     limit: int,
 ) -> Outage:
     """Return the outage that consists of the ``bad`` streaks, between the good streaks ``before`` and ``after`` it."""
@@ -120,9 +120,9 @@ def _outage(
         start_high=away_by(before, first),
         end_low=last.last,
         end_high=None if after is None else after.first_end,
-        low=_surely_down_for(bad, runs, limit, away_by(before, first)),
-        covered_start=before is not None and kept_asking(runs, before, first, limit),
-        covered_end=after is None or kept_asking(runs, last, after, limit),
+        low=_surely_down_for(bad, all_streaks, limit, away_by(before, first)),
+        covered_start=before is not None and kept_asking(all_streaks, before, first, limit),
+        covered_end=after is None or kept_asking(all_streaks, last, after, limit),
         noticed=first.first_end,
     )
 
@@ -169,15 +169,17 @@ def away_by(before: Samples | None, first: Samples) -> int:
     return min(first.first_end, first.first_out + before.last_end - before.last)
 
 
-def _surely_down_for(bad: Sequence[Samples], runs: Sequence[Samples], limit: int, away_by: int) -> int:
+def _surely_down_for(bad: Sequence[Samples], all_streaks: Sequence[Samples], limit: int, down_since: int) -> int:
     """Return how long (ns) the subject was surely down: the sum of the stretches of bad answers without a gap.
 
     A streak with a gap inside doesn't count at all, since nobody knows where the gap was.
     """
-    unknown = [streak.first for streak in runs if streak.answer == "unknown"]
+    unknown_since = [streak.first for streak in all_streaks if streak.answer == "unknown"]
 
     def has_gap(earlier: Samples, later: Samples) -> bool:
-        return later.first - earlier.last > limit or any(earlier.last <= moment <= later.first for moment in unknown)
+        return later.first - earlier.last > limit or any(
+            earlier.last <= moment <= later.first for moment in unknown_since
+        )
 
     stretches: list[Span] = []
     previous: Samples | None = None
@@ -186,9 +188,9 @@ def _surely_down_for(bad: Sequence[Samples], runs: Sequence[Samples], limit: int
             previous = None
             continue
         if previous is not None and not has_gap(previous, streak):
-            begin, _ = stretches.pop()
+            begin, _ = stretches.pop()  # this streak continues the last stretch
         else:
-            begin = away_by if streak is bad[0] else streak.first_end
+            begin = down_since if streak is bad[0] else streak.first_end
         stretches.append((begin, streak.last))
         previous = streak
     return sum(max(0, end - begin) for begin, end in stretches)
@@ -243,15 +245,15 @@ def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:
     went on responding while the guest's process was gone.
     """
     probes = test.probes(sid)
-    of_services = []
+    service_streaks = []
     for name, streaks in probes.items():
         if OBSERVES.get(asked_by(test, name)) in ("port", "application"):
-            of_services.append(streaks)
+            service_streaks.append(streaks)
 
     timing = {}
     for name, streaks in probes.items():
-        is_redundant_agent = of_services and asked_by(test, name) == "agent"
-        if not is_redundant_agent or _gone_unnoticed(test, sid, name, of_services):
+        is_redundant_agent = service_streaks and asked_by(test, name) == "agent"
+        if not is_redundant_agent or _gone_unnoticed(test, sid, name, service_streaks):
             timing[name] = streaks
     return timing
 
@@ -281,11 +283,11 @@ def longest_gap(runs: Sequence[Samples]) -> int:
     return max((run.worst_gap for run in known(runs)), default=0)
 
 
-def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequence[Samples]]) -> bool:
+def _gone_unnoticed(test: TestFacts, sid: str, agent: str, service_streaks: Sequence[Sequence[Samples]]) -> bool:
     """Return whether the guest's process ended and its agent was silent for long, but no other probe failed."""
     silences = [outage.period.possibly for outage in outages_of(test, agent) if outage.low >= LASTING]
     ends = [seen.span for seen in test.told(seen_name("runs", sid)) if seen.new == "gone"]
-    failures = [(streak.first, streak.last_end) for streak in chain(*served) if streak.answer == "bad"]
+    failures = [(streak.first, streak.last_end) for streak in chain(*service_streaks) if streak.answer == "bad"]
     return any(touches(silence, ends) and not touches(silence, failures) for silence in silences)
 
 

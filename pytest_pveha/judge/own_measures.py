@@ -12,6 +12,7 @@ from pytest_pveha.logbook.kinds import ClaimLine
 
 def origin(measure: str) -> dict[str, str]:
     """Return the fields by which a claim says where its measure is defined; none for one of ours."""
+    # an unknown measure counts as ours
     module = MODULES.get(measure, __name__)
     top_level = module.partition(".")[0]
     is_ours = top_level == __name__.partition(".")[0]
@@ -32,11 +33,11 @@ def lacking(lines: Iterable[Line]) -> str:
 
 def _lacks(measure: str, package: str, module: str) -> str:
     """Return why the measure of a claim isn't available here in the claim's version; empty if it is."""
-    here = origin(measure).get("package", "")
-    if measure in MEASURES and package in ("", here):
+    installed = origin(measure).get("package", "")
+    if measure in MEASURES and package in ("", installed):
         return ""
     if package:
-        instead = f"{here} is installed" if here else "it isn't installed"
+        instead = f"{installed} is installed" if installed else "it isn't installed"
         return f"the measure {measure!r} comes from the package {package!r}, but {instead}: install that version"
     if module:
         return (

@@ -1,4 +1,8 @@
-"""The phases of an incident, each with the moment at which it began, in seconds since the fault took effect."""
+"""The phases of an incident, each with the moment at which it began, in seconds since the fault took effect.
+
+``test.told(NAME)`` returns the observed changes of a value, each between ``low`` and ``high`` (mono ns). A *victim* is
+a node that the fault took down.
+"""
 
 from __future__ import annotations
 
@@ -155,6 +159,7 @@ def _first(seen: Iterable[Seen], fits: Callable[[Seen], bool]) -> _Moment | None
     changes = sorted((change for change in seen if fits(change)), key=lambda change: (change.high, change.low))
     if not changes:
         return None
+    # several sources may have seen that same change
     same = [change for change in changes if change.low <= changes[0].high]
     return _moment(min(same, key=lambda change: (change.high - change.low, change.high, change.source)))
 
@@ -196,7 +201,8 @@ def _placed(seen: Seen, victims: Sequence[str]) -> bool:
 def _was_left_to_people(test: TestFacts, service: str, begin: int) -> bool:
     """Return whether HA ignored the service during the fault, as it does in the state "ignored".
 
-    HA's status doesn't list such a service. So the status was read in a time in which the service wasn't seen.
+    HA's status doesn't list such a service. So it was ignored if the status was read between two sightings of the
+    service, of which the first came before the fault.
     """
     status_readings = []
     for name in _names(test, "node_status/"):
@@ -237,7 +243,7 @@ def first_start(test: TestFacts, subject: str, begin: int, *victims: str) -> Pro
     """
     starts_by_age = _first_on_each_node(test.told(seen_name("process_start", subject)), begin)
     sightings = [seen for seen in test.told(seen_name("process", subject)) if seen.new == "running"]
-    by_node = _first_on_each_node(sightings, begin) | starts_by_age
+    by_node = _first_on_each_node(sightings, begin) | starts_by_age  # the age is more exact, and wins
     starts = [by_node[node] for node in sorted(by_node) if node not in ("", *victims)]
     if not starts:
         return None

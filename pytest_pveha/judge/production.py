@@ -28,12 +28,13 @@ KEPT_AWAY: Final = define(
 
 
 def findings(facts: RunFacts) -> list[Finding]:
-    """Return what the run has changed and not undone, each with the command that ends it."""
+    """Return a finding for each change that the run hasn't undone, with the command that undoes it."""
+    # only runs of version 0.2 record a stage
     if facts.stage is not None and facts.stage.guests:
         return [STILL_STAGED()]
     if not facts.changes or facts.last is None:
         return []
-    if node := awaited_node(facts.changes):
+    if node := awaited_node(facts.changes):  # the guests stay away on purpose, until this node is proven
         return [KEPT_AWAY(node)]
     try:
         run_ended_at = datetime.fromisoformat(facts.last.utc).timestamp()

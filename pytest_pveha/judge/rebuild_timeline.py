@@ -36,6 +36,7 @@ def rebuild_timeline(test: TestFacts, zero: int) -> RebuildTimeline | None:
     for window in test.load_windows:
         middle = (window.since + window.until) / 2
         windows.append(((middle - zero) / SECOND, Writes.of([window], test.load.block)))
+    # a phase or a rebuild that wasn't seen is left out of the chart
     phases = []
     for phase in (BEFORE, DEGRADED, REBUILDING):
         with suppress(Inconclusive):

@@ -141,6 +141,7 @@ class _Index:
     """One test's records by name. Without it, judging a thousand guests would read all records a thousand times."""
 
     def __init__(self, test: TestFacts) -> None:
+        """Group the test's records, and mark the probes' answers as unknown where we couldn't ask."""
         self.fingerprint = _fingerprint(test)
         self.seen = _observations_by_name(test)
         self.probes = _probe_names_by_subject(test)

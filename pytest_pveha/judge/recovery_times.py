@@ -49,11 +49,11 @@ def measured(facts: RunFacts) -> RecoveryTimes:
     boots = {sid: _range_of(timings) for sid, timings in restarts.items()}
     for sid, timings in _timings(facts, _boots_of_copies).items():
         not_live = [timed for timed in timings if timed.by == Timed.COPY]
-        copy = _range_of(not_live or timings)
+        of_copy = _range_of(not_live or timings)
         if sid not in boots:
-            boots[sid] = copy
-        elif copy.shows_system and not boots[sid].shows_system:
-            boots[sid] = _completed(boots[sid], copy)
+            boots[sid] = of_copy
+        elif of_copy.shows_system and not boots[sid].shows_system:
+            boots[sid] = _completed(boots[sid], of_copy)
     for sid in production.own(facts):
         boots.pop(sid, None)
     return RecoveryTimes({lost: _range_of(timings) for lost, timings in failovers.items()}, boots)
@@ -103,18 +103,19 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
         if old.shows_system and not new.ended:
             return replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
         return new
+    # from here on, ``old`` is a restart of the guest, and ``new`` the boot of its copy
     if old.unfinished:
         return old
     if new.shows_system and not old.ended:
         return _completed(old, new)
 
     old = replace(old, settings=old.settings or new.settings)
-    both = _range_of([old, new])
+    merged = _range_of([old, new])
     ranges_overlap = new.low <= old.high and old.low <= new.high
     copy_ended_later = new.ended and new.high > old.high
     if ranges_overlap and not copy_ended_later:
-        return replace(old, nodes=both.nodes)  # the copy confirms the restart's time
-    return both
+        return replace(old, nodes=merged.nodes)  # the copy confirms the restart's time
+    return merged
 
 
 def _completed(restart: Timed, copy: Timed) -> Timed:
@@ -192,6 +193,7 @@ def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> 
     low, high = responded
     observed_layers = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
     has_ended = observed_layers != {"process"} if observed_layers else is_serving
+    # what its system reported while this process ran
     states = [state for state in test.told(system_state(sid)) if stay.begin[0] <= state.low < stay.end[0]]
     if states and not has_ended:
         high = max(high, states[-1].high)
@@ -273,13 +275,18 @@ def _slow_start(test: TestFacts, copy: str) -> float:
 
 def _marks_reached(test: TestFacts, sid: str) -> dict[str, Span]:
     """Return when the guest's restore reached each mark that a claim names, by the code of the mark."""
-    claimed = set()
+    claimed_marks = set()
     for claim in test.claims:
         if claim.subject == sid:
-            claimed.update(strings(claim.params.get("marks")))
+            claimed_marks.update(strings(claim.params.get("marks")))
     reached = {}
     for expectation in test.expects:
-        if expectation.outcome == "met" and expectation.condition in claimed and expectation.low and expectation.high:
+        if (
+            expectation.outcome == "met"
+            and expectation.condition in claimed_marks
+            and expectation.low
+            and expectation.high
+        ):
             reached[expectation.code] = expectation.low, expectation.high
     return reached
 

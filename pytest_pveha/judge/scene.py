@@ -73,16 +73,16 @@ def bystanders(test: TestFacts) -> dict[str, str]:
     if not reach_is_known(test):
         return {}
     rebooted = reset(test)
-    down = set(rebooted)
+    taken_down = set(rebooted)
     for fault in test.faults:
         # in an even split nobody knows beforehand which half goes on, so the resets tell
         is_decided_split = fault.params.get("halves") is True and rebooted
         if not is_decided_split:
-            down.update(fault.down)
+            taken_down.update(fault.down)
 
     spared = {}
     for sid, home in running(test).items():
         ended_on = [history.node_of(end) for end in history.ends(test, sid)]
-        if down.isdisjoint({sid, home, *ended_on}):
+        if taken_down.isdisjoint({sid, home, *ended_on}):
             spared[sid] = home
     return spared

@@ -35,6 +35,7 @@ class ShownOnNodes:
     """
 
     def __init__(self, facts: RunFacts, outlook: OutlookLine, boots: Mapping[str, Timed]) -> None:
+        """Collect from the run's intact tests on which nodes each guest responded, and which storages it used there."""
         self._trials = facts.trials
         self._boots = boots
         self._storages: dict[str, list[str]] = {}

@@ -1,4 +1,8 @@
-"""Names the phase that made a guest miss its objective. That changes a finding's remedy, never its verdict."""
+"""Names the phase that made a guest miss its objective, in the finding's remedy and in its field ``slow_phase``.
+
+The test stays rejected. But ``judge.statements`` turns that failure into a warning for each statement that isn't about
+this phase.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,8 @@ def explained(test: TestFacts, finding: Finding) -> Finding:
 def only_late(findings: Iterable[Finding]) -> set[str]:
     """Return the slow phases if late guests are the only failures among these findings; otherwise an empty set.
 
-    A service's downtime is ignored, because it follows from its late guests.
+    Callers use it to excuse a failed test where only lateness failed it. A service's downtime is ignored, because it
+    follows from its late guests.
     """
     phases = set()
     for finding in findings:
@@ -77,6 +82,7 @@ def _slowest(test: TestFacts, finding: Finding) -> tuple[str, float]:
     if not isinstance(limit, int | float) or outage <= limit:
         raise Inconclusive("another outage was too long")
     if failover is None:
+        # blame the boot only if it is unusually long, and took more than half of the objective
         if boot <= max(_USUAL[BOOT], limit / 2):
             raise Inconclusive("without a failover only the boot is known")
         return BOOT, boot

@@ -78,7 +78,7 @@ def notes_on_production(test: TestFacts, claims: Collection[ClaimVerdict], test_
 
 
 def explained(test: TestFacts, claim: ClaimVerdict, test_guests: Collection[str]) -> ClaimVerdict:
-    """Return the claim. If a site's own test timed no recovery because no fault hit the guest, its findings say so."""
+    """Return the claim. If a site's own test timed no recovery because no fault hit the guest, reword its findings."""
     is_recovery = claim.measure in OUTAGE_MEASURES and claim.measure != "downtime"
     is_unmeasured = claim.verdict == "inconclusive" and claim.measured is None
     if not is_recovery or not is_unmeasured or not is_own(test.id) or claim.subject in test_guests:

@@ -333,15 +333,15 @@ def answers(
 ) -> tuple[Answered, ...]:
     """Return the verdict on every requirement of the table, by these tests alone."""
     left_out = _left_out(facts)
-    asked = _asked(table, tests, left_out)
-    slow_phases: set[str] = set()
-    for requirement in asked:
-        slow_phases |= _failed_by(requirement, tests)
+    requirements = _applicable_requirements(table, tests, left_out)
+    rejected_phases: set[str] = set()
+    for requirement in requirements:
+        rejected_phases |= _phases_that_failed(requirement, tests)
 
     answered = []
-    for requirement in asked:
-        # of the slow phases that it may excuse, keep those for which another requirement is rejected
-        excusing = replace(requirement, not_about=tuple(slow_phases.intersection(requirement.not_about)))
+    for requirement in requirements:
+        # a requirement excuses a slow phase (``not_about``) only if another requirement is rejected for that phase
+        excusing = replace(requirement, not_about=tuple(rejected_phases.intersection(requirement.not_about)))
         answered.append(_RequirementInRun(_with_stand_in(excusing, tests), tests, facts, left_out).answer())
     return tuple(answered)
 
@@ -356,7 +356,9 @@ def _left_out(facts: RunFacts) -> dict[str, Finding]:
     return reasons
 
 
-def _asked(table: Sequence[Requirement], tests: Sequence[Judged], left_out: Collection[str]) -> list[Requirement]:
+def _applicable_requirements(
+    table: Sequence[Requirement], tests: Sequence[Judged], left_out: Collection[str]
+) -> list[Requirement]:
     """Return the requirements that apply to this run, without tests that the run's version didn't have yet.
 
     A newer one applies only if the run lists one of its tests, and an optional one only if such a test fits the site.
@@ -369,8 +371,10 @@ def _asked(table: Sequence[Requirement], tests: Sequence[Judged], left_out: Coll
             continue
         if requirement.optional and not any(_has_test(path, applicable) for path in requirement.tests):
             continue
-        unknown = [path for path in requirement.added if not _has_test(path, listed)]
-        asked.append(replace(requirement, tests=tuple(path for path in requirement.tests if path not in unknown)))
+        not_in_that_version = [path for path in requirement.added if not _has_test(path, listed)]
+        asked.append(
+            replace(requirement, tests=tuple(path for path in requirement.tests if path not in not_in_that_version))
+        )
     return asked
 
 
@@ -420,6 +424,7 @@ class _RequirementInRun:
         self._rules = facts.opened.rules or UNNUMBERED
         self._left_out = {name: why for name, why in left_out.items() if not _is_among(requirement.but, name)}
         self._ran = _own_tests(requirement, tests)
+        # a gate that has also asked the checks that refuse no fault stands for the readiness tests
         self._gate_stands_in = requirement.by_gate and bool(facts.other_checks)
         self._paths = () if self._gate_stands_in else requirement.tests
         """The paths that need a test in this run."""
@@ -428,20 +433,20 @@ class _RequirementInRun:
         """Return the verdict: the worst objection if there is one, else a warning if there is one, else accepted."""
         tests = list(self._ran.values())
         findings = list(chain.from_iterable(test.findings for test in tests))
-        # tests that the site's design rules out
-        limits = [finding for finding in findings if finding.code == RULED_OUT.name]
+        # the site's design rules these tests out
+        ruled_out = [finding for finding in findings if finding.code == RULED_OUT.name]
         none_applies = {test.verdict for test in tests} == {NOT_APPLICABLE}
-        if none_applies and not limits and not self._absent_paths():
+        if none_applies and not ruled_out and not self._absent_paths():
             return self._answered(NOT_APPLICABLE, tests[0].reason)
 
         if objections := self._objections():
-            return self._not_accepted(objections, limits)
-        if limits and not self._requirement.allows_limits:
-            return self._answered(NOT_PROVEN, in_words(limits))
+            return self._not_accepted(objections, ruled_out)
+        if ruled_out and not self._requirement.allows_limits:
+            return self._answered(NOT_PROVEN, in_words(ruled_out))
         for test in tests:
             if _is_only_late(test, self._requirement):
                 return self._answered(WARNING, f"its own checks passed, but a guest was late: {test.reason}")
-        warnings = limits + [finding for finding in findings if not finding.counts]
+        warnings = ruled_out + [finding for finding in findings if not finding.counts]
         if warnings:
             return self._answered(WARNING, in_words(warnings))
         accepted = sum(test.verdict == "accepted" for test in tests)
@@ -451,10 +456,10 @@ class _RequirementInRun:
         rows = tuple((test.id, test.verdict) for test in self._ran.values())
         return Answered(self._requirement.id, self._requirement.question, verdict, reason, rows)
 
-    def _not_accepted(self, objections: Sequence[tuple[str, str]], limits: Sequence[Finding]) -> Answered:
+    def _not_accepted(self, objections: Sequence[tuple[str, str]], ruled_out: Sequence[Finding]) -> Answered:
         """Return the worst verdict of the objections, with its reasons and the codes of the tests left out."""
         worst = verdicts.worst(verdict for verdict, _ in objections)
-        reasons = [limit.text for limit in limits] if worst == NOT_PROVEN else []
+        reasons = [limit.text for limit in ruled_out] if worst == NOT_PROVEN else []
         reasons += [reason for verdict, reason in objections if verdict == worst]
         codes = {why.code for name, why in self._left_out.items() if _is_among(self._paths, name)}
         return replace(self._answered(worst, some(reasons)), left_out=tuple(sorted(codes)))
@@ -518,14 +523,14 @@ class _RequirementInRun:
             return
         if not any(test.verdict == "accepted" for test in self._ran.values()):
             return
-        everybody = set(mapping((self._facts.found or {}).get(each)))
-        if not everybody:
+        subjects = set(mapping((self._facts.found or {}).get(each)))
+        if not subjects:
             yield f"which {'nodes there are' if each == 'nodes' else 'guests HA has'} is not on record"
-        everybody -= self._nodes_shown_by_measure()
+        subjects -= self._nodes_shown_by_measure()
         for path in self._requirement.of_each:
             if not _has_test(path, self._ran):
                 continue
-            if lacking := sorted(everybody - self._with_result(path)):
+            if lacking := sorted(subjects - self._with_result(path)):
                 yield f"{without_file(path)}: no result for {', '.join(lacking)}, in this run or an earlier one"
 
     def _nodes_shown_by_measure(self) -> set[str]:
@@ -593,7 +598,7 @@ def _own_tests(requirement: Requirement, tests: Sequence[Judged]) -> dict[str, J
     return own
 
 
-def _failed_by(requirement: Requirement, tests: Sequence[Judged]) -> set[str]:
+def _phases_that_failed(requirement: Requirement, tests: Sequence[Judged]) -> set[str]:
     """Return the slow phases, such as fencing or boot, that made a guest late in this requirement's rejected tests."""
     phases = set()
     for test in tests:

@@ -17,8 +17,9 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
     our_changes = facts.changed_guests.get(sid)
     may_be_our_move = bool(our_changes and not _was_left_alone(test, our_changes, moment))
     moves = [*history.moves(test, sid, history.ASKED_FOR), *history.tasks(test, sid, ChangeKind.MOVED)]
+    # ``author.by`` says who began the task; ``STAYS`` are people and the guest itself
     for author, task in history.causes(test, sid, ChangeKind.STOPPED | ChangeKind.ASKED_OFF):
-        is_backup_or_move = task_type(task.type).busy  # a crash may happen meanwhile
+        is_backup_or_move = task_type(task.type).busy  # it may last long, and a crash may happen meanwhile
         if not task.id or is_backup_or_move:
             continue
         # A run never stops production by force. HA changes the guest's state first, and an aborted migration stops

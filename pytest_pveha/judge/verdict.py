@@ -300,7 +300,7 @@ def _worst_verdict(tests: Sequence[TestVerdict], run_findings: Sequence[Finding]
 
 def _requirements(facts: RunFacts, tests: Sequence[TestVerdict], alerts: Alerted | None) -> tuple[Answered, ...]:
     """Judge the statements about the site. Only a site that names its monitoring has a statement about alerts."""
-    # it met a dirty site before its fault
+    # a test that met a dirty site before its fault says nothing against its statement
     tests = [replace(test, verdict="inconclusive") if test.without_fault else test for test in tests]
     statements = list(answers(tests, facts))
     if alerts is not None:

@@ -43,6 +43,7 @@ def _require_answers(test: TestFacts, name: str, begin: int, heal: int | None) -
     if heal is None:
         return
     good.sort(key=lambda streak: streak.first)
+    # the first gap counts from the fault, or from the end of answers that stopped before it
     answered_until = min(begin, good[0].last_end) if good[0].first <= begin else begin
     for streak in good:
         gap = max(min(streak.first, heal) - answered_until, streak.worst_gap)

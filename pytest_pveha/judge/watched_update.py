@@ -1,6 +1,9 @@
 """What happened during an update that a run watched: each reboot of a node, and each move of a guest.
 
 Method: docs/explanation/method.md, "Updates".
+
+``test.told(NAME)`` returns the observed changes of a value, each between ``low`` and ``high`` (mono ns). A task's
+stored ``begin`` and ``end`` are widened by ``SLACK``.
 """
 
 from __future__ import annotations
@@ -95,13 +98,13 @@ def _reboot(test: TestFacts, node: str, boot: Seen) -> Reboot:
     return Reboot(node, begin, between(surely_away, end - begin), shutdown, _role(test, node, begin))
 
 
-def _role(test: TestFacts, node: str, gone: int) -> str:
+def _role(test: TestFacts, node: str, gone_at: int) -> str:
     """Return the node's role when its shutdown began: a CRM master hands over before its node is gone."""
-    began = _shutdown_began(test, node, gone)
+    shutdown_began = _shutdown_began(test, node, gone_at)
     masters = changes(test, "master")
     master = masters[0].new if masters else None
     for seen in masters:
-        if seen.high <= began:
+        if seen.high <= shutdown_began:
             master = seen.new
     return "crm-master" if master == node else "other"
 
@@ -123,7 +126,7 @@ def moves(test: TestFacts) -> list[GuestMove]:
     found: list[GuestMove] = []
     for sid, tasks in migrations.items():
         found += _migrations(test, sid, tasks)
-        found += _jumps(test, sid, tasks)
+        found += _moves_without_task(test, sid, tasks)
     return sorted(found, key=lambda move: (move.at, move.guest))
 
 
@@ -131,10 +134,11 @@ def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[
     """Yield a move for each migration task. Its target is the next other node on which the guest was seen."""
     sightings = [(seen.high, Placement.of(seen.new).node) for seen in test.told(f"service/{sid}")]
     sightings += [(start.high, history.node_of(start)) for start in _starts(test, sid)]
+    # a later migration shows the guest on its source node
     sightings += [(task.begin + SLACK, task.node) for task in tasks]
     sightings.sort()
     for task in tasks:
-        began = task.begin + SLACK  # a task's stored times have that margin at both ends
+        began = task.begin + SLACK
         seconds = max(0, (task.end - SLACK - began) // SECOND) if task.end < NEVER else None
         if task in test.failed_migrations:
             yield GuestMove(sid, began, task.node, "", "failed migration", seconds)
@@ -143,7 +147,7 @@ def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[
         yield GuestMove(sid, began, task.node, target, "migration", seconds)
 
 
-def _jumps(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[GuestMove]:
+def _moves_without_task(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[GuestMove]:
     """Yield a move for each start of the guest on another node that no migration task explains, as after a fence."""
     failed = [task for task in tasks if task in test.failed_migrations]
     succeeded = [task for task in tasks if task not in failed]
@@ -152,6 +156,7 @@ def _jumps(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[Guest
         node = history.node_of(start)
         if touches(start.span, [_span(task) for task in failed if task.node != node]):
             continue  # the process only waited for a migration that failed
+        # the migrations since its last start that may explain this one
         migration_ends = [task.end for task in succeeded if there_since < task.end and task.begin <= start.high]
         if current_node and node != current_node and not migration_ends:
             yield GuestMove(sid, start.high, current_node, node, "no task")

@@ -62,7 +62,7 @@ class RepeatedChecks:
         self._since = since
         self._levels = levels
         self._checks: list[Check] = []
-        self._known: set[tuple[str, str, str]] = set()
+        self._baseline: set[tuple[str, str, str]] = set()
         """Code, subject and level of the findings from before the first fault."""
         if recorded is None:
             self._ask_for_baseline(gate)
@@ -81,6 +81,7 @@ class RepeatedChecks:
         for check in _repeatable(observer.site):
             question = check.ask_again or check.ask
             with one_look.open():
+                # ``ask_again`` replaces ``ask`` after tests, and ``ask_last`` replaces it at the end of the run
                 answer = gate_answers.get(question) or ask(question, observer)
                 findings = self._levels.of(_findings_of(check, answer))
             if not _is_worth_repeating(check, findings):
@@ -103,7 +104,7 @@ class RepeatedChecks:
         for finding in findings:
             # a failure about one guest or node refuses only its own faults, so tests begin with it too
             if finding.level in _TOLERATED or finding.subject:
-                self._known.add(_identity(finding))
+                self._baseline.add(_identity(finding))
 
     def leave_out(self, name: str) -> None:
         """Stop asking a check that the run is meant to make false."""
@@ -119,7 +120,7 @@ class RepeatedChecks:
         old_boots, self._boots = self._boots, self._boot_ids()
         booted = Nodes(node for node in site.nodes if old_boots[node.name] != self._boots[node.name])
         questions = {check: _question(check, booted) for check in self._checks if booted or not check.ask_nodes}
-        answers = self._ask(questions)
+        answers = self._ask_until_settled(questions)
         self._asked = site.clock.now().mono, booted
 
         new_findings = {}
@@ -138,7 +139,8 @@ class RepeatedChecks:
         Args:
             patient: wait for the checks as after a test.
         """
-        answers = self._ask(self._last_questions(), hopeless=self._failed if patient else self._checks)
+        # without patience no check is repeated; with it, all are but those that have failed before
+        answers = self._ask_until_settled(self._last_questions(), hopeless=self._failed if patient else self._checks)
         failures, unreported = {}, {}
         for check, findings in answers.items():
             failures[check] = [finding for finding in findings if finding.counts]
@@ -170,7 +172,9 @@ class RepeatedChecks:
         reported = {(finding.code, finding.subject, finding.counts) for finding in self._failed.get(check, ())}
         return [finding for finding in found if (finding.code, finding.subject, finding.counts) not in reported]
 
-    def _ask(self, questions: Mapping[Check, Ask], hopeless: Collection[Check] = ()) -> dict[Check, list[Finding]]:
+    def _ask_until_settled(
+        self, questions: Mapping[Check, Ask], hopeless: Collection[Check] = ()
+    ) -> dict[Check, list[Finding]]:
         """Ask each check again and again until it passes or its time is over. Return each one's last new findings.
 
         A check is asked only once if it is ``hopeless``, or fails exactly as it did after an earlier test.
@@ -185,7 +189,7 @@ class RepeatedChecks:
             """Ask the check and note its findings. Return yes if there is nothing left to wait for."""
             looking = looking or Pass(clock)  # the site is still settling, so each repeat looks anew
             with looking.open():
-                findings = self._new(_findings_of(check, ask(questions[check], observer)))
+                findings = self._not_in_baseline(_findings_of(check, ask(questions[check], observer)))
             answers[check] = findings
             has_failure = any(finding.counts for finding in findings)
             if has_failure or (findings and not deadline_for_warnings.expired()):
@@ -197,19 +201,19 @@ class RepeatedChecks:
                 continue
             if check in hopeless or answers[check] == self._failed.get(check):
                 continue
-            with suppress(NotMet):
+            with suppress(NotMet):  # ``has_settled`` has stored the last findings in ``answers``
                 condition = Condition(check.title, partial(has_settled, check))
                 wait_until(condition, deadline.remaining(), observer, every=EVERY)
         return answers
 
-    def _new(self, findings: list[Finding]) -> list[Finding]:
+    def _not_in_baseline(self, findings: list[Finding]) -> list[Finding]:
         """Return the findings that weren't there before the first fault, at the site's levels.
 
         The level "unsafe" becomes "fail": a site that a test has made unsafe came back broken.
         """
         new = []
         for finding in self._levels.of(findings):
-            if _identity(finding) in self._known:
+            if _identity(finding) in self._baseline:
                 continue
             new.append(replace(finding, level="fail", verdict="rejected") if finding.level == "unsafe" else finding)
         return self._levels.of(new)  # the site may have lowered one that has just become "fail"

@@ -1,4 +1,7 @@
-"""Checks of the backups. ``-m readiness`` runs them; they don't block other tests."""
+"""Checks of the backups. ``-m readiness`` runs them; they don't block other tests.
+
+A *protected* guest is one that the inventory wants backed up.
+"""
 
 from __future__ import annotations
 
@@ -176,6 +179,7 @@ def _verification(sid: str, state: str | None) -> list[Finding]:
 )
 def _key(observer: Observer) -> Answer:
     site, listed = observer.site, _newest_of_protected(observer)
+    # ``backup.key`` is set if the backup is encrypted
     encrypted_storages = {backup.storage for backup in listed.newest.values() if backup.key}
     if not encrypted_storages:
         hidden = _why_hidden(observer, listed)
@@ -264,7 +268,7 @@ def _guests_by_mac(observer: Observer, guests: Mapping[str, GuestRow]) -> Mappin
 
 
 def _macs_of(observer: Observer, node: str, server: str) -> set[str]:
-    """Return the MAC addresses that the node's network has for the server (ip-neighbour(8))."""
+    """Return the server's MAC addresses in the node's neighbour table; none if it is no IP address, or on an error."""
     try:
         ip_address(server)
     except ValueError:
@@ -292,9 +296,9 @@ def _backups_of_site(observer: Observer) -> Backups:
     return observer.site.backups
 
 
-def _why_hidden(observer: Observer, seen: Listed) -> str:
+def _why_hidden(observer: Observer, listed: Listed) -> str:
     """Return why some protected guests may have backups that aren't listed; empty if none can."""
-    _, why = seen.missing(_protected_sids(observer))
+    _, why = listed.missing(_protected_sids(observer))
     return why
 
 

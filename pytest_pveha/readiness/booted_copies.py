@@ -78,7 +78,7 @@ class _BootWatch:
         self._systemd_is_due = observer.site.clock.deadline(SYSTEMD_APPEARS)
         self.inside = observer.site.inside(sid, node)
         self.state = ""
-        """The last one that the guest told."""
+        """The system's state as the guest last reported it."""
         self.is_forbidden = False
 
     def wait(self, who: str, patience: float) -> str:
@@ -92,7 +92,7 @@ class _BootWatch:
             Seen(name, None, value, began, self._observer.site.clock.now().mono, "api").write_to(self._observer.write)
 
     def _ask(self, observer: Observer) -> Answer:
-        """Read and keep the system's state. Answer yes once it has booted, no while it may yet, and never otherwise."""
+        """Store the system's state. Answer yes if it has booted, no while it boots, and "never" to stop waiting."""
         try:
             self.state = _state(observer, self.inside)
         except (CannotRun, AuthRefused) as error:
@@ -127,7 +127,7 @@ def boot_ends(copy: RestoredCopy) -> Check:
 def await_restart(observer: Observer, sid: str, node: str) -> None:
     """Wait until a VM that we have restarted has booted, and record that. Returns at once if we may not ask it."""
     watch, began = _BootWatch(observer, sid, node), observer.site.clock.now().mono
-    watch.wait(sid, RESTART_PATIENCE)
+    watch.wait(sid, RESTART_PATIENCE)  # leaves the result in ``watch.state``
     watch.record(expectations.system_state(sid), began)
 
 

@@ -148,15 +148,15 @@ def _whole(observer: Observer) -> Answer:
 
 def _serious_problems(status: CephStatus) -> list[str]:
     """Return a sentence for each thing that puts data at risk now: missing mons, and serious health checks."""
-    bad = []
+    problems = []
     if len(status.quorum) < status.mons:
-        bad.append(f"{len(status.quorum)} of {status.mons} mons in quorum")
+        problems.append(f"{len(status.quorum)} of {status.mons} mons in quorum")
     dangerous_errors = {name for name in status.errors - NO_DANGER if not name.startswith(_OLD_KEYS)}
     serious = SERIOUS | dangerous_errors
-    bad += [f"{name}: {status.messages.get(name, '')}" for name in status.checks if name in serious]
+    problems += [f"{name}: {status.messages.get(name, '')}" for name in status.checks if name in serious]
     if status.health == "HEALTH_ERR" and not status.errors:
-        bad.append("HEALTH_ERR without a reason")
-    return bad
+        problems.append("HEALTH_ERR without a reason")
+    return problems
 
 
 def only_rebalances(status: CephStatus) -> bool:
@@ -195,11 +195,11 @@ def _copies(observer: Observer) -> Answer:
     pools = _osd_map(observer).pools
     if not pools:
         return cant_tell("Ceph lists no pool")
-    bad = [_risk(pool) for pool in pools.values() if pool.min_size <= pool.needed]
+    bad = [_risk_in_words(pool) for pool in pools.values() if pool.min_size <= pool.needed]
     return no("; ".join(bad)) if bad else yes("; ".join(_promise(pool) for pool in pools.values()))
 
 
-def _risk(pool: Pool) -> str:
+def _risk_in_words(pool: Pool) -> str:
     """Say what is wrong with a pool that accepts writes without redundancy, and what helps."""
     # ``needed`` copies or chunks suffice to read the data
     safe_min, spare_copies = pool.needed + 1, pool.size - pool.needed
@@ -455,12 +455,12 @@ def _survives_loss_of(observer: Observer, kind: str) -> Answer:
         domains = _rooms_by_inventory(observer, maps)
     osds_are_down = bool(maps.osd_map.osds.keys() - maps.up)
 
-    problems, rules, doubt = [], [], ""
+    problems, rules_in_words, doubt = [], [], ""
     for pool in maps.osd_map.pools.values():
         rule = maps.rules.get(pool.rule)
         if rule is None:
             return cant_tell(f"pool {pool.name}: Ceph doesn't list its rule {pool.rule}")
-        rules.append(f"{pool.name} by {rule.failure_domain}")
+        rules_in_words.append(f"{pool.name} by {rule.failure_domain}")
         fatal_loss = _fatal_loss(maps, pool, kind, domains)
         if not fatal_loss:
             continue
@@ -474,7 +474,7 @@ def _survives_loss_of(observer: Observer, kind: str) -> Answer:
         return no("; ".join(problems))
     if doubt:
         return cant_tell(doubt)
-    return yes("; ".join(rules)) if rules else cant_tell("Ceph lists no pool")
+    return yes("; ".join(rules_in_words)) if rules_in_words else cant_tell("Ceph lists no pool")
 
 
 def _rooms_by_inventory(observer: Observer, maps: CephMap) -> dict[str, frozenset[int]]:

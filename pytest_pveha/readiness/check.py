@@ -186,7 +186,7 @@ def check_of_nodes(
 
 def by_subject(code: Code, troubles: Iterable[tuple[str, str]]) -> list[Finding]:
     """Return one finding for each guest or node in these pairs of a subject and something that is wrong with it."""
-    details: dict[str, dict[str, None]] = {}
+    details: dict[str, dict[str, None]] = {}  # each inner dict is an ordered set
     for subject, trouble in troubles:
         details.setdefault(subject, {})[trouble] = None
     return [code(subject, "; ".join(texts)) for subject, texts in details.items()]

@@ -261,7 +261,10 @@ def _lrms(observer: Observer) -> Answer:
 
 
 def _lrm_works(observer: Observer, manager: Manager, name: str) -> Answer:
-    """Return whether one node's LRM works; "can't tell" if a wrong clock may explain its old timestamp."""
+    """Return whether one node's LRM works; "can't tell" if a wrong clock may explain its old timestamp.
+
+    ``manager.silence`` is the age of the CRM master's status in seconds.
+    """
     lrm = manager.lrms.get(name)
     if lrm is None:
         return no(f"{name} unknown")
@@ -390,16 +393,16 @@ def _busy_guests(observer: Observer) -> dict[str, str]:
     tasks = _current_tasks(observer) if cluster.proxmox else []
     if not tasks:
         return {}
-    busy = {}
+    task_by_guest = {}
     if nodes_at_work := {task.node for task in tasks if task_type(task.type).begun == "also by HA"}:
         for sid, service in cluster.manager().services.items():
             if service.state in _ON_ITS_WAY and service.node in nodes_at_work:
-                busy[sid] = ""
+                task_by_guest[sid] = ""
     for sid, row in cluster.guests().items():
         for task in reversed(tasks):
-            if _works_on(task, row) and busy.get(sid) not in MIGRATIONS:
-                busy[sid] = task.type
-    return busy
+            if _works_on(task, row) and task_by_guest.get(sid) not in MIGRATIONS:
+                task_by_guest[sid] = task.type
+    return task_by_guest
 
 
 def _current_tasks(observer: Observer) -> list[PveTask]:
@@ -413,7 +416,7 @@ def _current_tasks(observer: Observer) -> list[PveTask]:
     for task in cluster.recent_tasks(now - FRESH):
         stops_or_starts = task_type(task.type).does & (ChangeKind.DOWN | ChangeKind.STARTED)
         if stops_or_starts and not task.error and online.get(task.node):
-            tasks.append(PveTask(task.type, task.id, task.node, begin=0, end=0))
+            tasks.append(PveTask(task.type, task.id, task.node, begin=0, end=0))  # callers need no times
     return tasks
 
 

@@ -1,4 +1,7 @@
-"""Checks of a restored copy while it exists: isolation, content, and an unharmed original."""
+"""Checks of a restored copy while it exists: isolation, content, and an unharmed original.
+
+``copy.of`` is the original guest, and ``copy.original`` is its node and process as they were before the restore.
+"""
 
 from __future__ import annotations
 
@@ -110,17 +113,17 @@ def same_content(copy: RestoredCopy) -> Check:
 
     def compare(observer: Observer, node: str) -> Answer:
         site = observer.site
-        guest, restored = site.inside(copy.of.sid, node), site.inside(copy.sid, copy.node)
-        windows = restored.is_windows()
+        in_original, in_copy = site.inside(copy.of.sid, node), site.inside(copy.sid, copy.node)
+        windows = in_copy.is_windows()
         if not copy.file or (windows and copy.file.startswith("/")):  # a path for Linux guests doesn't apply
-            return _same_system_files(site.clock, guest, restored, windows=windows)
+            return _same_system_files(site.clock, in_original, in_copy, windows=windows)
         try:
-            expected = checksum(guest, copy.file, site.clock.deadline(HASHED), windows=windows)
-            found = checksum(restored, copy.file, site.clock.deadline(HASHED), windows=windows)
+            expected = checksum(in_original, copy.file, site.clock.deadline(HASHED), windows=windows)
+            actual = checksum(in_copy, copy.file, site.clock.deadline(HASHED), windows=windows)
         except AgentForbids:
             return forbidden(copy.of.sid)
-        if found != expected:
-            return no(f"{copy.file}: {expected[:16]}… in {copy.of.sid}, {found[:16]}… in its copy")
+        if actual != expected:
+            return no(f"{copy.file}: {expected[:16]}… in {copy.of.sid}, {actual[:16]}… in its copy")
         return yes(f"{copy.file} is {expected[:16]}… in both")
 
     return Check.of(OTHER_CONTENT, "Restored content", "The copy has the original's content", ask)

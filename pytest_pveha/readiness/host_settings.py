@@ -106,25 +106,25 @@ class _NodeFacts:
         return {node: mtu for node, mtu in mtus.items() if mtu}
 
 
-def _huge_page_findings(guest: GuestRow, wanted: str, nodes: Collection[str], facts: _NodeFacts) -> Iterator[Finding]:
+def _huge_page_findings(guest: GuestRow, setting: str, nodes: Collection[str], facts: _NodeFacts) -> Iterator[Finding]:
     """Yield a finding if nodes lack the guest's size of huge pages, and one if they have too few large ones reserved.
 
-    Proxmox VE takes pages that aren't reserved from free memory. A node that has run for a while rarely has whole
-    gibibytes in one piece. ``any`` means large pages if node and guest allow (qemu-server 9.2.6, Memory.pm).
+    ``setting`` is the guest's ``hugepages``: a size in MiB, or ``any`` for large pages if node and guest allow
+    (qemu-server 9.2.6, Memory.pm). Large pages need a reserve, because free memory rarely has a gibibyte in one piece.
     """
-    if not wanted:
+    if not setting:
         return
-    if wanted not in ("any", str(SMALL), str(LARGE)):
+    if setting not in ("any", str(SMALL), str(LARGE)):
         headline = f"we can't tell which huge pages {guest.sid} needs"
-        yield FEW_HUGE_PAGES.unknown(headline, guest.sid, f"hugepages is {wanted!r}")
+        yield FEW_HUGE_PAGES.unknown(headline, guest.sid, f"hugepages is {setting!r}")
         return
-    size = SMALL if wanted == "any" else int(wanted)
+    size = SMALL if setting == "any" else int(setting)
     having_size = facts.free_pages(size, nodes)
     if lacking := [name for name in nodes if name not in having_size]:
         yield NO_HUGE_PAGES(guest.sid, nodes=lacking, size=size)
 
     large_pages, remainder = divmod(guest.memory, LARGE * 2**20)
-    if wanted == str(SMALL) or remainder:  # the guest uses no large pages
+    if setting == str(SMALL) or remainder:  # the guest uses no large pages
         return
     free = facts.free_pages(LARGE, [name for name in nodes if name != guest.node])
     if too_few := [name for name, count in free.items() if count < large_pages]:

@@ -1,7 +1,7 @@
 """Checks of the application in a restored copy: the site's own command, failed units, and listening ports.
 
 A copy has no network, so units and ports may differ from the original's on a healthy site. These checks only warn.
-The original is only read; the site's command runs in the copy alone.
+The original is only read; the site's command runs in the copy alone. ``copy.of`` is the original guest.
 """
 
 from __future__ import annotations
@@ -81,12 +81,13 @@ def command_check(copy: RestoredCopy) -> Check:
             return never(str(error))
         if ran.status == 0:
             return yes(f"`{program}` succeeds in {copy.sid}")
-        last = (ran.err.strip() or ran.out.strip() or "no output").splitlines()[-1]
-        return no(f"`{program}` ends with {ran.status} in {copy.sid}: {last[:200]}")
+        last_line = (ran.err.strip() or ran.out.strip() or "no output").splitlines()[-1]
+        return no(f"`{program}` ends with {ran.status} in {copy.sid}: {last_line[:200]}")
 
     def ask(observer: Observer) -> Answer:
-        if trouble := reaches(observer, copy, settings_of(observer, copy)):
-            return cant_tell(f"`{program}` was not run, because {copy.sid} isn't isolated: {'; '.join(trouble)}")
+        # run the site's command only in a copy that can't disturb production
+        if leaks := reaches(observer, copy, settings_of(observer, copy)):
+            return cant_tell(f"`{program}` was not run, because {copy.sid} isn't isolated: {'; '.join(leaks)}")
         title = f"the application works in the copy of {copy.of.sid}"
         answer = soon(observer, title, succeeds, copy.patience)
         return forbidden(copy.of.sid) if is_forbidden else _with_finding(COMMAND_FAILED, copy, answer)

@@ -64,6 +64,7 @@ def _failed_logins(site: Site, addresses: Mapping[str, str], nodes: Nodes) -> li
     needs_forwarding = has_vms and migration.is_tunnelled(site.cluster)
 
     def log_in_from(source: Node) -> tuple[dict[str, str], list[str]]:
+        """Return why each target refused the login, and the sentences about forbidden forwarding."""
         targets = {}
         for target, address in addresses.items():
             if target != source.name and (source in nodes or target in nodes):

@@ -1,6 +1,8 @@
 """Advice on how corosync and the bonds are wired. These checks only warn.
 
 Source: PVE Administration Guide 9, "Cluster Network", "Corosync Over Bonds" and "Corosync Redundancy".
+
+In a node's ``wiring``, a *card* is a physical NIC, and a *link* is any interface. A *ring* is a corosync link.
 """
 
 from __future__ import annotations
@@ -133,6 +135,7 @@ class _HeavyTraffic:
     """Finds the NICs that carry migrations, Ceph and the storages of guests."""
 
     def __init__(self, observer: Observer) -> None:
+        """Read the migration network, the storages that hold guests, and the addresses of Ceph's OSDs."""
         site = observer.site
         self._migration_network = migration.network(site.cluster)
         self._cluster_addresses = site.cluster.addresses()
@@ -249,9 +252,9 @@ def _rings(observer: Observer) -> dict[str, tuple[str, ...]]:
     return {name: rings.get(name, ()) for name in observer.site.nodes.names}
 
 
-def _declared_for_bond(layout: Layout, wired: RingWiring, rings: Iterable[str], bond: str) -> set[str]:
+def _declared_for_bond(layout: Layout, wired: RingWiring, ring_addresses: Iterable[str], bond: str) -> set[str]:
     """Return the switches that the inventory names for the networks over that bond."""
-    link_of = {f"corosync{number}": wired.addresses.get(address, "") for number, address in enumerate(rings)}
+    link_of = {f"corosync{number}": wired.addresses.get(address, "") for number, address in enumerate(ring_addresses)}
     for network, cidr in layout.cidrs.items():
         if link := wired.link_in(cidr):
             link_of[network] = link

@@ -134,7 +134,7 @@ def repeated(inventory: InventoryFile, lack: Repetition | None) -> Check | str:
     """Return the check that everything was proven again in time and after each update, or why it doesn't apply.
 
     Args:
-        lack: None if no run has injected a fault yet.
+        lack: what the acceptance record lacks today; None if no run has injected a fault yet.
     """
     if inventory.model.organisation is None:
         return "the inventory promises no interval (organisation.revalidate_every)"

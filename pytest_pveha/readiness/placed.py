@@ -42,31 +42,31 @@ def wherever_allowed(observer: Observer, ask: Callable[[Places], Answer]) -> Ans
     site = observer.site
     rules = site.cluster.ha_rules()
     allowed = rules.candidates()
-    anywhere = _by_known_rules(rules, allowed, ask)
-    if not any(finding.counts and finding.subject in rules.resources for finding in anywhere.findings):
-        return anywhere
+    on_all_allowed = _by_known_rules(rules, allowed, ask)
+    if not any(finding.counts and finding.subject in rules.resources for finding in on_all_allowed.findings):
+        return on_all_allowed
 
     first_choices = after_one_failure(rules, site.cluster.manager().services, site.nodes.names)
-    after_one = _by_known_rules(rules, allowed | first_choices, ask)
-    still_failing = {(finding.code, finding.subject) for finding in after_one.findings if finding.counts}
-    findings = list(after_one.findings)
-    for finding in anywhere.findings:
+    on_first_choices = _by_known_rules(rules, allowed | first_choices, ask)
+    still_failing = {(finding.code, finding.subject) for finding in on_first_choices.findings if finding.counts}
+    findings = list(on_first_choices.findings)
+    for finding in on_all_allowed.findings:
         sid = finding.subject
         if finding.counts and sid in first_choices and (finding.code, sid) not in still_failing:
             findings.append(SECOND_FAILURE(sid, finding.details or finding.text, safe=sorted(first_choices[sid])))
-    return unless(findings, after_one)
+    return unless(findings, on_first_choices)
 
 
-def _by_known_rules(rules: Rules, may: dict[str, frozenset[str]], ask: Callable[[Places], Answer]) -> Answer:
-    """Call ``ask`` with ``may``. A finding that depends on an HA rule that we don't understand becomes "can't tell".
+def _by_known_rules(rules: Rules, allowed: dict[str, frozenset[str]], ask: Callable[[Places], Answer]) -> Answer:
+    """Call ``ask`` with each guest's nodes. A finding that depends on an unknown HA rule becomes "can't tell".
 
     It depends on the rule if it is gone when we ask again, and allow the rule's guests no other node.
     """
     why_unknown = rules.untold()
-    answer = ask(may)
+    answer = ask(allowed)
     if not any(finding.subject in why_unknown for finding in answer.findings):
         return answer
-    without_moves = ask(may | dict.fromkeys(why_unknown, frozenset[str]()))
+    without_moves = ask(allowed | dict.fromkeys(why_unknown, frozenset[str]()))
     certain = {(finding.code, finding.subject) for finding in without_moves.findings}
     findings = list(without_moves.findings)
     for finding in answer.findings:

@@ -61,7 +61,8 @@ def _were_quiet(observer: Observer, since: float, until: float) -> Answer:
         """Return when the node's last test ended, by our own lines in its journal: we may lack that run's folder."""
         if not alarms[node.name]:
             return since
-        ahead = offsets[node.name]  # of our clock
+        ahead = offsets[node.name]  # by how much the node's clock is ahead of ours
+        # each destructive test writes lines with the tag ``OURS`` into the nodes' journals
         our_lines = searched_journal(node, since + ahead, until + ahead, deadline(_PATIENCE), "-t", OURS, most=10)
         if not our_lines:
             return since

@@ -32,12 +32,13 @@ OUTSIDE = define(
 
 def warnings_of(versions: Mapping[str, str]) -> Iterator[Finding]:
     """Yield the warnings about nodes with these versions of pve-manager."""
-    known = {name: version for name, version in versions.items() if version_numbers(version)}
-    newest = max(known.values(), key=version_numbers, default="")
+    readable = {name: version for name, version in versions.items() if version_numbers(version)}
+    newest = max(readable.values(), key=version_numbers, default="")
     if version_numbers(newest)[:2] > version_numbers(NEWEST):
         yield releases.code(version=newest, known=NEWEST)
-    newer = sorted(name for name, version in known.items() if keeps_identity(version))
-    older = sorted(known.keys() - newer)
+    # a node that keeps guests' identities refuses to migrate guests to one that doesn't
+    newer = sorted(name for name, version in readable.items() if keeps_identity(version))
+    older = sorted(readable.keys() - newer)
     if newer and older:
         yield HALF_UPGRADED(newer=newer, older=older)
 

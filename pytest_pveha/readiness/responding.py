@@ -37,6 +37,7 @@ def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> l
     """
     ports = _ports_of(guests)
     answers = asked_once(observer.site.clock, ports, ANSWERS)
+    # each answer is a pair: "good", "bad" or "unknown", and what was seen
     slow_ports = _too_slow(observer, [port for port in ports if answers[port.name][0] == "good"])
     guest_of = {port.name: port.subject for port in ports}
     other_probes = list(chain.from_iterable(slow_probes(observer, guest) for guest in guests))
@@ -75,9 +76,9 @@ def _slow_port(code: Code, port: PortTarget) -> Finding:
     return code.unknown(headline, port.subject).advising("Add `timeout: 5 s` to that probe in the inventory")
 
 
-def _too_slow(observer: Observer, probes: list[PortTarget]) -> list[PortTarget]:
+def _too_slow(observer: Observer, ports: list[PortTarget]) -> list[PortTarget]:
     """Return the ports that never respond within the time that a test gives them."""
     for _ in range(TRIES):
-        answers = asked_once(observer.site.clock, probes, PROBE_TIMEOUT / SECOND)
-        probes = [probe for probe in probes if answers[probe.name][0] == "bad"]
-    return probes
+        answers = asked_once(observer.site.clock, ports, PROBE_TIMEOUT / SECOND)
+        ports = [probe for probe in ports if answers[probe.name][0] == "bad"]
+    return ports

@@ -137,6 +137,7 @@ class _Tier:
     """The questions about one tier's takeover. Each public method is the ``ask`` of a check."""
 
     def __init__(self, takeover: Takeover, objectives: Objectives, name: str, without: Collection[str] = ()) -> None:
+        """Note the tier's guests, its RPO, and all guests that start no later than it, except those in ``without``."""
         self._takeover = takeover
         self._name = name
         self._sids = takeover.block.of_tier(name)
@@ -144,7 +145,7 @@ class _Tier:
         self._rpo = promised.rpo
         ranks = takeover.block.ranks(objectives)
         last = max(ranks[sid] for sid in self._sids)
-        self._due = [sid for sid, rank in ranks.items() if rank <= last and sid not in without]
+        self._running_by_then = [sid for sid, rank in ranks.items() if rank <= last and sid not in without]
         """The guests that run when the last one of this tier does."""
 
     # --- the backups
@@ -204,8 +205,8 @@ class _Tier:
         except Unreachable:  # pveproxy gives up on a large datastore, and this is only a warning
             return []
         known = {*takeover.block.guests, *takeover.block.left_out, *takeover.site.cluster.guests()}
-        new = {backup.sid for backup in backups if takeover.age(backup) < WEEK} - known
-        return [UNLISTED(guests=sorted(new))] if new else []
+        unlisted = {backup.sid for backup in backups if takeover.age(backup) < WEEK} - known
+        return [UNLISTED(guests=sorted(unlisted))] if unlisted else []
 
     def can_start(self, _: Observer) -> Answer:
         found = [finding for sid in self._sids for finding in self._of_start(sid)]
@@ -232,9 +233,9 @@ class _Tier:
     # --- room for all at once
 
     def _places(self) -> dict[str, list[str]]:
-        """Return the nodes for each guest that is due. One that can't start at all is a finding of another check."""
+        """Return the possible nodes of each guest up to this tier. Another check reports those that can't start."""
         takeover = self._takeover
-        return {sid: takeover.nodes_for(sid) for sid in self._due if not takeover.obstacle(sid)}
+        return {sid: takeover.nodes_for(sid) for sid in self._running_by_then if not takeover.obstacle(sid)}
 
     def _figures(self, needed: Mapping[str, int], free: int) -> str:
         return f"it and the guests before it need {gib(sum(needed.values()))}, and {gib(free)} are free"
@@ -262,14 +263,14 @@ class _Tier:
 
     def has_space(self, _: Observer) -> Answer:
         """The guests' disks must fit on the target storage. If that depends on thin provisioning, we can't tell."""
-        takeover, places = self._takeover, self._places()
+        takeover, nodes_by_guest = self._takeover, self._places()
         storage = takeover.storage(takeover.terms.storage)
-        nodes = sorted(set(chain(*places.values())))
-        allowed: dict[str, list[str]] | None = places
+        nodes = sorted(set(chain(*nodes_by_guest.values())))
+        allowed: dict[str, list[str]] | None = nodes_by_guest
         if storage.shared:  # all nodes show the same space, and every guest can use it
             nodes, allowed = nodes[:1], None
         free = {node: takeover.free_space(node) for node in nodes}
-        needed = {sid: takeover.size(sid) for sid in places}
+        needed = {sid: takeover.size(sid) for sid in nodes_by_guest}
         figures = self._figures(needed, sum(free.values()))
         if not unplaced(needed, free, allowed):
             return yes(figures)

@@ -129,8 +129,8 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
             if storage.shared or drive.made_anew:
                 shared_disks.append(_Shared(sid, f"{drive.key} is on", drive.volume, storage, nodes))
 
-    active = _active(site, shared_disks)
-    hindrances += _not_everywhere(observer, shared_disks, active)
+    active = _active_storages(site, shared_disks)
+    hindrances += _missing_volumes(observer, shared_disks, active)
     findings = [*_offline(shared_disks, active), *by_subject(disks.code, hindrances)]
     findings += [*_unsafe_caches(homes, hardware), *hidden_storages.values()]
     return unless(findings, yes(f"the disks of {len(site.guests)} HA guests are available wherever they may run"))
@@ -176,7 +176,7 @@ _Active = Mapping[str, Collection[str]]
 """Node → the storages that are active there."""
 
 
-def _active(site: Site, shared: list[_Shared]) -> _Active:
+def _active_storages(site: Site, shared: list[_Shared]) -> _Active:
     """Ask the nodes that may need one of these disks which storages are active there."""
     nodes: set[str] = set()
     for disk in shared:
@@ -200,7 +200,7 @@ def _offline(shared: list[_Shared], active: _Active) -> Iterator[Finding]:
         yield disks.code(sid, details, **{OFFLINE: of_guest}).advising(REACTIVATE)
 
 
-def _not_everywhere(observer: Observer, disks: list[_Shared], active: _Active) -> Iterator[tuple[str, str]]:
+def _missing_volumes(observer: Observer, disks: list[_Shared], active: _Active) -> Iterator[tuple[str, str]]:
     """Yield a guest and a sentence for each shared volume that is missing on a node where HA may start the guest.
 
     HA starts a guest on any node that its rules allow, without checking storages (pve-ha-manager 5.2, Manager.pm).
@@ -261,18 +261,21 @@ def _replicas(observer: Observer, failures: int) -> Answer:
     failed ``failures`` times in a row.
     """
     site = observer.site
-    numbers = {job.vmid for job in site.replication.jobs().values()} if site.cluster.proxmox else set()
-    if site.replica_age is None and not numbers:  # None: the inventory has no block replication
+    replicated_vmids = {job.vmid for job in site.replication.jobs().values()} if site.cluster.proxmox else set()
+    if site.replica_age is None and not replicated_vmids:  # None: the inventory has no block replication
         return yes("no guest is replicated")
     view = observer.look()
     if view.manager is None:
         return view.unseen()
     promised: frozenset[str] = frozenset()
     if site.replica_age is not None:
-        promised = site.replicated or frozenset(sid for sid in site.guests.sids if GuestId.of(sid).vmid in numbers)
+        # if the inventory names no guests, its promise holds for all that have a job
+        promised = site.replicated or frozenset(
+            sid for sid in site.guests.sids if GuestId.of(sid).vmid in replicated_vmids
+        )
         if not promised and not _tests_only_test_guests(site):
             return wrong(NO_REPLICATION())
-    sids = promised | _replicated_production(site, view.manager, numbers)
+    sids = promised | _replicated_production(site, view.manager, replicated_vmids)
     if not sids:
         return yes("no HA guest is replicated" if site.replica_age is None else _FOR_TEST_GUESTS)
 
@@ -288,26 +291,26 @@ def _are_current(site: Site, manager: Manager, sids: Set[str], promised: Set[str
     """
     findings = []
     for sid in sorted(sids):
-        placed = manager.services.get(sid) or site.cluster.guests().get(sid)
-        if placed is None:
+        guest = manager.services.get(sid) or site.cluster.guests().get(sid)
+        if guest is None:
             return cant_tell(f"neither HA nor the API lists {sid}, so its node is unknown")
-        node = site.nodes[placed.node]
+        node = site.nodes[guest.node]
         now = site.clock.now().utc / SECOND + node.clock_offset().offset
         jobs = [job for job in site.replication.on(node.name).values() if sid.endswith(f":{job.vmid}")]
-        path = f"/vms/{GuestId.of(sid).number}"
-        if not jobs and "VM.Audit" not in site.cluster.privileges(path):  # its jobs are not listed
+        acl_path = f"/vms/{GuestId.of(sid).number}"
+        if not jobs and "VM.Audit" not in site.cluster.privileges(acl_path):  # its jobs are not listed
             return cant_tell(
-                f"our API token may not see the replication of {sid}; {access.grant([(path, 'VM.Audit')])}"
+                f"our API token may not see the replication of {sid}; {access.grant([(acl_path, 'VM.Audit')])}"
             )
         findings += _replica_findings(sid, jobs, now, site.replica_age if sid in promised else None, failures)
     return unless(findings, yes(f"{counted(len(sids), 'guest has', 'guests have')} current replicas"))
 
 
-def _replicated_production(site: Site, manager: Manager, numbers: Collection[int]) -> set[str]:
+def _replicated_production(site: Site, manager: Manager, replicated_vmids: Collection[int]) -> set[str]:
     """Return the production guests that HA would start on a replica, whether or not the inventory lists them."""
     sids = set()
     for sid, service in manager.services.items():
-        if service.state == "started" and service.node in site.nodes.names and GuestId.of(sid).vmid in numbers:
+        if service.state == "started" and service.node in site.nodes.names and GuestId.of(sid).vmid in replicated_vmids:
             sids.add(sid)
     return sids - {guest.sid for guest in site.guests if guest.test_guest}
 
@@ -326,8 +329,10 @@ def _replica_findings(
             return [replicas.code(sid, "; ".join(troubles))]
         if math.isfinite(promised_age):
             return []
+    # a job that is switched off counts only if the guest has no other
     troubles = list(_troubles(enabled or jobs, now, math.inf, failures))
     for job in enabled:
+        # a job that has succeeded before, and should have run again long ago
         if not job.running and job.last_sync and 0 < job.next_sync < now - OVERDUE:
             troubles.append(f"job {job.id} was due {length(now - job.next_sync)} ago")
     return [REPLICA_STALE(sid, "; ".join(troubles))] if troubles else []

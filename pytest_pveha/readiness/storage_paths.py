@@ -174,7 +174,7 @@ def _without_luns(seen: _Seen) -> Answer:
     return yes("no storage is on iSCSI or Fibre Channel")
 
 
-def _of(lun: Lun, storages: list[Defined]) -> str:
+def _lun_in_words(lun: Lun, storages: list[Defined]) -> str:
     names = ", ".join(storage.name for storage in storages)
     return f"{lun} of {names}" if storages[0].may_be_on_san else f"{lun} (perhaps of {names})"
 
@@ -265,7 +265,7 @@ def paths_work(observer: Observer, seen: _Seen) -> Answer:
 
     last_path, last_path_if_used, reduced, vanished, single = [], [], [], [], []
     for node, lun, owners in luns:
-        name, paths = _of(lun, owners), len(lun.paths)
+        name, paths = _lun_in_words(lun, owners), len(lun.paths)
         configured = max(lun.expected, *(storage.portals for storage in owners))
         best_node, most = best[lun.wwid]
         if down := [str(path) for path in lun.paths if not path.works]:
@@ -309,9 +309,9 @@ def lvm_on_multipath(observer: Observer, seen: _Seen) -> Answer:
             continue
         in_groups = [volume.name for volume in seen.sans[node].volumes if volume.lun == lun and volume.group]
         if in_groups and owners[0].may_be_on_san:
-            direct.append((node, f"{_of(lun, owners)} is used as {in_groups[0]}"))
+            direct.append((node, f"{_lun_in_words(lun, owners)} is used as {in_groups[0]}"))
         else:
-            unmapped.append((node, _of(lun, owners)))
+            unmapped.append((node, _lun_in_words(lun, owners)))
     findings = by_subject(lvm_on_multipath.code, direct) + by_subject(UNMAPPED, unmapped)
     return unless(findings, yes(f"{seen.names}: no LUN with several paths is used without multipath"))
 
@@ -338,7 +338,9 @@ def queueing(observer: Observer, seen: _Seen) -> Answer:
         outages = [failovers[storage.name].outage for storage in owners if storage.name in failovers]
         outage = max(outages, default=OUTAGE)
         if lun.working and lun.outlasts < outage:
-            too_short.append((node, f"{_of(lun, owners)} {_queues(lun)}, and a failover may take {outage:g} s"))
+            too_short.append(
+                (node, f"{_lun_in_words(lun, owners)} {_queues(lun)}, and a failover may take {outage:g} s")
+            )
     good = "; ".join(sorted(settings)) or "no LUN has a multipath device"
     return unless(by_subject(queueing.code, too_short), yes(good))
 
@@ -371,7 +373,7 @@ def paths_apart(observer: Observer, seen: _Seen) -> Answer:
         ports = frozenset[str]().union(*ports_by_path)
         seen_ports |= ports
         if all(ports_by_path) and len(ports) == 1:
-            over_one.append((node, f"{_of(lun, owners)} is reached over {min(ports)} alone"))
+            over_one.append((node, f"{_lun_in_words(lun, owners)} is reached over {min(ports)} alone"))
     good = f"NICs and ports seen: {', '.join(sorted(seen_ports)) or 'none'}"
     return unless(by_subject(paths_apart.code, over_one), yes(good))
 

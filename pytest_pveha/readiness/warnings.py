@@ -151,6 +151,7 @@ def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[Jou
         # how many nodes left or joined around the time of the line
         first_near = bisect_left(membership_changes, line.at - AFTER)
         changes_near = bisect_right(membership_changes, line.at + BEFORE) - first_near
+        # ``kind.warns`` says whether the line is a warning always, never, or unless planned work explains it
         return kind.warns == ALWAYS or not changes_near
 
     return {name: list(filter(warns, lines)) for name, lines in logs.items()}
@@ -197,7 +198,7 @@ def read(observer: Observer, node: Node, since: float, until: float) -> Log:
         errors = search(since, "-p", "err")
     except SiteError as error:
         return Log(grave_lines, trouble=str(error))
-    # a search returns only the newest lines
+    # a search returns only the newest ``MOST`` lines, so a full result may begin later than the journal does
     cut_off_at = [lines[0].at for lines in (known, errors) if len(lines) >= MOST]
     return Log(grave_lines, known, errors, max(begins - clock_ahead, *cut_off_at, 0.0))
 
@@ -212,13 +213,13 @@ def grave(lines: Iterable[JournalLine], now: float) -> list[str]:
 
     ``kind.grave`` is the seconds for which such a line counts, and 0 for harmless kinds.
     """
-    last = {}
+    last_by_kind = {}
     for line in lines:
         kind = headline(line)
         if kind and kind.grave:
-            last[kind.name] = kind, line
+            last_by_kind[kind.name] = kind, line
     sentences = []
-    for kind, line in last.values():
+    for kind, line in last_by_kind.values():
         if now - line.at <= kind.grave:
             sentences.append(f"{kind.meaning}: {quoted(line)}, at {moment(line.at)}")
     return sentences

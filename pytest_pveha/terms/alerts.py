@@ -65,10 +65,11 @@ class NameFinder:
     """Finds the parts of a site in texts. A name that several parts share says nothing, and is ignored."""
 
     def __init__(self, names: Mapping[str, Iterable[str]]) -> None:
-        """``names`` has each part with all that it is called."""
+        """Build the pattern of all unique names. ``names`` maps each part of the site to all its names."""
         pairs = {(name.lower(), subject) for subject, called in names.items() for name in called}
         uses = Counter(name for name, _ in pairs)
         self._subjects = {name: subject for name, subject in pairs if uses[name] == 1}
+        # without any name, ``(?!)`` matches nothing
         longest_first = "|".join(map(re.escape, sorted(self._subjects, key=len, reverse=True))) or "(?!)"
         self._pattern = re.compile(rf"(?<![\w.-])(?:{longest_first})(?![\w-])")
 

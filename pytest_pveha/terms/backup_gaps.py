@@ -52,6 +52,7 @@ def likely_pause(ages: Sequence[float], regular: float, protected: Sequence[floa
     for newer, older, oldest in zip(ages, ages[1:], ages[2:], strict=False):
         if newer >= WEEK or older in protected or oldest in protected:
             continue
+        # the earlier gap is regular; the later one is longer, but no longer than a long weekend
         if oldest - older <= _JITTER * regular < older - newer <= _LONG_WEEKEND:
             longest = max(longest, older - newer)
     return longest

@@ -117,27 +117,30 @@ def own_power_offs(offs: Iterable[tuple[str, int]], node: str, tasks: Sequence[P
     return [
         PveTask(POWER_OFF, GuestId.of(sid).number, node, at, at)
         for sid, at in offs
-        for asking in [_tasks(Change(ChangeKind.ASKED_OFF, sid, node=node), tasks)]
-        if not any(task.begin - SLACK <= at <= task.end + SHUTS_DOWN for task in asking)
+        for shutdown_tasks in [_tasks(Change(ChangeKind.ASKED_OFF, sid, node=node), tasks)]
+        if not any(task.begin - SLACK <= at <= task.end + SHUTS_DOWN for task in shutdown_tasks)
     ]
 
 
 def _tasks(change: Change, tasks: Sequence[PveTask]) -> list[PveTask]:
     """Return the tasks that may have made the change: they are about its guest and node, and their type does that."""
     what, number = _about(change)
-    of_guest = [task for task in tasks if not change.subject or (number and task.is_about(number))]
-    if what == ChangeKind.STOPPED:  # a stop explains nothing once the guest was started again, but HA may stop it later
+    candidates = [task for task in tasks if not change.subject or (number and task.is_about(number))]
+    # A stop explains nothing once the guest was started again. A request to HA still does, because HA may act later.
+    if what == ChangeKind.STOPPED:
         starts = [
-            task.begin for task in of_guest if task_type(task.type).does == ChangeKind.STARTED and not task.failed
+            task.begin for task in candidates if task_type(task.type).does == ChangeKind.STARTED and not task.failed
         ]
-        of_guest = [
-            task for task in of_guest if task_type(task.type).begun == "to ask HA" or task.end >= max(starts, default=0)
+        candidates = [
+            task
+            for task in candidates
+            if task_type(task.type).begun == "to ask HA" or task.end >= max(starts, default=0)
         ]
-    if GuestId.of(change.subject).is_vm and not what & ChangeKind.MOVED:  # HA migrates a VM while it runs
-        of_guest = [task for task in of_guest if task.type != ASK_TO_MOVE]
+    if GuestId.of(change.subject).is_vm and not what & ChangeKind.MOVED:  # a request to move a VM doesn't stop it
+        candidates = [task for task in candidates if task.type != ASK_TO_MOVE]
     return [
         task
-        for task in of_guest
+        for task in candidates
         if task_type(task.type).does & what
         and (not task.refused or change.what == ChangeKind.CONFIGURED)  # it may have written a part before it failed
         and (not change.node or not task.node or task.node == change.node)
@@ -151,7 +154,7 @@ def _about(change: Change) -> tuple[ChangeKind, str]:
     return change.what, GuestId.of(change.subject).number if change.subject.startswith(GUESTS) else ""
 
 
-def _of_task(change: Change, task: PveTask, traces: ChangeClues) -> ChangeAuthor:
+def _of_task(change: Change, task: PveTask, clues: ChangeClues) -> ChangeAuthor:
     """Return who began the task: the guest itself, HA, a node that shuts down, or else a colleague."""
     begun = task_type(task.type).begun
     by: By = "colleague"
@@ -159,7 +162,7 @@ def _of_task(change: Change, task: PveTask, traces: ChangeClues) -> ChangeAuthor
         by = "guest"
     elif begun == "also by HA" and change.managed:
         by = "HA"
-    elif begun == "also by the node" or (begun == "also by HA" and _is_part_of_stop_all(task, traces.tasks)):
+    elif begun == "also by the node" or (begun == "also by HA" and _is_part_of_stop_all(task, clues.tasks)):
         by = "node"
     return ChangeAuthor(by, f"{task.user}, task {task.type}", task)
 
@@ -171,21 +174,23 @@ def _is_part_of_stop_all(task: PveTask, tasks: Iterable[PveTask]) -> bool:
     )
 
 
-def _inferred(change: Change, traces: ChangeClues) -> Iterator[ChangeAuthor]:
+def _inferred(change: Change, clues: ChangeClues) -> Iterator[ChangeAuthor]:
     """Yield who made a change that leaves no trace: "us" if a fault does such a thing, "somebody" if only people do.
 
     Neither HA nor we add or remove a guest or an HA resource, or edit HA's rules or the datacenter's options. A guest
     without HA is moved by people alone, and started by them or with its node.
     """
     if change.what == ChangeKind.HA_STATE:
-        yield ChangeAuthor("us" if change.subject in traces.requested else "somebody")
+        yield ChangeAuthor("us" if change.subject in clues.requested else "somebody")
     elif change.what == ChangeKind.EXISTS or (
         change.what in (ChangeKind.STARTED, ChangeKind.MOVED) and not change.managed
     ):
         yield ChangeAuthor("somebody")
     elif change.subject.startswith(RESOURCE):
-        requested = change.subject.removeprefix(RESOURCE) in traces.requested
+        # faults change only a resource's failback, and its state if we asked for that
+        requested = change.subject.removeprefix(RESOURCE) in clues.requested
         yield ChangeAuthor("us" if change.item == _SET_BY_US or (change.item == "state" and requested) else "somebody")
+    # the one flag that our faults use was set or cleared
     elif change.subject == CEPH_FLAGS and (_OUR_FLAG in (change.before or "")) != (_OUR_FLAG in (change.after or "")):
         yield ChangeAuthor("us")
     elif change.subject.startswith(PEOPLES_SETTINGS):

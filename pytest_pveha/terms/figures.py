@@ -34,9 +34,10 @@ def direction(claim: Mapping[str, Any]) -> str:
 
 
 def strain(claim: Mapping[str, Any]) -> tuple[int, float]:
-    """Return a sort key by which the worst claim is the greatest: its verdict's rank, then how far it reaches.
+    """Return a sort key by which the worst claim is the greatest: its verdict's rank, then how bad its value is.
 
-    The second is the share of the objective, or the shortfall if the objective is a minimum.
+    That is the value's share of its objective, or its shortfall if the objective is a minimum. A missing value is
+    worst.
     """
     rank = {"accepted": 0, "rejected": 2}.get(claim["verdict"], 1)
     low, high, limit = claim["low"], claim["high"], claim["objective"]
@@ -44,16 +45,16 @@ def strain(claim: Mapping[str, Any]) -> tuple[int, float]:
         return rank, float("inf")
     if direction(claim) == "at_least":
         return rank, (limit or 0.0) - low
-    reach = low if high is None else high
-    return rank, reach / limit if limit else reach
+    worst_value = low if high is None else high
+    return rank, worst_value / limit if limit else worst_value
 
 
 def felt(claim: Mapping[str, Any]) -> dict[str, Any] | None:
     """Return a copy of the claim with its guest's downtime as the value, and no objective; None if that is unknown."""
-    down = claim if claim["measure"] == "downtime" else claim.get("downtime")
-    if down is None or down["low"] is None:
+    downtime = claim if claim["measure"] == "downtime" else claim.get("downtime")
+    if downtime is None or downtime["low"] is None:
         return None
-    bounds = {key: down[key] for key in ("value", "low", "high", "censored")}
+    bounds = {key: downtime[key] for key in ("value", "low", "high", "censored")}
     return {**claim, **bounds, "measure": "downtime", "op": "at_most", "objective": None}
 
 
@@ -107,6 +108,7 @@ def _error(value: float | None, low: float | None, high: float | None, unit: str
         return ""
     below, above = value - low, high - value
     if abs(below - above) < 0.15 and not exact:
+        # round up to a tenth; the inner ``round`` drops the noise of floats first
         return f"± {quantity(math.ceil(round(max(below, above, 0.1) * 10, 3)) / 10, unit)}"
     return _span(low, high, unit, exact=exact)
 

@@ -83,7 +83,7 @@ class Finding:
         return self.level != "warning"
 
     def at(self, level: Level) -> Finding:
-        """Return it as a warning if ``level`` is that; at any other level, return it so that it counts for the verdict.
+        """Return a copy that only warns if ``level`` is "warning", and that counts for the verdict at any other level.
 
         A dirty site, a fault without an effect and a refusal stay what they are.
         """
@@ -124,6 +124,7 @@ class Finding:
 
         level = next((known for known in LEVELS if known == data.get("level")), None)
         verdict, fields = text("verdict"), data.get("fields")
+        # ``[:-1]`` leaves out "accepted", which no finding can give
         if level is None or verdict not in (*WORST_FIRST[:-1], *UNCOUNTED):
             level, verdict = "unknown", "inconclusive"
         return cls(

@@ -44,7 +44,10 @@ def same_setting(name: str, one: str | None, other: str | None) -> bool:
 
 
 def same_resource(one: str | None, other: str | None) -> bool:
-    """Return whether two HA resources of snapshots are equal apart from defaults. Each is a list of pairs as text."""
+    """Return whether two HA resources of snapshots are equal apart from defaults.
+
+    Each is the text of a list of pairs, such as ``[('state', 'started')]``, or None if it doesn't exist.
+    """
 
     def without_default_pairs(stored: str) -> str:
         rest = _STORED_PAIR.sub(lambda pair: "" if _is_default(*pair.groups()) else pair[0], stored)

@@ -86,10 +86,7 @@ class ChangeRequest:
 
 
 def _paths(part: str, item: str, *, new: bool) -> str | None:
-    """Return a pattern for the API paths that write that item of the configuration's part; None if none does.
-
-    The path that creates a ``new`` rule or group lacks its name.
-    """
+    """Return a pattern for the API paths that write that item of the configuration's part; None if none does."""
     if part.startswith(GUESTS):
         return _GUEST.format(vmid=GuestId.of(part).number)
     if part == RESOURCES:
@@ -101,5 +98,6 @@ def _paths(part: str, item: str, *, new: bool) -> str | None:
         return rf"/nodes/(?:{re.escape(part.removeprefix(NODE))}|localhost)/{api_part}(?:/.*|)" if api_part else None
     for prefix, paths in _SETTINGS.items():
         if part.startswith(prefix):
+            # the setting's own name follows the prefix; the path that creates a ``new`` one lacks it
             return paths.format(name=f"(?:/{re.escape(part.removeprefix(prefix))}){'?' if new else ''}")
     return _FILES.get(part)

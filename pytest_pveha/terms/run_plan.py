@@ -45,7 +45,7 @@ class Cost:
 
     @staticmethod
     def worst(costs: Collection[Cost], count: int) -> Cost:
-        """Return the bound for any ``count`` of these together."""
+        """Return the most that any ``count`` of these cost together: for each figure, the sum of its largest values."""
         columns = zip(*(cost._figures for cost in costs), strict=True)
         return Cost(*(sum(sorted(column, reverse=True)[:count]) for column in columns))
 

@@ -43,11 +43,12 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
         Inconclusive: Ceph was not asked often enough to tell.
     """
     del subject
-    begin, until = _watched(test)
+    begin, until = _require_watched_period(test)
     spells = [spell for spell in spells_of(test, "ceph/serving", "no", until) if spell.end[1] >= begin]
     if params.get("before_repair"):
         last_fault = max((fault for fault in test.faults if not fault.trial), key=lambda fault: fault.before or 0)
         spells = [spell for spell in spells if spell.begin[1] <= (last_fault.heal_at or until)]
+    # Ceph has named the inactive groups, so each can be timed by itself
     if any(seen.new != NOT_LISTED for seen in test.told(INACTIVE_GROUPS)):
         return _longest_of_one_group(test, spells, begin, until)
     if not spells:
@@ -109,14 +110,14 @@ def judge_silent_health(test: TestFacts, subject: str, params: Mapping[str, Any]
         Inconclusive: Ceph was not asked often enough to tell.
     """
     del subject, params
-    begin, until = _watched(test)
+    begin, until = _require_watched_period(test)
     health = _since(test, "ceph/health", begin)
     if not health or health[0].high > begin:
         raise Inconclusive("what Ceph's health said before the fault was not seen")
     warnings_before = _complaints(health[0].new)
     unremarkable_healths = {seen.new for seen in test.told("ceph/health") if _complaints(seen.new) <= warnings_before}
-    silent = spells_among(test, "ceph/health", unremarkable_healths, until)
-    return _longest_overlap(silent, silent, spells_of(test, "ceph/hurt", "yes", until), begin)
+    without_new_warning = spells_among(test, "ceph/health", unremarkable_healths, until)
+    return _longest_overlap(without_new_warning, without_new_warning, spells_of(test, "ceph/hurt", "yes", until), begin)
 
 
 @Definition(
@@ -160,7 +161,7 @@ def overlap(first: Span, second: Span, begin: int) -> int:
 def judge_unreadable_data(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the greatest number of placement groups that were seen at once in a state in which data is lost."""
     del subject, params
-    begin, _ = _watched(test)
+    begin, _ = _require_watched_period(test)
     most = max(_group_counts(_since(test, "ceph/lost", begin)))
     return counted(most, most)
 
@@ -177,9 +178,9 @@ def unreadable_data() -> Measure:
 
 
 def judge_full_ratios(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how many ratios of fullness were exceeded."""
+    """Return how many of Ceph's fill limits that block writes or a rebuild were exceeded since the fault."""
     del subject, params
-    begin, _ = _watched(test)
+    begin, _ = _require_watched_period(test)
     ratios = set()
     for change in _since(test, "ceph/full", begin):
         if change.new != "no":
@@ -201,7 +202,7 @@ def full_ratios() -> Measure:
 def judge_flaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how often OSDs went down since the fault, apart from one loss of each OSD that the fault was aimed at."""
     del subject
-    begin, _ = _watched(test)
+    begin, _ = _require_watched_period(test)
     aimed_at = set(strings(params.get("osds")))
     osd_changes = [seen for seen in test.seen if seen.what.startswith("osd/")]
     if not osd_changes:
@@ -229,7 +230,7 @@ def flaps(meant: Iterable[HasId] = ()) -> Measure:
 def judge_rebuilt(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many placement groups were not active+clean when they were last seen."""
     del subject, params
-    _watched(test)  # raises unless Ceph was asked often enough
+    _require_watched_period(test)
     last = _group_counts(sorted(test.told("ceph/unclean"), key=lambda seen: seen.high))[-1]
     return counted(last, last)
 
@@ -260,7 +261,7 @@ def _since(test: TestFacts, what: str, begin: int) -> list[Seen]:
     return [*before[-1:], *(seen for seen in changes if seen.high >= begin)]
 
 
-def _watched(test: TestFacts) -> tuple[int, int]:
+def _require_watched_period(test: TestFacts) -> tuple[int, int]:
     """Return when the first fault was injected and when Ceph gave its last answer (mono ns).
 
     Raises:

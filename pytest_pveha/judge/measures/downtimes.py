@@ -62,6 +62,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
             guest was down and has also rebooted from inside.
     """
     del params
+    # ``moves``: this is no test, but the step that empties a node or brings its guests back
     counts_every_outage = test.update or test.moves
     failbacks = () if counts_every_outage else failback_spans(test, subject)
     if not failbacks:

@@ -100,6 +100,7 @@ def recovery(test: TestFacts, subject: str) -> RecoveryBounds:
     fault, _, effect_high = effect_of(test)
     probes = usable_probes(test, subject)
     confirmed_at = fault.effect_high or effect_high
+    # good answers before this moment may come from the guest's old process
     surely_down_at = max(effect_high, confirmed_at, _fencing_began(test, subject))
 
     lower_bounds = []
@@ -163,6 +164,7 @@ def _probe_recovery(test: TestFacts, probe: str, streaks: Sequence[Samples], sur
     not_recovered = RecoveryBounds(last_bad.last, None)
     if not good_streaks:
         return not_recovered
+    # a pause of the probe between the last bad and the first good answer hides the moment of the recovery
     if not kept_asking(streaks, last_bad, good_streaks[0], max_gap):
         gap = good_streaks[0].first - last_bad.last_end
         raise Inconclusive(f"probe {probe} was not asked for {seconds_up(gap):.1f} s just when it recovered")

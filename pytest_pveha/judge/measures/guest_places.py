@@ -40,14 +40,14 @@ def judge_not_moved(test: TestFacts, subject: str, params: Params) -> Measured:
     and it must have started there later.
     """
     victim = _node(params)
-    node_left = _left(test, victim)
-    # HA never changed its state
-    if not _seen_of(test, f"service/{subject}"):
+    node_left = _departure(test, victim)
+    # HA never changed the guest's state, so only its processes can tell where it ran
+    if not _seen_until_claim(test, f"service/{subject}"):
         nodes = {node_in(seen.what) for seen in test.told(seen_name("runs", subject))}
         if nodes == {victim}:
             return counted(1, 1)  # its node was back before HA noticed anything
         raise Inconclusive(f"where {subject} was nobody asked")
-    find_arrival = _handed_over if GuestId.of(subject).is_container else _came
+    find_arrival = _handed_over if GuestId.of(subject).is_container else _first_ran_on
     arrival = find_arrival(test, subject, _begin(test), lambda node: node != victim)
     if arrival is None:
         return counted(1, 1)
@@ -73,7 +73,7 @@ def not_moved(guests: Iterable[HasSid], victim: HasName, policy: str) -> Measure
 def judge_time_after_return(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the node's return to the membership to the guest's first lasting good answer."""
     victim = _node(params)
-    left = _left(test, victim)
+    left = _departure(test, victim)
     back = next((change for change in _changes(test, f"membership/{victim}", "online") if change.low >= left.low), None)
     if back is None:
         raise Inconclusive(f"{victim} was not seen to come back")
@@ -99,7 +99,7 @@ def judge_time_away(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the request to empty the node to the guest running elsewhere."""
     _, low, high = effect_of(test)
     victim = _node(params)
-    arrival = _came(test, subject, low, lambda node: node != victim)
+    arrival = _first_ran_on(test, subject, low, lambda node: node != victim)
     if arrival is None:
         raise Inconclusive(f"{subject} was not seen to run elsewhere")
     earliest, latest = arrival
@@ -122,7 +122,7 @@ def time_away(guests: Iterable[HasSid], node: HasName) -> Measure:
 def judge_time_home(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the heal to the guest running on that node again."""
     home, heal = _node(params), _heal(test)
-    arrival = _came(test, subject, heal, lambda node: node == home)
+    arrival = _first_ran_on(test, subject, heal, lambda node: node == home)
     if arrival is None:
         raise Inconclusive(f"{subject} was not seen to run on {home} after the heal")
     earliest, latest = arrival
@@ -179,13 +179,13 @@ def judge_moves(test: TestFacts, subject: str, params: Params) -> Measured:
     if not _asked_since(test, heal):
         raise Inconclusive(f"where {subject} was after the heal nobody asked")
     count = 0
-    place: str | None = None
-    for change in _seen_of(test, f"service/{subject}"):
-        if place is None:  # a service has no line before its first change, whose ``old`` says where it was
-            place = change.old or change.new
-        if change.high >= heal and Placement.of(change.new).node != Placement.of(place).node:
+    previous: str | None = None
+    for change in _seen_until_claim(test, f"service/{subject}"):
+        if previous is None:  # a service has no line before its first change, whose ``old`` says where it was
+            previous = change.old or change.new
+        if change.high >= heal and Placement.of(change.new).node != Placement.of(previous).node:
             count += 1
-        place = change.new
+        previous = change.new
     return counted(count, count)
 
 
@@ -208,7 +208,7 @@ def judge_misplaced(test: TestFacts, subject: str, params: Params) -> Measured:
     if not homes:
         has_moved = int(judge_moves(test, subject, params).low > 0)
         return counted(has_moved, has_moved)
-    seen = _seen_of(test, f"service/{subject}")
+    seen = _seen_until_claim(test, f"service/{subject}")
     if not seen:
         raise Inconclusive(f"where {subject} was nobody asked")
     is_elsewhere = int(Placement.of(seen[-1].new).node not in homes)
@@ -238,7 +238,7 @@ def misplaced(guests: Iterable[HasSid], homes: Mapping[str, Sequence[str]]) -> M
 
 
 def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
-    """Return how many groups of guests that an HA rule keeps on one node ended on several."""
+    """Return how many groups of guests ended on several nodes, although an HA rule keeps each on one node."""
     del subject
     groups = [strings(group) for group in params.get("together") or ()]
     if not groups:
@@ -259,7 +259,7 @@ def _final_nodes(test: TestFacts, group: Sequence[str]) -> set[str]:
     origins, destinations = set(), set()
     has_unmoved_guest = False
     for sid in group:
-        if changes := _seen_of(test, f"service/{sid}"):
+        if changes := _seen_until_claim(test, f"service/{sid}"):
             origins.add(Placement.of(changes[0].old).node)
             destinations.add(Placement.of(changes[-1].new).node)
         else:
@@ -283,7 +283,7 @@ def parted(homes: HasGroups) -> Measure:
     return Measure(params={"together": sorted(sorted(group) for group in homes.together)})
 
 
-def _came(test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]) -> tuple[int, int] | None:
+def _first_ran_on(test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]) -> tuple[int, int] | None:
     """Return the bounds of when the guest first ran, since ``begin``, on a node that ``fits``; None if it didn't.
 
     HA must call it started there, and its process must have been seen. A process alone is not enough: during a live
@@ -308,10 +308,10 @@ def _started_by_ha(
     test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]
 ) -> Iterator[tuple[Seen, list[Seen]]]:
     """Yield each change since ``begin`` to "started" on a node that fits, with the guest's process starts there."""
-    for change in _seen_of(test, f"service/{subject}"):
+    for change in _seen_until_claim(test, f"service/{subject}"):
         state, node = Placement.of(change.new)
         if change.old is not None and change.high >= begin and state == "started" and fits(node):
-            yield change, _seen_of(test, seen_name("process_start", subject, node))
+            yield change, _seen_until_claim(test, seen_name("process_start", subject, node))
 
 
 def _node(params: Params) -> str:
@@ -341,7 +341,7 @@ def _heal(test: TestFacts) -> int:
     return heal
 
 
-def _seen_of(test: TestFacts, what: str) -> list[Seen]:
+def _seen_until_claim(test: TestFacts, what: str) -> list[Seen]:
     """Return the changes of ``what`` until the first claim. Guests move later because the run moves them back."""
     end = test.claimed_at
     changes = (seen for seen in test.told(what) if end is None or seen.high <= end)
@@ -349,7 +349,7 @@ def _seen_of(test: TestFacts, what: str) -> list[Seen]:
 
 
 def _asked_since(test: TestFacts, moment: int) -> bool:
-    """Return whether HA's status was surely read between that moment and the first claim: a change was seen in it."""
+    """Return whether HA's status was surely read between that moment and the first claim. Only a change proves that."""
     end = test.claimed_at
 
     def asked() -> bool:
@@ -360,10 +360,10 @@ def _asked_since(test: TestFacts, moment: int) -> bool:
 
 
 def _changes(test: TestFacts, what: str, new: str) -> list[Seen]:
-    return [seen for seen in _seen_of(test, what) if seen.old is not None and seen.new == new]
+    return [seen for seen in _seen_until_claim(test, what) if seen.old is not None and seen.new == new]
 
 
-def _left(test: TestFacts, node: str) -> Seen:
+def _departure(test: TestFacts, node: str) -> Seen:
     """Return when the node first left the membership since the fault. Raises Inconclusive if it didn't."""
     begin = _begin(test)
     left = next((change for change in _changes(test, f"membership/{node}", "offline") if change.high >= begin), None)

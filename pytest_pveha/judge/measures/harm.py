@@ -33,6 +33,7 @@ def judge_collateral_resets(test: TestFacts, subject: str, params: Mapping[str, 
         return counted(len(reset), len(reset) if audits_agree else None)
     if not answers:
         raise Inconclusive("nobody compared the other nodes' boot_ids with those they had before")
+    # an audit has seen a reset that the journal's boot ids don't show
     if "no" in answers:
         return counted(1, None)
     return counted(0, 0 if answers == {"yes"} else None)

@@ -26,19 +26,21 @@ def judge_fence_path_time(test: TestFacts, subject: str, params: Mapping[str, An
     broken.
     """
     del subject
-    asked, why_unasked = _all(test, params)
-    timed = [path for path in asked if path.answer == "yes" or (path.answer == "no" and _least(path) > 0)]
+    asked, why_unasked = _asked_and_unasked(test, params)
+    timed = [path for path in asked if path.answer == "yes" or (path.answer == "no" and _seconds_by_peer(path) > 0)]
     if not timed:
         raise Inconclusive(_why(why_unasked + [_with_answer(path) for path in asked]))
-    low = max(_least(path) for path in timed)
+    low = max(_seconds_by_peer(path) for path in timed)
     unanswered = [path for path in timed if path.answer == "no"]
     if unanswered:
-        return Measured(None, low, None, "s", censored=True, about=_why([_with_answer(max(unanswered, key=_least))]))
+        return Measured(
+            None, low, None, "s", censored=True, about=_why([_with_answer(max(unanswered, key=_seconds_by_peer))])
+        )
     doubts = why_unasked + [_with_answer(path) for path in asked if path.answer == "cant_tell"]
     if doubts:
         return Measured(None, low, None, "s", about=_why(doubts))
     high = max(path.seconds[1] for path in timed)
-    return Measured(low, low, high, "s", about=_name(max(timed, key=_least)))
+    return Measured(low, low, high, "s", about=_name(max(timed, key=_seconds_by_peer)))
 
 
 @Definition(
@@ -98,7 +100,7 @@ def _can_fence(path: PathLine) -> str:
     return "cant_tell" if "cant_tell" in answers else "yes"
 
 
-def _least(path: PathLine) -> float:
+def _seconds_by_peer(path: PathLine) -> float:
     """Return the seconds that the path took by the asking node's clock."""
     return path.seconds[0]
 
@@ -114,7 +116,7 @@ def _count(
     reason: Callable[[PathLine], str],
 ) -> Measured:
     """Return how many paths have the ``answer`` "no". Those that weren't asked or can't tell raise the upper bound."""
-    asked, doubts = _all(test, params)
+    asked, doubts = _asked_and_unasked(test, params)
     failed = []
     for path in asked:
         if answer(path) == "no":
@@ -124,7 +126,7 @@ def _count(
     return replace(counted(len(failed), len(failed) + len(doubts)), about=_why(failed or doubts))
 
 
-def _all(test: TestFacts, params: Mapping[str, Any]) -> tuple[list[PathLine], list[str]]:
+def _asked_and_unasked(test: TestFacts, params: Mapping[str, Any]) -> tuple[list[PathLine], list[str]]:
     """Return the last answer on each path that was asked, and a sentence for each path that wasn't."""
     nodes = strings(params.get("nodes"))
     if len(set(nodes)) < 2:

@@ -43,15 +43,15 @@ def judge_overlaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     stays_by_node = [ran_on(test, subject, node, begin, heal) for node in nodes]
     if not any(stays_by_node):
         raise Inconclusive(f"{subject} was not seen running anywhere")
-    surely = maybe = 0
+    sure_pairs = possible_pairs = 0
     for here, there in combinations(stays_by_node, 2):
         if any(_meet(first.surely, second.surely) for first, second in product(here, there)):
-            surely += 1
+            sure_pairs += 1
         elif any(_meet(first.possibly, second.possibly) for first, second in product(here, there)):
-            maybe += 1
-    if not surely:
+            possible_pairs += 1
+    if not sure_pairs:
         _require_watched(test, nodes, begin, heal)
-    return counted(surely, surely + maybe)
+    return counted(sure_pairs, sure_pairs + possible_pairs)
 
 
 def _require_watched(test: TestFacts, nodes: Iterable[str], begin: int, heal: int) -> None:
@@ -83,6 +83,7 @@ def _longest_silence(test: TestFacts, node: str, begin: int, end: int) -> int:
     death = death_if_seen(test, node)
     answers = sorted((streak.first, streak.last_end) for streak in inside(test, node) if streak.answer == "good")
     longest, silent_since = 0, begin
+    # the made-up answer at ``end`` closes the last silence
     for answered_from, answered_until in [*answers, (end, end)]:
         silent_until = min(answered_from, end)
         if death is not None and silent_since <= death.high <= silent_until:

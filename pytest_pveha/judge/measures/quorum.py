@@ -35,8 +35,8 @@ def judge_both_quorate(test: TestFacts, subject: str, params: Mapping[str, Any])
     sides = [strings(params.get("one")), strings(params.get("other"))]
     if not all(sides):
         raise Inconclusive("the claim names no two sides")
-    spells = [list(_side_quorate(test, side, fault, heal)) for side in sides]
-    return between(shared(spells, surely=True), shared(spells, surely=False))
+    quorate_by_side = [list(_side_quorate(test, side, fault, heal)) for side in sides]
+    return between(shared(quorate_by_side, surely=True), shared(quorate_by_side, surely=False))
 
 
 @Definition(
@@ -66,6 +66,7 @@ def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[
     clipped = []
     for spell in spells_of(test, seen_name("quorate", node=node), "yes", heal):
         (start_low, start_high), (end_low, end_high) = spell.begin, spell.end
+        # quorum may have come before or after the heal; a node that was dead can't have had it
         last_without_quorum = max(start_low, _silent_until(test, node, start_high))
         if start_low <= heal <= start_high and heal - last_without_quorum <= BLIND:
             continue  # it was not quorate at the last look before the heal, or it was still booting then
@@ -122,12 +123,12 @@ def time_to_quorum(nodes: Iterable[HasName]) -> Measure:
 
 
 def _quorate_again(test: TestFacts, node: str, begin: int) -> Seen:
-    """Return the change in which the node regained quorum for good. Raises Inconclusive if that wasn't seen."""
+    """Return the node's last change from no quorum to quorum. Raises Inconclusive unless it stayed quorate since."""
     states = changes(test, seen_name("quorate", node=node))
     if not states or (states[-1].old, states[-1].new) != ("no", "yes"):
         raise Inconclusive(f"{node} was not seen to be quorate again")
     regained = states[-1]
-    if regained.high < begin and not answered_since(test, node, begin):  # it found others before the last of them died
+    if regained.high < begin and not answered_since(test, node, begin):  # it was quorate before ``begin``
         raise Inconclusive(f"{node} was not asked whether it stayed quorate")
     return regained
 
@@ -137,6 +138,7 @@ def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str,
     del subject
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
+    # a change in the fault's short trial counts too
     begin = test.trial_began_at() or begin
     changed = set()
     for node in nodes:

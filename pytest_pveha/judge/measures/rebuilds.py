@@ -109,6 +109,7 @@ def rebuild_of(test: TestFacts) -> Rebuild:
     if fault is None or fault.before is None or fault.heal_at is None:
         raise Inconclusive("no fault was injected and healed")
     broken_at, healed = fault.before, fault.heal_at
+    # the rebuild begins when the number of OSDs that are in falls
     for osds_in in changes(test, "ceph/in"):
         if broken_at < osds_in.high <= healed and _number(osds_in.new) < _number(osds_in.old):
             return Rebuild(broken_at, osds_in.span, _clean_again(test, osds_in, healed), healed)
@@ -162,7 +163,7 @@ def rebuild_time(loss: PredictedLoss) -> Measure:
     return Measure(params={"bytes": loss.told.rebuild_bytes}, subject="one OSD")
 
 
-def _whole_rebuild(test: TestFacts, size: int) -> float:
+def _rebuild_seconds(test: TestFacts, size: int) -> float:
     """Return the seconds of the rebuild of ``size`` bytes. If we healed before its end, extrapolate from its speed.
 
     Raises:
@@ -171,15 +172,15 @@ def _whole_rebuild(test: TestFacts, size: int) -> float:
     rebuild = rebuild_of(test)
     if size < LEAST_DATA:
         raise NothingToMeasure(f"a rebuild of only {size / _MIB:.0f} MiB gives no usable rate")
-    begin = sum(rebuild.begin) / 2
+    begin = sum(rebuild.begin) / 2  # the middle of its bounds
     if rebuild.end is not None:
-        seen_for = whole = sum(rebuild.end) / 2 - begin
+        seen_for = whole_length = sum(rebuild.end) / 2 - begin
     else:
-        counts = [seen for seen in changes(test, "ceph/lacking") if begin <= seen.high <= rebuild.healed]
-        seen_for, whole = _extrapolated([seen for seen in counts if _number(seen.new) >= 0], begin)
+        missing_copies = [seen for seen in changes(test, "ceph/lacking") if begin <= seen.high <= rebuild.healed]
+        seen_for, whole_length = _extrapolated([seen for seen in missing_copies if _number(seen.new) >= 0], begin)
     if seen_for < LEAST_TIME:
         raise NothingToMeasure(f"the rebuild was seen for only {seen_for / SECOND:.0f} s, which gives no usable rate")
-    return whole / SECOND
+    return whole_length / SECOND
 
 
 def _extrapolated(counts: Sequence[Seen], begin: float) -> tuple[float, float]:
@@ -207,7 +208,7 @@ def judge_estimate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     work_receivers = integer(params.get("work_receivers")) or 0
     if test_receivers <= 0 or work_receivers <= 0:
         raise Inconclusive("no OSD is known that would receive the copies")
-    rate_per_osd = test_bytes / _whole_rebuild(test, test_bytes) / test_receivers
+    rate_per_osd = test_bytes / _rebuild_seconds(test, test_bytes) / test_receivers
     seconds = _rounded_up(work_bytes / (rate_per_osd * work_receivers))
     osds = "OSDs" if work_receivers > 1 else "OSD"
     about = f"an estimate: {gib(work_bytes)} to {work_receivers} {osds}, at {rate_per_osd / _MIB:.1f} MiB/s per OSD"
@@ -227,6 +228,7 @@ def _rounded_up(seconds: float) -> int:
 
 
 def _estimate(loss: PredictedLoss, work: RebuildWork, subject: str, **more: bool) -> Measure:
+    """Return the measure that scales the test's rebuild (``loss.told``) up to ``work``; ``more`` adds parameters."""
     if loss.nothing_to_copy:
         return Measure(params={UNWATCHED: loss.nothing_to_copy}, subject=subject)
     seen = {"bytes": loss.told.rebuild_bytes, "receivers": loss.told.receivers}
@@ -293,12 +295,13 @@ class Writes:
         The slowest 1 % are left out, because a few writes wait for peering in every rebuild.
         """
         fastest: Counter[int] = Counter()
-        wanted = self.took.total() - self.took.total() // 100
+        left_to_take = self.took.total() - self.took.total() // 100
         for step, count in sorted(self.took.items()):
             middle = sum(latency.span(step)) // latency.STEP  # in twentieths of a millisecond
-            fastest[middle] = min(count, wanted)
-            wanted -= fastest[middle]
-        mean, error = mean_of(fastest)  # it takes them for hundredths of a second, which are 200 times as long
+            fastest[middle] = min(count, left_to_take)
+            left_to_take -= fastest[middle]
+        # ``mean_of`` expects hundredths of a second, which are 200 of our units
+        mean, error = mean_of(fastest)
         return mean / 200, error / 200
 
     def percentile(self, percent: int) -> Measured:

@@ -1,6 +1,8 @@
 """How long after a fault, or after its watchdog was last fed, a node was reset.
 
 Method: docs/explanation/method.md, "Deaths" and "The two sides of a cut".
+
+``test.told(NAME)`` returns the observed changes of a value, each between ``low`` and ``high`` (mono ns).
 """
 
 from __future__ import annotations
@@ -146,6 +148,7 @@ def judge_starved_for(test: TestFacts, subject: str, params: Mapping[str, Any]) 
         death = death_of(test, node)
         feed = _last_feed(test, node, begin, death.low)
         if feed is None:
+            # watchdog-mux logged nothing, so the feed may have come at any time up to the death
             spans[node] = 0, death.high - (begin - LRM_ROUND)
         else:
             fed_low, fed_high = feed
@@ -180,9 +183,9 @@ def _last_feed(test: TestFacts, node: str, begin: int, died: int) -> Span | None
         was_fed_again = any(feed.new == warning.new and feed.high >= warning.high for feed in logged("fed"))
         if not was_fed_again:
             warnings.append(warning)
-    lines = warnings or logged("expired")
+    log_lines = warnings or logged("expired")
     least_delay, most_delay = WARNS_AFTER if warnings else EXPIRES_AFTER
-    return min(((line.low - most_delay, line.high - least_delay) for line in lines), default=None)
+    return min(((line.low - most_delay, line.high - least_delay) for line in log_lines), default=None)
 
 
 def nodes_to_die(params: Mapping[str, Any]) -> list[str]:
@@ -208,6 +211,7 @@ def judge_last_reset(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     del subject
     fault, _, high = effect_of(test)
     deaths = [death_of(test, node) for node in nodes_to_die(params)]
+    # the cut was in force when its injection had returned
     cut_by = high if fault.after is None else fault.after
     last_lived = max(death.low for death in deaths)
     all_dead = max(death.high for death in deaths)

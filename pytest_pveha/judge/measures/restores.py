@@ -28,7 +28,7 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     fault = next((fault for fault in test.faults if fault.restores == subject), None)
     if fault is None or fault.before is None:
         raise Inconclusive(f"no restore of {subject} was asked for")
-    asked_low = fault.before
+    asked_low = fault.before  # the request was sent between ``before`` and ``after``
     asked_high = fault.before if fault.after is None else fault.after
     marks = strings(params.get("marks"))
     if not marks:
@@ -39,6 +39,7 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     for mark in marks:
         wait = _last_wait_for(test, mark)
         if wait.outcome == "not_met":
+            # it took at least as long as the previous mark, or as the wait for the first one
             seconds = times[-1].low if times else wait.within or 0.0
             return at_least(round(seconds * SECOND))
         if wait.outcome != "met" or wait.low is None or wait.high is None:

@@ -21,7 +21,8 @@ _OWN_LINK = "Give corosync a link without other traffic"
 def judge_worst_latency(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the highest mean round trip (ms) that corosync on one of the nodes measured between two readings."""
     del subject
-    timed = [line for line in _lines(test, params) if line.least is not None and line.most]
+    # ``least`` and ``most`` bound a reading's mean round trip
+    timed = [line for line in _readings(test, params) if line.least is not None and line.most]
     lacking = set(strings(params.get("nodes"))) - {line.node for line in timed}
     if lacking:
         raise Inconclusive(f"corosync on {', '.join(sorted(lacking))} measured no round trip during the fault")
@@ -47,7 +48,7 @@ def worst_latency(nodes: Iterable[HasName]) -> Measure:
 def judge_token_wait(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the longest wait for the token in ms that a reading showed; above the timeout if the token was lost."""
     del subject
-    lines = _lines(test, params)
+    lines = _readings(test, params)
     if lost := next((line for line in lines if line.tokens_lost), None):
         return Measured(None, lost.token + 1, None, "ms", about=f"the token timed out on {lost.node}")
     worst = max(lines, key=lambda line: line.token_wait)
@@ -70,7 +71,7 @@ def token_wait(nodes: Iterable[HasName]) -> Measure:
 def judge_resent_messages(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many messages the nodes sent again."""
     del subject
-    count = sum(line.retransmits for line in _lines(test, params))
+    count = sum(line.retransmits for line in _readings(test, params))
     return Measured(count, count, count, "count")
 
 
@@ -112,7 +113,7 @@ def nic_load() -> Measure:
     return Measure()
 
 
-def _lines(test: TestFacts, params: Mapping[str, Any]) -> list[RingLine]:
+def _readings(test: TestFacts, params: Mapping[str, Any]) -> list[RingLine]:
     """Return the readings of the claim's nodes. Raises Inconclusive if one of them has none."""
     nodes = set(strings(params.get("nodes")))
     lines = [line for line in test.rings if line.node in nodes]

@@ -235,6 +235,7 @@ def _percentile(ordered: Sequence[float], share: float) -> _Estimate:
     chance = 0.0  # that at most ``rank`` of the values lie below the true percentile
     for rank, value in enumerate(ordered):
         chance += _binomial(count, rank, share)
+        # each bound is the nearest value that is wrong with no more than that risk
         if chance <= risk_per_side:
             low = value
         if chance >= 1 - risk_per_side:

@@ -1,6 +1,8 @@
 """How long a service that several guests provide was down at its address.
 
 Method: docs/explanation/method.md, "Services".
+
+``fault.before`` is when a fault's injection began.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ def judge_service_downtime(test: TestFacts, subject: str, params: Mapping[str, A
         raise Inconclusive(f"{subject} was not watched")
     first_begin, _ = all_periods[0]
     for name, streaks in probes.items():
-        _responded_before(test, name, streaks, first_begin)
+        _require_response_at(test, name, streaks, first_begin)
 
     # True or False selects the periods with or without too few members; None selects all
     with_too_few = params.get(OVERWHELMED)
@@ -113,7 +115,7 @@ def overwhelmed(test: TestFacts, subject: str, moment: int) -> bool:
 
 
 def _lost(test: TestFacts, moment: int) -> set[str]:
-    """Return the nodes and guests that the faults in force at that moment take down or hold up."""
+    """Return the nodes and guests that the faults in force then take down or hold up, and nodes reset unplanned."""
     in_force = [fault for fault in test.faults if (fault.before or NEVER) <= moment < (fault.healed_at or NEVER)]
     if not in_force:
         return set()
@@ -141,14 +143,14 @@ def _spared(test: TestFacts, subject: str, moment: int) -> list[str]:
     return spared
 
 
-def _responded_before(test: TestFacts, probe: str, runs: Sequence[Samples], begin: int) -> None:
+def _require_response_at(test: TestFacts, probe: str, streaks: Sequence[Samples], begin: int) -> None:
     """Raise Inconclusive unless the probe had good answers at ``begin``; if that is 0, at its own start."""
-    answers = known(runs)
+    answers = known(streaks)
     if not answers:
         raise Inconclusive(f"probe {probe} gave no usable response")
     if begin and answers[0].first >= begin:
         raise Inconclusive(f"probe {probe} was not asked before the fault")
-    for outage in outages(runs, test.limit(probe)):
+    for outage in outages(streaks, test.limit(probe)):
         began_before = outage.start_low is None or outage.noticed < begin
         if began_before and outage.end_low >= begin:
             raise Inconclusive(f"probe {probe} did not respond {'before the fault' if begin else 'at first'} already")
@@ -178,7 +180,7 @@ def _downtime(test: TestFacts, subject: str, since: int, until: int) -> Measured
             if begin < until and end > since:
                 possibly_down.append((max(begin, since), end))
         worst_gap = max(worst_gap, _longest_gap(streaks, since, until))
-        why_unbounded = _stopped_early(test, probe, until) or why_unbounded
+        why_unbounded = _why_stopped_early(test, probe, until) or why_unbounded
 
     if is_still_down:
         return at_least(certainly_down)
@@ -213,12 +215,12 @@ def _longest_gap(streaks: Sequence[Samples], since: int, until: int) -> int:
     return longest
 
 
-def _stopped_early(test: TestFacts, probe: str, until: int) -> str:
+def _why_stopped_early(test: TestFacts, probe: str, until: int) -> str:
     """Return a sentence if the probe's answers end before the period and the test do; otherwise nothing."""
     streaks = test.sampled(probe)
     heals = [fault.healed_at or 0 for fault in test.faults]
     test_end = max(streaks[-1].last_end, test.claimed_until or 0, *heals)
-    unasked = min(test_end, until) - known(streaks)[-1].last_end
-    if unasked > test.limit(probe):
-        return f"probe {probe} was not asked for the last {seconds_up(unasked):.1f} s"
+    unasked_ns = min(test_end, until) - known(streaks)[-1].last_end
+    if unasked_ns > test.limit(probe):
+        return f"probe {probe} was not asked for the last {seconds_up(unasked_ns):.1f} s"
     return ""

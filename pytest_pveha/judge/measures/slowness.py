@@ -94,6 +94,7 @@ def _slowdown_of(test: TestFacts, probe: str, begin: int, params: Mapping[str, A
     healed = max((fault.healed_at or begin for fault in test.faults), default=begin)
     claimed = NEVER if test.claimed_at is None else test.claimed_at
     stretches = test.lengths(probe)  # each has the response times of one stretch of time
+    # another process ends the stretches, so one may reach ``NEAR`` beyond the fault or the claim
     before = [stretch for stretch in stretches if stretch.until <= begin + NEAR]
     if params.get("during"):
         later = [stretch for stretch in stretches if stretch.until > begin + NEAR and stretch.since < healed]

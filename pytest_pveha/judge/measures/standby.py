@@ -1,6 +1,9 @@
 """How long a standby took to bring each guest back, and how much work a takeover could cost.
 
 Method: docs/explanation/method.md, "Backups and restores".
+
+A *turn* is one guest's step in the runbook: it ``began``, the guest's process ``started``, the turn ``ended``, and the
+guest was ``back`` when its checks had passed (mono ns). A *mark* is a condition that the test waited for.
 """
 
 from __future__ import annotations
@@ -26,17 +29,17 @@ def judge_takeover_time(test: TestFacts, subject: str, params: Mapping[str, Any]
     Raises:
         Inconclusive: one of them wasn't measured.
     """
-    by_people = [_step(test, step) for step in strings(params.get("steps"))]
+    operator_steps = [_step(test, step) for step in strings(params.get("steps"))]
     # a test that restores by itself claims marks; the built-in drill records a turn for each guest
     restores = _restores_of_tier(test, subject) if "marks" in params else _turns_until(test, subject)
-    parts = [*by_people, *restores]
+    parts = [*operator_steps, *restores]
     total = sum_of(parts)
     if total.high is None:
         why_untimed = "; ".join(part.about for part in parts if part.high is None and part.about)
         return replace(total, censored=not why_untimed, about=why_untimed)
     about = f"its own restore took {length(restores[-1].high or 0)}"
-    if by_people:
-        about += f", and the operator's steps {length(sum_of(by_people).high or 0)}"
+    if operator_steps:
+        about += f", and the operator's steps {length(sum_of(operator_steps).high or 0)}"
     return replace(total, about=about)
 
 
@@ -50,7 +53,7 @@ def _turns_until(test: TestFacts, subject: str) -> list[Measured]:
     if own_turn.back > own_turn.ended:  # it began to work at some time during the later turns
         waits.append(between(0, own_turn.back - own_turn.ended))
         for turn in test.turns[position + 1 :]:
-            if turn.alone and turn.began is not None:  # the runbook has it in between, and the drill afterwards
+            if turn.alone and turn.began is not None:  # the drill ran it separately, but the runbook wouldn't
                 waits.append(replace(_turn(test, turn, turn.delay), low=0.0))
     return [*waits, _turn(test, own_turn, 0.0)]
 
@@ -86,14 +89,17 @@ def _restores_of_tier(test: TestFacts, subject: str) -> list[Measured]:
 
 def _until_next(test: TestFacts, sid: str, params: Mapping[str, Any]) -> Measured:
     """Return the time from the request for the guest's restore until it works, and its delay is over."""
-    works = judge_restore_time(test, sid, params)
+    until_it_works = judge_restore_time(test, sid, params)
     delay = real(params.get("delay"))
-    if not delay or works.high is None:
-        return works
-    started = judge_restore_time(test, sid, {"marks": params.get("delay_from")})
-    if started.high is None:
-        return started
-    low, high = max(works.low, started.low + delay), max(works.high, started.high + delay)
+    if not delay or until_it_works.high is None:
+        return until_it_works
+    until_delay_begins = judge_restore_time(test, sid, {"marks": params.get("delay_from")})
+    if until_delay_begins.high is None:
+        return until_delay_begins
+    low, high = (
+        max(until_it_works.low, until_delay_begins.low + delay),
+        max(until_it_works.high, until_delay_begins.high + delay),
+    )
     return Measured((low + high) / 2, low, high, "s")
 
 

@@ -45,7 +45,7 @@ def judge_recovery_in_turn(test: TestFacts, subject: str, params: Mapping[str, A
     guests = frozenset(strings(params.get("guests")))
     starts_by_node = test.once(("starts", guests, frozenset(victims)), lambda: _starts(test, guests, begin, victims))
     others = [start for start in starts_by_node.get(own_start.node, ()) if start.guest != subject]
-    return replace(recovery, about=_turn(own_start, others))
+    return replace(recovery, about=_turn_in_words(own_start, others))
 
 
 @Definition(
@@ -82,13 +82,13 @@ def _start(test: TestFacts, sid: str, begin: int, victims: set[str]) -> Start | 
     return min(starts, key=lambda start: start.high, default=None)
 
 
-def _turn(own: Start, others: list[Start]) -> str:
+def _turn_in_words(own_start: Start, others: list[Start]) -> str:
     """Return in words behind how many of the others on its node a guest was started, and how long after the first."""
     if not others:
-        return f"started on {own.node}, alone"
-    surely_before = sum(start.high <= own.low for start in others)
-    unclear = sum(start.low < own.high and start.high > own.low for start in others)
+        return f"started on {own_start.node}, alone"
+    surely_before = sum(start.high <= own_start.low for start in others)
+    unclear = sum(start.low < own_start.high and start.high > own_start.low for start in others)
     behind = f"{surely_before} to {surely_before + unclear}" if unclear else f"{surely_before}"
-    first = min([*others, own], key=lambda start: start.high)
-    after = between(max(0, own.low - first.high), max(0, own.high - first.low))
-    return f"started on {own.node} behind {behind} of {len(others)} others, {after} after the first"
+    first = min([*others, own_start], key=lambda start: start.high)
+    after_first = between(max(0, own_start.low - first.high), max(0, own_start.high - first.low))
+    return f"started on {own_start.node} behind {behind} of {len(others)} others, {after_first} after the first"

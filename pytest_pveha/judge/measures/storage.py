@@ -53,7 +53,7 @@ def judge_worst_lost_span(test: TestFacts, subject: str, params: Params) -> Meas
     """Return the greatest age of the guest's replica: its schedule's longest interval plus a run's duration."""
     del params
     lags = test.told(f"replica_lag/{subject}")
-    if lags and lags[0].new == "inf":
+    if lags and lags[0].new == "inf":  # the age has no limit; a year stands for that, and misses any RPO
         return Measured(None, _YEAR, None, "s", about=lags[0].source)
     if not lags or not re.fullmatch(r"[0-9]{1,12}\.[0-9]", lags[0].new):
         raise Inconclusive(f"how often {subject} is replicated was not seen")
@@ -114,14 +114,14 @@ def judge_failed_requests(test: TestFacts, subject: str, params: Params) -> Meas
     begin = fault.before if fault is not None else None
     if begin is None:
         raise Inconclusive("the test broke nothing, so there is nothing to count from")
-    rows = sorted(test.told(f"failed_requests/{subject}"), key=lambda seen: seen.high)
-    before = [int(seen.new) for seen in rows if seen.high <= begin and seen.new.isdigit()]
-    after = [int(seen.new) for seen in rows if seen.low > begin and seen.new.isdigit()]
-    if not before or not after:
+    readings = sorted(test.told(f"failed_requests/{subject}"), key=lambda seen: seen.high)
+    counts_before = [int(seen.new) for seen in readings if seen.high <= begin and seen.new.isdigit()]
+    counts_after = [int(seen.new) for seen in readings if seen.low > begin and seen.new.isdigit()]
+    if not counts_before or not counts_after:
         raise Inconclusive(f"how many requests of {subject} had failed was not read before and after")
-    if after[-1] < before[-1]:
+    if counts_after[-1] < counts_before[-1]:
         raise Inconclusive(f"the count of {subject} began anew: its process is another one")
-    failed = after[-1] - before[-1]
+    failed = counts_after[-1] - counts_before[-1]
     return counted(failed, failed)
 
 
@@ -165,7 +165,7 @@ def judge_storage_stall(test: TestFacts, subject: str, params: Params) -> Measur
     It has no upper bound if a node wasn't timed, or if the site had to end the stall and only our heal did.
     """
     heals = []
-    if params.get("unaided"):
+    if params.get("unaided"):  # the site must end the stall by itself
         heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None]
     stalls = [_stall_of(row, heals) for row in _of_nodes(test, "storage_stall", subject)]
     low = max(stall.low for stall in stalls)
@@ -190,6 +190,7 @@ def _stall_of(row: Seen, heals: Iterable[int]) -> _Stall:
     if bounds is None:
         return _Stall(0.0, math.inf, row.source)
     where = f"on {node_in(row.what)}"
+    # the request had hung for a while when we healed, and returned only afterwards
     if any(row.low + 2 * SECOND < heal < row.high for heal in heals):
         return _Stall(float(bounds["low"]), math.inf, f"{where} it lasted until the fault was undone")
     return _Stall(float(bounds["low"]), float(bounds["high"]), where)
@@ -237,7 +238,7 @@ def failed_reads(storage: ReadableStorage) -> Measure:
 
 def judge_restarts(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return how often the guest's process was seen to start since the fault. Each start counts once."""
-    begin = _watched(test, params)
+    begin = _require_watched_since_fault(test, params)
     begun = {
         (seen.what, seen.low)
         for seen in test.told(seen_name("process_start", subject))
@@ -260,7 +261,7 @@ def restarts(guests: Iterable[HasSid], nodes: Iterable[HasName]) -> Measure:
 
 def judge_ha_acts(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return how often the HA manager changed the guest's state or node since the fault."""
-    begin = _watched(test, params)
+    begin = _require_watched_since_fault(test, params)
     acts = [seen for seen in test.told(f"service/{subject}") if seen.old is not None and seen.high > begin]
     return counted(len(acts), len(acts))
 
@@ -277,7 +278,7 @@ def ha_acts(guests: Iterable[HasSid], nodes: Iterable[HasName]) -> Measure:
     return Measure(guests=tuple(guests), params={"nodes": names(nodes)})
 
 
-def _watched(test: TestFacts, params: Params) -> int:
+def _require_watched_since_fault(test: TestFacts, params: Params) -> int:
     """Return when the fault was injected (mono ns). Raises Inconclusive if a node wasn't asked after the heal.
 
     Only then does the lack of a recorded change show that nothing changed.

@@ -45,16 +45,16 @@ def judge_not_before_death(test: TestFacts, subject: str, params: Mapping[str, A
     The survivors can't see a death. They may start the guest only when the victim's watchdog has surely reset it:
     60 s + 10 s after its last feed, which came at most one LRM round before the fault took effect.
     """
-    fault, low, high = effect_of(test)
+    fault, effect_low, effect_high = effect_of(test)
     if not fault.ends_feeding:
         raise Inconclusive(f"when the victim of a {fault.type} fed its watchdog last is not known")
     victim = victim_of(test, params)
-    dead_low = low - LRM_ROUND + MUX_TIMEOUT + HARDWARE_TIMEOUT
-    dead_high = high + MUX_TIMEOUT + HARDWARE_TIMEOUT
-    start_low, start_high = _new_start(test, subject, high, victim)
+    dead_low = effect_low - LRM_ROUND + MUX_TIMEOUT + HARDWARE_TIMEOUT
+    dead_high = effect_high + MUX_TIMEOUT + HARDWARE_TIMEOUT
+    start_low, start_high = _new_start(test, subject, effect_high, victim)
     if start_low is None:  # only a response shows that it ran, which can prove a start too early but no other
         if start_high < dead_low:
-            return Measured(None, seconds_down(low - dead_high), seconds_up(start_high - dead_low), "s")
+            return Measured(None, seconds_down(effect_low - dead_high), seconds_up(start_high - dead_low), "s")
         raise Inconclusive(f"where and since when {subject} runs was not seen on the nodes themselves")
     margin_low, margin_high = start_low - dead_high, start_high - dead_low
     middle = seconds_down((margin_low + margin_high) // 2)
@@ -146,20 +146,20 @@ def judge_half_alive(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     if not guests:
         raise Inconclusive("the claim names no guest")
     death = death_if_seen(test, node, by_api=False)
-    lived_until = max(_lived(test, node), death.low if death else 0)
-    surely = maybe = 0
+    lived_until = max(_last_seen_alive(test, node), death.low if death else 0)
+    sure_count = possible_count = 0
     for sid in guests:
         start = first_start(test, sid, begin, node)
         if start is None:
             continue  # it came back where it was
         if start.high <= lived_until:
-            surely += 1
+            sure_count += 1
         elif death is None:
             raise Inconclusive(f"whether {node} was reset was not seen, and {sid} runs elsewhere")
         earliest_start = begin if start.low is None else start.low
         if death is None or earliest_start < death.high:
-            maybe += 1
-    return counted(surely, max(surely, maybe))
+            possible_count += 1
+    return counted(sure_count, max(sure_count, possible_count))
 
 
 @Definition(
@@ -177,7 +177,7 @@ def half_alive(guests: Iterable[HasSid], victim: HasName) -> Measure:
     return Measure(params=params, subject=victim.name)
 
 
-def _lived(test: TestFacts, node: str) -> int:
+def _last_seen_alive(test: TestFacts, node: str) -> int:
     """Return the last moment (mono ns) at which the node was seen with its old boot id; 0 if it never was."""
     moments = [seen.new for seen in test.told(f"lives/{node}") if seen.new.isdigit()]
     return max(map(int, moments), default=0)
@@ -199,6 +199,7 @@ def judge_fence_margin(test: TestFacts, subject: str, params: Mapping[str, Any])
     margins = {}
     for node in nodes_to_die(params):
         death = death_of(test, node)
+        # bounds: the earliest expiry of its lock minus its latest death, and the other way round
         margins[node] = begin - LRM_ROUND + LOCK_LIFETIME - death.high, cut_by + LOCK_LIFETIME - death.low
     return least_of(margins)
 
@@ -226,6 +227,7 @@ def judge_fences(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
     if inside(test, "api"):  # if the test watched the API throughout, that watch must have no gaps
         begin = watched_since(test, "api")
     fenced = {_fenced_node(seen) for seen in test.seen if seen.high >= begin} - {None}
+    # the audit ``bad_news`` searches the nodes' journals
     journals_are_clean = {audit.answer for audit in test.audits if audit.audit == "bad_news"} == {"yes"}
     return counted(len(fenced), len(fenced) if journals_are_clean else None)
 

@@ -20,13 +20,13 @@ def judge_unmet(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
         Inconclusive: nothing was expected about the topic.
     """
     del params
-    rows = [row for row in test.expects if row.topic == subject]
-    if not rows:
+    expectations = [row for row in test.expects if row.topic == subject]
+    if not expectations:
         raise Inconclusive(f"nothing was expected about {subject}")
-    unmet = [row for row in rows if row.outcome == "not_met"]
-    untold = [row for row in rows if row.outcome not in ("met", "not_met", "not_there")]
-    findings = [finding for row in unmet + untold for finding in recorded.of_expectation(row)]
-    return replace(counted(len(unmet), len(unmet) + len(untold)), findings=tuple(findings))
+    unmet = [row for row in expectations if row.outcome == "not_met"]
+    undecided = [row for row in expectations if row.outcome not in ("met", "not_met", "not_there")]
+    findings = [finding for row in unmet + undecided for finding in recorded.of_expectation(row)]
+    return replace(counted(len(unmet), len(unmet) + len(undecided)), findings=tuple(findings))
 
 
 @Definition(

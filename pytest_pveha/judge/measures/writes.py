@@ -2,6 +2,8 @@
 
 Method: docs/explanation/method.md, "Writes". A guest's times are its own uptime. Each reading returned that uptime
 between two moments of our clock, which relates the two. A *life*, or incarnation, is one boot of the guest.
+``life.ours(uptime)`` returns the earliest and the latest moment of our clock for that uptime. *Drift* is how much
+further our clock advanced than the guest's: positive if the guest was frozen, and negative if its clock jumped ahead.
 """
 
 from __future__ import annotations
@@ -192,8 +194,9 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 
     checks = _require_checks(test, subject, begin)
     lost = surely_lost(test, subject)
+    # ``broken`` counts the writes that don't fit the chain
     changed = sum(reading.broken for reading in readings)
-    why_incomplete = _silent_later(test, subject)
+    why_incomplete = _why_not_read_to_the_end(test, subject)
     details = f"of {max(check.durable for check in checks)} that were durable"
     if changed:
         details += f", {changed} of them changed"
@@ -236,8 +239,9 @@ def judge_data_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) ->
         raise Inconclusive("when the fault took effect was not seen")
     _, fault_by = fault.bounds
     least = 0
+    # nothing was lost, so the last write that we read back later has survived too
     if not check.lost:
-        kept_low = _acks_after(life, check.kept_ack, fault_by)
+        kept_low = _earliest_last_ack(life, check.kept_ack, fault_by)
     elif check.of == life.name:  # only the times of one life can be compared
         least = max(0, check.last_ack - check.kept_ack)
     return Measured(None, seconds_down(least), seconds_up(max(least, fault_by - kept_low)), "s")
@@ -271,8 +275,8 @@ def data_loss(guests: Iterable[HasCanary], copy: str | None = None) -> Measure:
     return _of_canaries(guests, {"copy": copy} if copy else {})
 
 
-def _acks_after(life: Life, kept: int, end: int) -> int:
-    """Return the earliest moment at which the last write that is left can have been acknowledged."""
+def _earliest_last_ack(life: Life, kept: int, end: int) -> int:
+    """Return the earliest moment of our clock for the life's last write from uptime ``kept`` on; ``end`` at most."""
     acks = [reading.last_ack for reading in life.readings if reading.last_ack is not None and reading.last_ack >= kept]
     return min(end, max((life.ours(ack)[0] for ack in acks), default=life.ours(kept)[0]))
 
@@ -293,7 +297,7 @@ def judge_write_stall(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 
     # ``censored``: it hadn't ended at the last reading
     worst = max([*finished, *unfinished], key=lambda stall: (stall.low, stall.high or 0))
-    was_read_to_the_end = _last_checked_at(test, subject) >= begin and not _silent_later(test, subject)
+    was_read_to_the_end = _last_checked_at(test, subject) >= begin and not _why_not_read_to_the_end(test, subject)
     if not was_read_to_the_end and not worst.censored:
         return Measured(None, worst.low, None, "s", about=f"it was not read to the end{_why_unread(test, subject)}")
     # a shorter one that went on at the last look may have become the longest
@@ -316,10 +320,10 @@ def _unfinished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Me
     for life, next_life in zip_longest(lives, lives[1:]):
         if life.readings[-1].answered <= begin:
             continue
-        ended = None if next_life is None else _ended(test, subject, life, next_life)
+        ended = None if next_life is None else _end_of_life(test, subject, life, next_life)
         # the last writes on a node that was cut off count as downtime, not as a stall
         was_fenced = life is lives[0] and ended is not None and _loses_ceph_with_its_node(test, subject)
-        if not was_fenced and (stall := _unfinished(life, ended)):
+        if not was_fenced and (stall := _open_stall(life, ended)):
             yield stall
 
 
@@ -331,7 +335,7 @@ def _gaps_in_words(test: TestFacts, subject: str, begin: int) -> str:
             gaps.update(reading.gaps)
     if not gaps.total():
         return ""
-    half, most = _share(gaps, 0.5), _share(gaps, 0.99)
+    half, most = _percentile(gaps, 0.5), _percentile(gaps, 0.99)
     return f"of {gaps.total()} writes half came within {half:.2f} s of the one before, 99 % within {most:.2f} s"
 
 
@@ -353,7 +357,7 @@ def _loses_ceph_with_its_node(test: TestFacts, subject: str) -> bool:
     return bool(test.scene.canary(subject).ceph) and any(home in fault.down for fault in test.faults)
 
 
-def _ended(test: TestFacts, subject: str, life: Life, later: Life) -> int | None:
+def _end_of_life(test: TestFacts, subject: str, life: Life, later: Life) -> int | None:
     """Return by when (mono ns) that life was over: with its process or its node, or when the ``later`` one wrote.
 
     None if that is unknown.
@@ -386,26 +390,29 @@ def _longest_finished_gap(reading: WritesReading, drift: tuple[int, int], life: 
     least_drift, most_drift = drift
     if least_drift > SECOND:  # the guest was frozen for so long, which its own clock didn't count
         return Measured(None, seconds_down(max(least_drift, gap)), seconds_up(gap + most_drift + STEP), "s")
+    # a jump of the guest's clock can only shorten the true gap, and a freeze only lengthen it
     low = max(0, gap + min(0, least_drift) - STEP)
     high = gap + max(0, most_drift) + STEP
     return Measured(seconds_down((low + high) // 2), seconds_down(low), seconds_up(high), "s")
 
 
-def _unfinished(life: Life, ended: int | None) -> Measured | None:
+def _open_stall(life: Life, ended: int | None) -> Measured | None:
     """Return the gap in writing that was still open at the life's last reading; None if it is a second or less.
 
     ``ended`` is by when the life was over, which bounds the gap; None if that is unknown.
     """
     last = life.readings[-1]
-    waiting = since_last_write(last)
+    gap_by_guest = since_last_write(last)
     least_drift, most_drift = _drift(life.readings, len(life.readings) - 1)
-    if last.last_ack is None or waiting + min(0, most_drift) <= SECOND:  # a jump of the guest's clock is no gap
+    # A jump of the guest's clock (negative drift) is no gap. This test subtracts the smallest possible jump, and the
+    # lower bound below subtracts the largest.
+    if last.last_ack is None or gap_by_guest + min(0, most_drift) <= SECOND:
         return None
-    least = max(0, waiting + min(0, least_drift))
+    shortest = max(0, gap_by_guest + min(0, least_drift))
     if ended is None:
-        return at_least(least)
-    last_write, _ = life.ours(last.last_ack)
-    return Measured(None, seconds_down(least), seconds_up(max(least, ended - last_write)), "s")
+        return at_least(shortest)
+    earliest_last_write, _ = life.ours(last.last_ack)
+    return Measured(None, seconds_down(shortest), seconds_up(max(shortest, ended - earliest_last_write)), "s")
 
 
 def since_last_write(reading: WritesReading) -> int:
@@ -417,16 +424,16 @@ def _drift(readings: list[WritesReading], index: int) -> tuple[int, int]:
     """Return the bounds (ns) of how much further our clock advanced than the guest's since the previous reading."""
     if readings[index].uptime is None:
         return 0, 0
-    before = [reading for reading in reversed(readings[:index]) if reading.uptime is not None]
-    after = [reading for reading in readings[index:] if reading.uptime is not None]
-    if not before:
+    earlier_newest_first = [reading for reading in reversed(readings[:index]) if reading.uptime is not None]
+    from_this_on = [reading for reading in readings[index:] if reading.uptime is not None]
+    if not earlier_newest_first:
         return 0, 0
-    old_low, old_high = _ahead(before)
-    new_low, new_high = _ahead(after)
+    old_low, old_high = _clock_offset(earlier_newest_first)
+    new_low, new_high = _clock_offset(from_this_on)
     return new_low - old_high, new_high - old_low
 
 
-def _ahead(readings: list[WritesReading]) -> tuple[int, int]:
+def _clock_offset(readings: list[WritesReading]) -> tuple[int, int]:
     """Return by how much our clock is ahead of the guest's at the first of these readings: least and greatest (ns).
 
     The other readings narrow the bounds as long as they agree. Those with a quick answer are the most exact.
@@ -461,7 +468,7 @@ def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) 
             surely += 1
         if shared(both, surely=False):
             perhaps += 1
-    why_incomplete = _silent_later(test, subject)
+    why_incomplete = _why_not_read_to_the_end(test, subject)
     most = None if why_incomplete else max(surely, perhaps)
     return replace(counted(surely, most), about=why_incomplete.removeprefix("; "))
 
@@ -628,12 +635,12 @@ def mean_of(spread: Counter[int]) -> tuple[float, float]:
     return mean / 100, 3 * sqrt((variance + 1 / 6) / count) / 100
 
 
-def _share(spread: Counter[int], part: float) -> float:
+def _percentile(spread: Counter[int], part: float) -> float:
     """Return the percentile ``part``, such as 0.99, in seconds. ``spread`` counts hundredths of a second."""
-    left = part * sum(spread.values())
+    writes_left = part * sum(spread.values())
     for value in sorted(spread):
-        left -= spread[value]
-        if left <= 0:
+        writes_left -= spread[value]
+        if writes_left <= 0:
             break
     return (value + 1) / 100
 
@@ -650,7 +657,7 @@ def _last_checked_at(test: TestFacts, subject: str) -> int:
     return max((check.asked for check in _checks(test, subject)), default=-1)
 
 
-def _silent_later(test: TestFacts, subject: str) -> str:
+def _why_not_read_to_the_end(test: TestFacts, subject: str) -> str:
     """Return the end of a sentence if the guest was silent at a later reading, else an empty string."""
     last = _last_checked_at(test, subject)
     silent = any(silence.asked > last for silence in _events(test, subject, "silent", LedgerSilent))
@@ -707,6 +714,7 @@ def _read_lives(test: TestFacts, subject: str) -> list[Life]:
 
 
 def _reading(line: LedgerRead) -> WritesReading:
+    """Convert a journal line, without its impossible values. Only the life that answered (``mine``) has an uptime."""
     return WritesReading(
         asked=line.asked,
         answered=line.answered,

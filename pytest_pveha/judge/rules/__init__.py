@@ -75,6 +75,7 @@ def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
 
 
 def _result(name: str, found: Finding, count: int = 1) -> ClaimVerdict:
+    """Return a rule's finding as the result of a claim that allows no breach. Only a rejection has a count."""
     if found.verdict == "rejected":
         return ClaimVerdict(name, found.subject, counted(count, count), "count", "none", 0, "rejected", (found,))
     return ClaimVerdict(name, found.subject, None, "count", "none", 0, "inconclusive", (found,))
@@ -90,6 +91,6 @@ def without_echoes(broken: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
 
     For example, a guest that runs twice also has an unexplained start.
     """
-    certain = {(claim.measure, claim.subject) for claim in broken if claim.verdict == "rejected"}
-    echoes = {name: rule.echo_of for name, rule in RULES.items()}
-    return [claim for claim in broken if (echoes.get(claim.measure), claim.subject) not in certain]
+    rejected = {(claim.measure, claim.subject) for claim in broken if claim.verdict == "rejected"}
+    cause_by_rule = {name: rule.echo_of for name, rule in RULES.items()}
+    return [claim for claim in broken if (cause_by_rule.get(claim.measure), claim.subject) not in rejected]

@@ -1,4 +1,7 @@
-"""Guests that no fault was aimed at come to no harm."""
+"""Guests that no fault was aimed at come to no harm.
+
+Such a guest is a *bystander*. ``fault.hung`` names the nodes and guests that a fault may hold up while they run on.
+"""
 
 from __future__ import annotations
 
@@ -86,11 +89,12 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Finding]:
 def _harm_to(test: TestFacts, sid: str, home: str, hung: set[str]) -> Iterator[Finding | None]:
     """Yield the result of each check that applies to the guest. The ``hung`` nodes and guests need not respond."""
     must_respond = sid not in hung and home not in hung
-    down = _restarted(test, sid)
-    if down is None and must_respond:
-        down = unsteady(test, sid) or _outage(test, sid)
-    yield down
-    if down is not None and down.counts:
+    went_down = _restarted(test, sid)
+    if went_down is None and must_respond:
+        went_down = unsteady(test, sid) or _outage(test, sid)
+    yield went_down
+    # a guest that has failed needs no further findings
+    if went_down is not None and went_down.counts:
         return
     if sid not in hung:  # a node that is cut off from the others still has its disks
         yield _stalled(test, sid)

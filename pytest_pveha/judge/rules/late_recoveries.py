@@ -72,7 +72,7 @@ def _counted_outages(test: TestFacts, sid: str, *, has_claim: bool) -> list[_Pos
     The test's own claim or the consent's ``stay_down`` cover outages up to the heal. A request to stop the guest covers
     those during it.
     """
-    begin = scene.begin_of_faults(test) or 0
+    first_fault = scene.begin_of_faults(test) or 0
     covered_until = max((fault.healed_at or NEVER for fault in test.faults if sid in fault.left_down), default=0)
     if has_claim:
         heals = [fault.healed_at or 0 for fault in test.faults]
@@ -82,7 +82,7 @@ def _counted_outages(test: TestFacts, sid: str, *, has_claim: bool) -> list[_Pos
     counted = []
     for outage in _possible_outages(test, sid):
         since, until = outage.period.possibly
-        if until > begin and since > covered_until and not touches((since, until), stop_requests):
+        if until > first_fault and since > covered_until and not touches((since, until), stop_requests):
             counted.append(outage)
     return counted
 

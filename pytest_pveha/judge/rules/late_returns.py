@@ -32,6 +32,7 @@ def late_returns(test: TestFacts) -> Iterator[Breach]:
         for absence in spells_of(test, f"membership/{node}", value="offline", until=NEVER):
             missing_until, back_by = absence.end
             could_return_at = _free_to_return(test, absence)
+            # the bounds (s) of how long it stayed away although it could have returned
             least, most = (
                 seconds_down(min(missing_until, last_look) - could_return_at),
                 seconds_up(back_by - could_return_at),

@@ -66,6 +66,7 @@ def relapses(test: TestFacts) -> Iterator[Breach | Finding]:
             yield Breach(node, extra, "", RESET_AGAIN)
 
     bystanders = scene.bystanders(test)
+    # away once for each fault, and home once for each fault or each node that was reset
     explained_moves = len(injections) + max(len(injections), len(scene.reset(test)))
     for sid in scene.running(test):
         moved = history.departures(test, sid) - len(history.requested_moves(test, sid))
@@ -140,5 +141,6 @@ def _count_unexplained(test: TestFacts, events: Sequence[Span], injections: Sequ
             continue
         happened += 1
         explained = sum(injection <= latest for injection in injections)
+        # the greatest excess counts, because a later fault can't explain an earlier event
         unexplained = max(unexplained, happened - explained)
     return unexplained

@@ -109,8 +109,8 @@ def _lives_at_once(test: TestFacts, sid: str) -> int:
         pairs = judge_double_runs(test, sid, {})
     except Inconclusive:
         return 0  # nobody read its writes; where it went is known from the processes
-    moved = GuestId.of(sid).is_container and history.moves(test, sid)
-    if not pairs.low and pairs.high and not moved:
+    is_moved_container = GuestId.of(sid).is_container and history.moves(test, sid)
+    if not pairs.low and pairs.high and not is_moved_container:
         raise Inconclusive(f"two lives of {sid} may have written at the same time")
     return int(pairs.low)
 
@@ -120,6 +120,7 @@ def _unseen_duplicates(
 ) -> Iterator[Breach]:
     """Yield a breach for each second process of the guest that only a node's journal shows, outside any move."""
     for end in history.unseen_ends(test, sid):
+        # the process may be the target of a migration that failed shortly before
         if touches((end.low - SOON, end.high), moves):
             continue
         here = history.node_of(end)
