@@ -207,13 +207,13 @@ class _AlertsOfFault:
             was_in_time = latest <= self._within
 
         result = AlertResult(
-            self._fault.test or "",
-            self._fault.proves,
-            self._subject,
-            "accepted",
-            when_in_words,
-            first_alert,
-            seconds_after,
+            test=self._fault.test or "",
+            fault=self._fault.proves,
+            subject=self._subject,
+            verdict="accepted",
+            result=when_in_words,
+            alert=first_alert,
+            after=seconds_after,
         )
         if not self._target.needed:
             words = f"{when_in_words}, none needed" if when_in_words else "needs no alert"

@@ -173,7 +173,7 @@ def _cut_off(test: TestFacts, test_guests: frozenset[str]) -> Iterator[WriteStal
         if fault.proves == _CUT and guests and fault.bounds is not None:
             _, cut_by = fault.bounds
             until_heal = max(0, (fault.heal_at or cut_by) - cut_by)
-            yield WriteStall(cut_by, until_heal, None, "cut", guests)
+            yield WriteStall(cut_by, low=until_heal, high=None, observed="cut", cut_off=guests)
 
 
 def _in_force(fault: FaultRecord) -> Span:

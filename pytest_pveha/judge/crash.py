@@ -80,5 +80,5 @@ def _as_return_step(audit: Line) -> list[Line]:
         return []
     node = findings[0].fields.get("target")
     step = f"return[{node}]"
-    opening = TestOpen(step, f"The production guests return to {node}, and work there.", {}, None, moves=True)
+    opening = TestOpen(step, title=f"The production guests return to {node}, and work there.", moves=True)
     return [replace(audit, kind=TestOpen.KIND, data=opening.to_json(), test=step), replace(audit, test=step)]

@@ -106,8 +106,8 @@ def was_cut_short(test: TestFacts) -> bool:
         error = close.error or ""
         if close.outcome in ("skipped", "interrupted") or error in _NOT_RUN:
             return True
-        # such as a refusal before the fault
-        if _BY_ERROR.get(error, ERROR)().verdict == "not proven" and not _broke_something(test):
+        finding = _BY_ERROR.get(error, ERROR)()
+        if finding.verdict == "not proven" and not _broke_something(test):  # such as a refusal before the fault
             return True
     return False
 

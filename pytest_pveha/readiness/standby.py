@@ -289,11 +289,10 @@ class _Tier:
         """
         if storage.type == LVM:
             return sizes
-        if (
-            storage.replicable
-            and self._takeover.site.storages.backups(storage.name).storage().get("sparse", "0") == "0"
-        ):
-            return {sid: size for sid, size in sizes.items() if GuestId.of(sid).is_vm}
+        if storage.replicable:  # it is on ZFS
+            settings = self._takeover.site.storages.backups(storage.name).storage()
+            if settings.get("sparse", "0") == "0":
+                return {sid: size for sid, size in sizes.items() if GuestId.of(sid).is_vm}
         return {}
 
 

@@ -44,7 +44,7 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     """
     del subject
     begin, until = _require_watched_period(test)
-    spells = [spell for spell in spells_of(test, "ceph/serving", "no", until) if spell.end[1] >= begin]
+    spells = [spell for spell in spells_of(test, "ceph/serving", value="no", until=until) if spell.end[1] >= begin]
     if params.get("before_repair"):
         last_fault = max((fault for fault in test.faults if not fault.trial), key=lambda fault: fault.before or 0)
         spells = [spell for spell in spells if spell.begin[1] <= (last_fault.heal_at or until)]
@@ -117,7 +117,8 @@ def judge_silent_health(test: TestFacts, subject: str, params: Mapping[str, Any]
     warnings_before = _complaints(health[0].new)
     unremarkable_healths = {seen.new for seen in test.told("ceph/health") if _complaints(seen.new) <= warnings_before}
     without_new_warning = spells_among(test, "ceph/health", unremarkable_healths, until)
-    return _longest_overlap(without_new_warning, without_new_warning, spells_of(test, "ceph/hurt", "yes", until), begin)
+    outages = spells_of(test, "ceph/hurt", value="yes", until=until)
+    return _longest_overlap(sure=without_new_warning, possible=without_new_warning, outages=outages, begin=begin)
 
 
 @Definition(

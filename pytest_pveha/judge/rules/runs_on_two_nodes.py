@@ -151,7 +151,7 @@ def _read_until(test: TestFacts, node: str, begin: int) -> int:
 def _surely_there(test: TestFacts, sid: str, node: str, begin: int, end: int) -> list[Span]:
     """Return from when to when the guest's process was surely on that node since the fault."""
     spans = []
-    for spell in spells_of(test, seen_name("runs", sid, node), "running", end):
+    for spell in spells_of(test, seen_name("runs", sid, node), value="running", until=end):
         since, until = spell.surely
         if max(begin, since) < until:
             spans.append((max(begin, since), until))
