@@ -121,7 +121,7 @@ def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
 
 
 def parsed(argv: Sequence[str] | None) -> argparse.Namespace:
-    """Parse the command line. Tests may also follow options, where argparse doesn't expect them."""
+    """Parse the command line. Leftover words are further tests, or after ``--`` the command of watch and update."""
     words = _transcript_first(list(sys.argv[1:] if argv is None else argv))
     root = parser(lists_all=_HELP_ALL in words)
     takes_command = words[:1] in (["watch"], ["update"])
@@ -153,7 +153,7 @@ def _transcript_first(words: list[str]) -> list[str]:
     return words
 
 
-def _tell_crashes(options: argparse.Namespace) -> None:
+def _warn_of_crashes(options: argparse.Namespace) -> None:
     """Print a warning if a crashed run has left a site of this command unhealed. That changes no exit code."""
     paths = inventories_of(options)
     if not paths or options.command_name in _TELL_CRASHES_THEMSELVES:
@@ -175,7 +175,7 @@ def _run(options: argparse.Namespace) -> int:
     """Warn of crashed runs, then run the command, with a transcript if asked for. Return its exit code."""
     from pytest_pveha.handles import transcript
 
-    _tell_crashes(options)
+    _warn_of_crashes(options)
     title = f"{__version__}: pveha {options.command_name}"
     with transcript.writing(options.transcript, title) if options.transcript else nullcontext():
         try:

@@ -58,7 +58,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
     """
     yield _left_unhealed(inventory)
     yield from ask_local_programs(inventory)
-    inventory, about_guests = _with_guests(inventory)
+    inventory, guest_answers = _with_guests(inventory)
     with visited(inventory) as site:
         observer = Observer(site, lambda kind, data: None)  # a check keeps no journal
         with each_node_asked(observer) as logins:
@@ -67,27 +67,30 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
             refusals = token_refusals(replies)
             powers = _power_states(observer)
             down = nodes_down(logins, memberships, powers)
-            all_silent = cut_off(replies, logins, down)
-            causes = Causes(down, is_cut_off=all_silent is not None)
-            yield from filter(None, [*down.values(), all_silent, ssh_blocked(logins, memberships)])
+            no_node_responds = cut_off(replies, logins, down)
+            # ``causes`` sets ``follows`` on each answer that an earlier one explains, so that it needn't be printed
+            causes = Causes(down, is_cut_off=no_node_responds is not None)
+            yield from filter(None, [*down.values(), no_node_responds, ssh_blocked(logins, memberships)])
             if refusals:
                 yield PreflightAnswer("no", "The API accepts our token", str(next(iter(refusals.values()))))
             not_refused = {name: reply for name, reply in replies.items() if name not in refusals}
             yield from starmap(causes.way_in, _ways_in(observer, not_refused, logins, powers))
             yield from (
-                causes.folded(answer) if memberships else replace(answer, follows=True) for answer in about_guests
+                causes.folded(answer) if memberships else replace(answer, follows=True) for answer in guest_answers
             )
             yield causes.folded(ask_others(inventory, site))
             if memberships:
-                unusable = [name for name, power in powers.items() if isinstance(power, SiteError) or name in down]
+                unusable_bmcs = [name for name, power in powers.items() if isinstance(power, SiteError) or name in down]
                 gate_answers = list(_readiness(inventory, observer))
                 yield from causes.storages_offline(gate_answers)
-                yield from map(causes.folded, _ask_cluster(inventory, observer, memberships[0], gate_answers, unusable))
+                yield from map(
+                    causes.folded, _ask_cluster(inventory, observer, memberships[0], gate_answers, unusable_bmcs)
+                )
             else:
                 why = "the API refuses our token" if refusals else "no API endpoint can be used"
                 title = f"The {len(checks_about('site'))} readiness checks"
                 yield PreflightAnswer(
-                    "cant_tell", title, f"not run, because {why}", follows=bool(refusals or all_silent)
+                    "cant_tell", title, f"not run, because {why}", follows=bool(refusals or no_node_responds)
                 )
         if not refusals:
             with one_pass(site.clock):
@@ -113,41 +116,41 @@ def _ask_cluster(
     inventory: InventoryFile,
     observer: Observer,
     view: Membership,
-    ready: Iterable[PreflightAnswer],
-    unusable: Collection[str],
+    gate_answers: Iterable[PreflightAnswer],
+    unusable_bmcs: Collection[str],
 ) -> Iterator[PreflightAnswer]:
     """Yield the answers that need the API.
 
     Args:
-        ready: those of the gate, which was asked first because it finds causes.
-        unusable: the nodes whose BMCs no other node is to try.
+        gate_answers: those of the readiness checks, which ran first because they find causes.
+        unusable_bmcs: the nodes whose BMCs no other node is to try.
     """
-    yield from _names(inventory, view)
+    yield from _cluster_name_and_consent(inventory, view)
     yield from ask_rights(inventory, observer)
     for warning in expiring(inventory, observer.site):
         yield PreflightAnswer("no", "Renewal", warning, blocks=False, warns=True)
-    yield from ready
+    yield from gate_answers
     yield from ask_configuration(inventory, observer)
     yield from ask_losses(inventory, observer)
     yield from _predictions(inventory, observer)
-    yield from ask_faults(inventory, observer, unusable)
+    yield from ask_faults(inventory, observer, unusable_bmcs)
     yield from ask_copies(inventory, observer.site)
     yield from _test_guests(inventory, observer.site)
 
 
 def _test_guests(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer]:
-    """Lay out the test guests and plan the granted trials, as a run does."""
+    """Yield whether the test guests, the granted trials and the evacuations are possible. It creates nothing."""
     if inventory.model.test_guests is None:
         return
     try:
-        _, own = laid_out(inventory, site)
+        _, guests = laid_out(inventory, site)
         trials = [trial for trial in plan_trials(inventory, site) if grants(inventory, fault=trial.consent)]
     except (PreflightRefused, SiteError) as error:
         yield from not_laid_out(error, site)
         return
-    yield PreflightAnswer("yes", TEST_GUESTS, ", ".join(f"{guest.sid} on {guest.node}" for guest in own) or "none")
-    yield from ask_trials(inventory, site, own, trials)
-    yield from ask_evacuations(inventory, site, own)
+    yield PreflightAnswer("yes", TEST_GUESTS, ", ".join(f"{guest.sid} on {guest.node}" for guest in guests) or "none")
+    yield from ask_trials(inventory, site, guests, trials)
+    yield from ask_evacuations(inventory, site, guests)
 
 
 def _ways_in(
@@ -237,8 +240,8 @@ def _power(node: Node, observer: Observer, reading: PowerReading | SiteError) ->
         raise reading
     if not reading.on:
         return no("chassis power is off; is it this node's BMC?")
-    own = own_bmc(observer, node)
-    return yes(f"chassis power is on; {own.saw}") if own.verdict == "yes" else own
+    identity = own_bmc(observer, node)
+    return yes(f"chassis power is on; {identity.saw}") if identity.verdict == "yes" else identity
 
 
 def _outlets(pdu: Pdu) -> Answer:
@@ -248,7 +251,7 @@ def _outlets(pdu: Pdu) -> Answer:
     return yes("its outlets are on" if state else "it doesn't tell the state of its outlets")
 
 
-def _names(inventory: InventoryFile, view: Membership) -> Iterator[PreflightAnswer]:
+def _cluster_name_and_consent(inventory: InventoryFile, view: Membership) -> Iterator[PreflightAnswer]:
     """Check whether the API answers for the right cluster, and whether its owner consents."""
     declared = inventory.model.cluster.name
     if view.cluster == declared:
@@ -280,13 +283,13 @@ def _names(inventory: InventoryFile, view: Membership) -> Iterator[PreflightAnsw
 
 
 def _readiness(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
-    """Yield the gate's answers: one for each finding, and one for each check that has none."""
+    """Run the checks that can block faults. Yield an answer for each finding, and for each check that has none."""
     for result in blocking_checks(observer):
         title, answer, gate = result.check.title, result.answer, Gate.of([result], inventory)
         if gate == Gate():  # the check has no finding
             yield PreflightAnswer(answer.verdict, title, answer.saw)
         for finding in (*gate.shut, *gate.warnings, *gate.narrow):
-            only = (finding.subject,) if finding in gate.narrow else ()
+            only = (finding.subject,) if finding in gate.narrow else ()  # it blocks only that guest or node
             yield PreflightAnswer.of(title, finding, only=only)
 
 

@@ -27,9 +27,9 @@ def ask_backups(observer: Observer) -> Iterator[PreflightAnswer]:
     backups, pbs = observer.site.backups, observer.site.pbs
     if backups is None or pbs is None:  # warnings() in check.py reports what can't be checked then
         return
-    there = _asked(f"Backup server {pbs.address}", partial(_version, observer, pbs))
-    yield there
-    if there.verdict != "yes":
+    server = _asked(f"Backup server {pbs.address}", partial(_version, observer, pbs))
+    yield server
+    if server.verdict != "yes":
         return
     yield _asked(f"Datastore {pbs.datastore}", partial(_usage, observer, pbs))
     yield _asked(f"Our token on datastore {pbs.datastore}", partial(_rights, observer, pbs))
@@ -92,8 +92,8 @@ def _storage_matches(observer: Observer, backups: Backups, pbs: Pbs) -> Answer:
         for key, value in declared.items()
         if configured.get(key, "") != value
     ]
-    theirs, ours = (_plain(text) for text in (configured.get("fingerprint", ""), pbs.fingerprint))
-    if theirs and ours and theirs != ours:
+    in_cluster, in_inventory = (_plain(text) for text in (configured.get("fingerprint", ""), pbs.fingerprint))
+    if in_cluster and in_inventory and in_cluster != in_inventory:
         mismatches.append("the fingerprints differ, so one of them is old (`proxmox-backup-manager cert info` there)")
     if mismatches:
         return no(f"{'; '.join(mismatches)}. Correct backup.pbs, or the storage with pvesm set")

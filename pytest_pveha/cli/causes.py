@@ -124,6 +124,7 @@ class Causes:
             if error and error in answer.saw:
                 reference = f"the same as for “{cause.what}”"
                 if is_unanswered or (answer.finding is not None and answer.finding.details == error):
+                    # a cause that only warns must not hide an answer that is more than a warning
                     return replace(answer, saw=reference, follows=answer.warns or not cause.warns)
                 answer = replace(answer, saw=answer.saw.replace(error, reference))
         if is_unanswered and not answer.warns and answer.finding is not None:
@@ -136,5 +137,7 @@ class Causes:
         finding = answer.finding
         if finding is None or not self._without_storage:
             return False
-        is_silent = answer.what == REGISTERED["site"]["answering"].title and finding.subject in self._without_storage
-        return is_silent or OFFLINE in finding.fields or finding.code == NO_STORAGE.name
+        guest_is_silent = (
+            answer.what == REGISTERED["site"]["answering"].title and finding.subject in self._without_storage
+        )
+        return guest_is_silent or OFFLINE in finding.fields or finding.code == NO_STORAGE.name

@@ -27,13 +27,13 @@ class MissingPackages:
     def __init__(self, *, asks: bool) -> None:
         self._asks = asks
         self._missing: dict[str, list[Program]] = {}
-        self._has_bmcs = False
+        self._bmc_needs_ipmitool = False
 
     def announce(self, source: Source) -> None:
         """Print the command that installs the missing packages. If BMCs need ipmitool, wait for it and look again."""
         self._read(source)
-        instructions(self._lines([IPMITOOL] if self._has_bmcs else []))
-        if self._has_bmcs and self._asks:
+        instructions(self._lines([IPMITOOL] if self._bmc_needs_ipmitool else []))
+        if self._bmc_needs_ipmitool and self._asks:
             ask("ipmitool finds the nodes' BMCs. Press Enter when it is installed, or to go on without it")
             forget()  # the cached answers are old now
             self._read(source)
@@ -42,14 +42,15 @@ class MissingPackages:
         """Return the lines with the command that the nodes of this inventory still need."""
         drivers = {node["bmc"].get("driver", "ipmi") for node in draft.get("nodes").values() if "bmc" in node}
         for_bmcs = [_FOR_DRIVERS[driver] for driver in drivers if driver in _FOR_DRIVERS]
-        return self._lines([*for_bmcs, IPMITOOL] if self._has_bmcs else for_bmcs)
+        return self._lines([*for_bmcs, IPMITOOL] if self._bmc_needs_ipmitool else for_bmcs)
 
     def _read(self, source: Source) -> None:
-        self._missing, self._has_bmcs = {}, False
+        """Note the programs that each node lacks, and whether one has a BMC but no ipmitool."""
+        self._missing, self._bmc_needs_ipmitool = {}, False
         for name, node in source.nodes.items():
             with suppress(SiteError):  # `pveha check` asks again
                 missing = self._missing[name] = missing_programs(node, PROGRAMS, source.deadline())
-                self._has_bmcs |= IPMITOOL in missing and has_ipmi_device(node, source)
+                self._bmc_needs_ipmitool |= IPMITOOL in missing and has_ipmi_device(node, source)
                 missing += disk_image.means(node).programs
 
     def _lines(self, for_bmcs: Iterable[Program]) -> list[str]:

@@ -29,39 +29,42 @@ def update(path: Path, options: argparse.Namespace) -> int:
     from pytest_pveha.inventory import load
 
     inventory = load(path)
-    written, old_record = by_id(data_of(path)), recorded(path)
+    inventory_data, old_record = by_id(data_of(path)), recorded(path)
     forwards = options.forwards or (Path(old_record["forwards"]) if old_record and "forwards" in old_record else None)
-    way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else written)
-    now = describe(way_in, lambda draft: None, lambda what: None, any_size=True)
+    way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else inventory_data)
+    description = describe(way_in, lambda draft: None, lambda what: None, any_size=True)
     if old_record is None:
         say(f"{record_of(path)} is missing, so the site is compared with the inventory itself")
-        old_inventory, old_simulator = _common(written, now.draft.data), now.simulator
+        old_inventory, old_simulator = _common(inventory_data, description.draft.data), description.simulator
     else:
         old_inventory, old_simulator = old_record["inventory"], old_record["simulator"]
-    for name in now.draft.without_bmc:
+    for name in description.draft.without_bmc:
         if value_at(old_inventory, ("nodes", name, "bmc")):  # ipmitool may only have been removed
-            now.draft.unread.setdefault(("nodes", name, "bmc"), "the node shows no BMC any more")
-    changed = list(changes(old_inventory, now.draft))
+            description.draft.unread.setdefault(("nodes", name, "bmc"), "the node shows no BMC any more")
+    changed = list(changes(old_inventory, description.draft))
     simulator_changes = list(
-        changes(_without_daily_changes(old_simulator), Draft(_without_daily_changes(now.simulator)))
+        changes(_without_daily_changes(old_simulator), Draft(_without_daily_changes(description.simulator)))
     )
-    _print_changes(changed, simulator_changes, now.draft)
-    if options.write and (changed or old_simulator != now.simulator or old_record is None):
+    _print_changes(changed, simulator_changes, description.draft)
+    if options.write and (changed or old_simulator != description.simulator or old_record is None):
         if inventory.model.find_guests is not None or inventory.model.standby is not None:
-            wanted, overruled = apply(only_listed(changed, written), written)
+            to_apply, edited_by_hand = apply(only_listed(changed, inventory_data), inventory_data)
         else:
-            wanted, overruled = apply(changed, written)
-        for change in overruled:
+            to_apply, edited_by_hand = apply(changed, inventory_data)
+        for change in edited_by_hand:
             say(f"kept as it is in {path}: {'.'.join(change.where)}")
-        if wanted:
-            replace(path, updated(path, wanted, now.draft))
-        record: dict[str, Any] = {"inventory": _new_record(old_inventory, now.draft), "simulator": now.simulator}
+        if to_apply:
+            replace(path, updated(path, to_apply, description.draft))
+        record: dict[str, Any] = {
+            "inventory": _new_record(old_inventory, description.draft),
+            "simulator": description.simulator,
+        }
         replace(record_of(path), record_text({**({"forwards": str(forwards)} if forwards else {}), **record}))
-        say(f"written: {path} ({len(wanted)} changes), {record_of(path)}")
+        say(f"written: {path} ({len(to_apply)} changes), {record_of(path)}")
         return WRITTEN
     if changed or simulator_changes:
         return CHANGED
-    if now.draft.unread:
+    if description.draft.unread:
         return CANT_TELL
     say(f"nothing has changed on {inventory.name}")
     return UNCHANGED
@@ -76,14 +79,14 @@ def _print_changes(changed: list[InventoryChange], elsewhere: list[InventoryChan
         say(f"{'.'.join(where)}: can't tell, {why}")
 
 
-def _way_in(inventory: InventoryFile, forwards: Path | None, options: argparse.Namespace, before: Any) -> Access:
+def _way_in(inventory: InventoryFile, forwards: Path | None, options: argparse.Namespace, old_inventory: Any) -> Access:
     """Return the inventory's access with the command's options, and the addresses at which we found the nodes."""
     way_in = access(inventory, forwards, options.fingerprint)
     return dataclasses.replace(
         way_in,
         ssh_port=options.ssh_port or way_in.ssh_port,
         ssh_jump=options.ssh_jump or way_in.ssh_jump,
-        known_addresses={} if forwards else _addresses(before),
+        known_addresses={} if forwards else _addresses(old_inventory),
     )
 
 

@@ -143,8 +143,8 @@ def _of_cluster(way: WayIn, access: Access, tell: Tell) -> Assessment:
     with self_described(way) as subject:
         checked = check_all(subject, tell)
         forecast = _forecast(lambda: what_if(subject.site), checked, tell)
-        first = subject.site.nodes.names[0]
-        address, port = way.entrance or (subject.site.cluster.addresses().get(first, first), 8006)
+        first_node = subject.site.nodes.names[0]
+        address, port = way.entrance or (subject.site.cluster.addresses().get(first_node, first_node), 8006)
     file = quote(f"{way.cluster}.yml")
     steps = (
         SuggestedCommand(
@@ -172,7 +172,7 @@ def assess_inventory(inventory: InventoryFile, reports: Path, tell: Tell) -> Ass
 
     with visited(inventory, probes=False) as site:
         result = _unless_outage(site, inventory.model.cluster.name, "inventory", assess)
-    if result.situation is None:
+    if result.situation is None:  # only an outage still needs the inventory's levels, rooms and runbook
         return result
     result.checked.findings = inventory.levels.of(result.checked.findings)
     missing = result.situation.nodes_that_are("down", "cut off", "out of reach")
@@ -196,6 +196,7 @@ def _unless_outage(site: Site, cluster: str, access: Access, assess: Callable[[]
         if result.verdict in ("ok", "warning") or (outage := read_outage(site, cluster)) is None:
             return _with_ways_out(site, result)
     described, asked_node = situation(outage), outage.view.local or site.nodes.names[0]
+    # the outage is the only finding, under the code of the quorum check
     cause = replace(quorate.code("", " ".join(described.lines)), headline=described.headline)
     steps = (
         SuggestedCommand("ha-manager status", f"shows on {asked_node} what HA is doing")
@@ -216,7 +217,7 @@ def _unless_outage(site: Site, cluster: str, access: Access, assess: Callable[[]
 
 
 def _with_ways_out(site: Site, result: Assessment) -> Assessment:
-    """Add the ways out in a cluster that has all its nodes."""
+    """Return the result with the remedies for stuck HA guests, if the check of HA's services has a finding."""
     if any(finding.code == "services" for finding in result.checked.findings):
         with suppress(SiteError):  # the finding has a short remedy of its own
             return replace(result, ways_out=tuple(ways_out_of(site.cluster.manager(), site.cluster.wanted())))

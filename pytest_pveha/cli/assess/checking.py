@@ -59,13 +59,13 @@ def check_all(subject: AssessedSite, tell: Callable[[str], None]) -> Checked:
     checked = Checked(untold={why: [part.capitalize()] for part, why in subject.unread.items()})
     checked.may_hide_failure = bool(subject.unread)
     checks = list(_askable(subject, checked))
-    found = [(True, finding) for finding in _refused_logins(subject)]
+    ranked = [(True, finding) for finding in _refused_logins(subject)]  # each with whether it blocks tests
     for number, check in enumerate(checks, 1):
         tell(f"check {number} of {len(checks)}: {_name(check)}")
-        found += [(check.blocks, finding) for finding in _ask_and_note(subject, check, checked)]
-    found.sort(key=lambda pair: _rank(*pair))
+        ranked += [(check.blocks, finding) for finding in _ask_and_note(subject, check, checked)]
+    ranked.sort(key=lambda pair: _rank(*pair))
     # without duplicates
-    checked.findings = list({(finding.code, finding.text): finding for _, finding in found}.values())
+    checked.findings = list({(finding.code, finding.text): finding for _, finding in ranked}.values())
     return checked
 
 
@@ -152,14 +152,14 @@ def _refused_logins(subject: AssessedSite) -> Iterator[Finding]:
     errors = [str(login) for login in refusing.values()]
     with suppress(SiteError):  # what the first node saw stands without the others
         addresses = site.cluster.addresses()
-        # /etc/pve is the same on all nodes, so the first one can look for the keys of a closed one
-        ways = {
+        # /etc/pve is the same on all nodes, so the first one can look for the keys of one that refuses us
+        targets = {
             name: (addresses.get(name, name), known_by_file(Node(name, first.ssh, None, site.clock, ())))
             for name in refusing
         }
         for node in others:
-            if isinstance(subject.logins[node.name], str):
-                errors += [f"{node.name} to {name}: {why}" for name, why in refusals(node, ways).items() if why]
+            if isinstance(subject.logins[node.name], str):  # a boot id, so our login there works
+                errors += [f"{node.name} to {name}: {why}" for name, why in refusals(node, targets).items() if why]
     yield migration.ways.code("", "; ".join(errors))
 
 
@@ -180,6 +180,7 @@ def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list
         else:
             seen.append(finding)
 
+    # the count has grown if the check asked something that a token alone can't answer
     if subject.denials.count > denials_before or token_lacks_right:
         checked.lacks("ssh", check)
         seen = [finding.at("warning") for finding in seen]  # what it couldn't see might have excused this
@@ -195,13 +196,13 @@ def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list
         checked.passed.append(_name(check))
     if subject.declared:
         return subject.inventory.levels.of(seen)
-    return list(_without_promises(subject, check, seen))
+    return list(_adapted_to_no_inventory(subject, check, seen))
 
 
-def _without_promises(subject: AssessedSite, check: Check, found: list[Finding]) -> Iterator[Finding]:
+def _adapted_to_no_inventory(subject: AssessedSite, check: Check, findings: list[Finding]) -> Iterator[Finding]:
     """Yield the findings, adapted to a site without an inventory: no guessed limit may fail it."""
     site = subject.site
-    for finding in found:
+    for finding in findings:
         if finding.code == backups.NO_BACKUP.name:  # the check of HA guests warns of that
             continue
         if finding.code == ceph.DOMAIN.name:

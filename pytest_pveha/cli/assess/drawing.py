@@ -107,10 +107,10 @@ def outage_bands(now: Situation) -> Iterator[Band]:
 
 def _side_by_side(nodes: Sequence[T]) -> Iterator[tuple[Sequence[T], int]]:
     """Split the nodes evenly into bands of at most ``ACROSS``. Yield each band's nodes, and the width of a box."""
-    count = -(-len(nodes) // ACROSS)
-    across = -(-len(nodes) // count)
-    for start in range(0, len(nodes), across):
-        yield nodes[start : start + across], min(_WIDEST, (WIDTH - LABELS) // across - GAP)
+    band_count = -(-len(nodes) // ACROSS)
+    per_band = -(-len(nodes) // band_count)
+    for start in range(0, len(nodes), per_band):
+        yield nodes[start : start + per_band], min(_WIDEST, (WIDTH - LABELS) // per_band - GAP)
 
 
 def _height(boxes: Sequence[Box]) -> int:
@@ -142,10 +142,16 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
         y: int, label: str, note: str, on: Collection[str], about: Sequence[FailureRow], *, joined: bool = True
     ) -> ConnectionBar:
         taps = tuple(x + width // 2 for name, x in x_by_node.items() if name in on)
-        single = any(row.single_point for row in about)
+        is_single_point = any(row.single_point for row in about)
         tip = " ".join(f"{row.title}: {' '.join(row.sentences)}" for row in about)
         return ConnectionBar(
-            y, _cut(label, LABELS - 30), "single point of failure" if single else note, taps, joined, single, tip
+            y,
+            _cut(label, LABELS - 30),
+            "single point of failure" if is_single_point else note,
+            taps,
+            joined,
+            is_single_point,
+            tip,
         )
 
     bars: list[ConnectionBar] = []

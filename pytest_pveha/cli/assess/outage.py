@@ -79,7 +79,10 @@ class OutageFacts:
 
 
 def read_outage(site: Site, cluster: str) -> OutageFacts | None:
-    """Return the outage of the cluster with that name; None if it is whole, or if no node of it responds."""
+    """Read what is known of a cluster that lacks a node or its quorum; None if it is whole, or no node responds.
+
+    Parts that can't be read are left out, and ``unread`` gets their sentences.
+    """
     with one_pass(site.clock):
         endpoints = site.cluster.endpoints if site.cluster.proxmox else ()
         views = _views(site, cluster, endpoints)
@@ -129,7 +132,7 @@ def _views(site: Site, cluster: str, endpoints: Sequence[str]) -> dict[str, Memb
 
 
 def _guests(state: ClusterState, outage: OutageFacts) -> None:
-    """Add the guests to ``outage``: their names, HA's wishes, and which of them run or were restarted."""
+    """Add the guests to ``outage``: their names, their requested HA states, and which run or were restarted."""
     cluster, guests = state.site.cluster, outage.guests
     guests |= state.guests
     outage.wanted = cluster.wanted()
@@ -167,9 +170,11 @@ def _journals(site: Site, outage: OutageFacts) -> None:
     """Read the members' journals, and add to ``outage`` when nodes left or were fenced, and which guests restarted."""
     names = {str(number): name for name, number in site.cluster.node_ids().items()}
     deadline = site.clock.deadline(PATIENCE)
+    # search from some minutes before the first loss, or from a week ago if its time is unknown
     since = (min(map(outage.last_seen, outage.lost), default=0) or outage.now - WEEK) - ha_timers.RECOVERED
 
     def search(node: Node) -> tuple[float, list[JournalLine]] | None:
+        """Return the time by a member's own clock, and its lines; None for any other node."""
         if node.name not in outage.members or node.name in outage.lost:
             return None
         now = node.clock_offset(deadline).offset + site.clock.now().utc / SECOND

@@ -90,19 +90,21 @@ def _node_state(outage: OutageFacts, node: str) -> str:
 
 
 def _guests(outage: OutageFacts) -> Iterator[GuestNow]:
-    services, count = outage.manager.services, Counter(row.name for row in outage.guests.values())
+    services, name_counts = outage.manager.services, Counter(row.name for row in outage.guests.values())
     for sid, row in outage.guests.items():
         node = services[sid].node if sid in services else row.node
         if state := _guest_state(outage, sid, node, row.status):
-            yield GuestNow(sid, row.name if row.name and count[row.name] == 1 else sid, node, sid in services, state)
+            yield GuestNow(
+                sid, row.name if row.name and name_counts[row.name] == 1 else sid, node, sid in services, state
+            )
 
 
 def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
     """Return a guest's state, or an empty string if it is stopped on purpose. ``status`` is from the cluster's list."""
-    service, wanted = outage.manager.services.get(sid), outage.wanted.get(sid)
+    service, requested = outage.manager.services.get(sid), outage.wanted.get(sid)
     on_member = node in outage.members
     maybe_reset = on_member and not outage.view.quorate
-    if wanted in ("stopped", "disabled") or (not service and status == "stopped" and not maybe_reset):
+    if requested in ("stopped", "disabled") or (not service and status == "stopped" and not maybe_reset):
         return ""
     by_guest_list = "unknown"
     if on_member:
@@ -110,7 +112,7 @@ def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
     if not outage.view.quorate:  # HA's status is as old as the loss
         return by_guest_list
     if service is None:
-        return by_guest_list if on_member or node in outage.responding or wanted == "started" else "not-ha"
+        return by_guest_list if on_member or node in outage.responding or requested == "started" else "not-ha"
     return _ha_guest_state(outage, sid, node, status)
 
 
@@ -155,11 +157,13 @@ def _moment(outage: OutageFacts, at: float) -> str:
 def _no_quorum(outage: OutageFacts) -> Iterator[str]:
     """Yield the sentences about the lack of quorum, and about the nodes whose watchdogs are about to reset them."""
     yield f"There is no quorum on {listed(outage.members)}, so no guest can be started or recovered there."
-    recent = outage.now - ha_timers.RESET - ha_timers.ROUND
-    if soon := [node for node in outage.guarded if outage.last_seen(node) > recent]:
+    recent = outage.now - ha_timers.RESET - ha_timers.ROUND  # a node that was last seen earlier has been reset
+    if resetting := [node for node in outage.guarded if outage.last_seen(node) > recent]:
         singular = "Unless it returns, {nodes} resets itself by {at}, and its guests stop."
         plural = "Unless it returns, {nodes} reset themselves by {at}, and their guests stop."
-        yield about(soon, singular, plural, at=_moment(outage, max(map(outage.last_seen, soon)) + ha_timers.RESET))
+        yield about(
+            resetting, singular, plural, at=_moment(outage, max(map(outage.last_seen, resetting)) + ha_timers.RESET)
+        )
 
 
 def _node(outage: OutageFacts, node: str, state: str) -> Iterator[str]:
@@ -205,19 +209,19 @@ def _ceph(outage: OutageFacts) -> Iterator[str]:
     """Yield the sentences about whether Ceph serves its data, and with how many copies."""
     if (status := outage.ceph) is None:
         return
-    words = {word for state in status.pgs for word in state.split("+")}
+    pg_states = {word for state in status.pgs for word in state.split("+")}
     sizes = {(pool.min_size, pool.size) for name, pool in outage.pools.items() if name != ".mgr"}
-    if not status.told_all or words & {"stale", "unknown"}:
+    if not status.told_all or pg_states & {"stale", "unknown"}:
         yield "Ceph doesn't know the state of all its data, so guests on it may hang."
     elif status.inactive:
         yield f"Ceph doesn't serve {status.inactive} of {sum(status.pgs.values())} placement groups: guests may hang."
-    elif not words & {"undersized", "degraded"}:
+    elif not pg_states & {"undersized", "degraded"}:
         yield "Ceph reports no missing copy, but may need a minute to notice one."
     elif sizes == {(2, 3)}:  # an active group has min_size, so only here the number is certain
         yield "Ceph serves with 2 of 3 copies."
     else:
         yield "Ceph serves with fewer copies than it should have."
-    if words & {"recovering", "backfilling"}:
+    if pg_states & {"recovering", "backfilling"}:
         yield "It is rebuilding."
 
 

@@ -77,6 +77,7 @@ def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[As
 
 
 def _outline(way: WayIn) -> Draft:
+    """Return a minimal inventory of the cluster. Its site name and its RTO are placeholders."""
     draft = Draft()
     draft.put("site", "name", value="assessed")
     draft.put("cluster", "name", value=way.cluster)
@@ -103,7 +104,7 @@ def self_described(way: WayIn) -> Iterator[AssessedSite]:
             draft.put("guests", sid, "tier", value=GOLD)
         for read in (quorum_device, ceph, storages, replication, backup):
             read(source, draft)
-        draft.data.get("backup", {}).pop("restore", None)
+        draft.data.get("backup", {}).pop("restore", None)  # an assessment restores nothing
         # only whole top-level blocks are reported as unread
         unread = {
             where[0].replace("_", " "): why for where, why in (draft.unread | source.trouble).items() if not where[1:]

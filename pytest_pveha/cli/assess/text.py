@@ -174,14 +174,14 @@ def _forecast(result: Assessment, width: int) -> Iterator[str]:
         yield from (line for note in notes for line in _wrapped("  ", note, width))
 
 
-def _wrapped(first: str, text: str, width: int) -> list[str]:
-    """Return the text in lines that are indented as far as ``first``. A command stays in one, to be copied."""
+def _wrapped(prefix: str, text: str, width: int) -> list[str]:
+    """Return the text in lines that are indented as far as ``prefix``. A command stays in one, to be copied."""
     whole = re.sub(r"`[^`]*`", lambda command: command[0].replace(" ", _UNBROKEN), text.replace(_UNBROKEN, " "))
     lines = textwrap.wrap(
         whole,
         width,
-        initial_indent=first,
-        subsequent_indent=" " * len(first),
+        initial_indent=prefix,
+        subsequent_indent=" " * len(prefix),
         break_long_words=False,
         break_on_hyphens=False,
     )

@@ -61,6 +61,7 @@ def as_root(
             shell.open()
 
     def by_file(node: str) -> bool:
+        """Return whether the cluster keeps that node's host keys in a file of their own; True if we can't tell."""
         with suppress(SiteError):  # /etc/pve is the same on all nodes
             return known_by_file(Node(node, local_shell, None, clock, ()))
         return True
@@ -83,10 +84,10 @@ def as_root(
             for shell in (*apis.values(), *shells.values()):
                 stack.callback(shell.close)
             online = cluster.membership().online
-            missing = [apis[node] for node in others if not online[node]]  # they may only be cut off
-            present = [node for node in others if online[node]]
-            members = [apis[node] for node in present] + [shells[node] for node in present]
-            in_parallel((*missing, *members), log_in, at_once=AT_ONCE + len(missing))
+            offline_apis = [apis[node] for node in others if not online[node]]  # they may only be cut off
+            online_nodes = [node for node in others if online[node]]
+            online_shells = [apis[node] for node in online_nodes] + [shells[node] for node in online_nodes]
+            in_parallel((*offline_apis, *online_shells), log_in, at_once=AT_ONCE + len(offline_apis))
         way_in = WayIn(name, Pvesh(apis), shells, clock)
         if isinstance(way, OwnSsh):
             way_in = replace(way_in, entrance=(way.host, 8006), ssh_options=init_options(way))

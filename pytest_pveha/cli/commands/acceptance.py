@@ -56,9 +56,9 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
 
     inventory = load(options.inventory)
     load_usable(complain)  # runs may have used a site's own measures
-    present = unseen(inventory, "--no-connect") if options.no_connect else look(inventory)
+    site_now = unseen(inventory, "--no-connect") if options.no_connect else look(inventory)
     written = write_record(
-        options.reports, inventory, present, signing_key=options.signing_key, accepted=options.accept, tell=reading
+        options.reports, inventory, site_now, signing_key=options.signing_key, accepted=options.accept, tell=reading
     )
     gc.freeze()  # the runs stay to the end, and searching them for garbage at the exit takes long
     for name in options.accept:

@@ -46,13 +46,13 @@ def run(options: argparse.Namespace) -> int:
     """List the run's open questions, or store the answer to one where the run looks for it. Return the exit code."""
     from pytest_pveha.logbook.operator_questions import MEANINGS, OperatorInbox, login
 
-    inbox = OperatorInbox(Path(options.asks).name.rpartition("-")[2])
+    inbox = OperatorInbox(Path(options.asks).name.rpartition("-")[2])  # a folder's name ends with the run's id
     if options.inventory is not None:
         return _elsewhere(options.inventory, inbox.run, options.step)
     if options.step is None:
         return _list(inbox.run, [f"{asked.command} done|refuse: {asked.text}" for asked in inbox.open() if asked.heard])
     question = inbox.question(options.step)
-    if question is None or question.settled or not question.heard:
+    if question is None or question.settled or not question.heard:  # ``heard``: the run still lives
         return _too_late(inbox.run, options.step)
     word, user = MEANINGS[options.word], options.by or login()
     said = inbox.say(options.step, word, user)

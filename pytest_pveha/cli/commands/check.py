@@ -99,7 +99,7 @@ class Screen:
             answers.append(answer)
             is_obstacle = answer.verdict in ("no", "cant_tell") and not answer.warns
             if self.verbose or (is_obstacle and not answer.follows):
-                self.row(_word(answer), _told(answer))
+                self.row(_word(answer), _text_of(answer))
         if self.verbose:
             return answers
         if folded := sum(answer.follows for answer in answers):
@@ -117,8 +117,8 @@ class Screen:
             self.row(word, text)
 
 
-def _told(answer: PreflightAnswer) -> str:
-    """Return the answer's text without its advice to install a package: one command at the end installs them all."""
+def _text_of(answer: PreflightAnswer) -> str:
+    """Return the answer's text without advice to run this command, or to install a package, which the end lists."""
     if answer.finding is not None and answer.finding.fields.get("package"):
         return f"{answer.what}: {answer.finding.text}"
     return _ADVICE_TO_CHECK.sub("", str(answer))
@@ -168,12 +168,12 @@ def _word(answer: PreflightAnswer) -> str:
     return "UNKNOWN" if answer.verdict == "cant_tell" else "WARNING"
 
 
-def _consequence(bad: list[PreflightAnswer]) -> str:
+def _consequence(failed: list[PreflightAnswer]) -> str:
     """Say what these answers mean for a run."""
-    blocking = [answer for answer in bad if answer.blocks]
+    blocking = [answer for answer in failed if answer.blocks]
     if not blocking:
-        harmless = all(answer.rejects for answer in bad)
-        return f"no test will be refused{'' if harmless else ', but tests that need it will not pass'}"
+        no_test_affected = all(answer.rejects for answer in failed)  # these reject only the run itself
+        return f"no test will be refused{'' if no_test_affected else ', but tests that need it will not pass'}"
     # ``passes`` marks an obstacle that ends by itself
     if not (persistent := [answer for answer in blocking if not answer.passes]):
         return "destructive tests will be refused unless the work that is under way ends in time"
@@ -185,10 +185,10 @@ def _consequence(bad: list[PreflightAnswer]) -> str:
     return "destructive tests will be refused"
 
 
-def _conclude(given: list[PreflightAnswer]) -> int:
+def _conclude(all_answers: list[PreflightAnswer]) -> int:
     """Print the last line, which sums up the answers, and return the exit code."""
-    answers = [answer for answer in given if not answer.warns]
-    words = Counter(map(_word, given))
+    answers = [answer for answer in all_answers if not answer.warns]
+    words = Counter(map(_word, all_answers))
     count, warned, unanswered = len(answers), words["WARNING"], words["UNKNOWN"]
     wrong = [answer for answer in answers if answer.verdict == "no"]
     unknown = [answer for answer in answers if answer.verdict == "cant_tell"]

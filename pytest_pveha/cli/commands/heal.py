@@ -67,6 +67,6 @@ def run(options: argparse.Namespace) -> int:
     except EvidenceError as error:
         complain(str(error))
         return NOT_HEALED
-    healed = max(healed, len(crashed.sealed))
+    healed = max(healed, len(crashed.sealed))  # a run may have needed only its seal
     say(f"healed: {healed} run{'s' if healed > 1 else ''}" if healed else "nothing to heal")
     return HEALED

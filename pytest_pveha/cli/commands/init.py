@@ -140,10 +140,10 @@ class _Site:
             token,
             self.base,
             (fingerprint,) if fingerprint else (),
-            ca_file=self._named(options.ca_file),
+            ca_file=self._name_in_inventory(options.ca_file),
             ssh_user=options.ssh_user,
             ssh_sudo=options.ssh_user != "root",
-            ssh_key=self._named(options.ssh_key or _own_key()),
+            ssh_key=self._name_in_inventory(options.ssh_key or _own_key()),
             bmc_user=options.bmc_user or "",
             bmc_password=self._bmc_password() or f"env:{BMC}",
             forwards=forwards,
@@ -195,11 +195,11 @@ class _Site:
 
     def secret(self, name: str, text: str) -> str:
         """Return the reference to a secret that the user types now, or typed before."""
-        if (kept := self._secret(name)).exists():
+        if (kept := self._secret_file(name)).exists():
             say(f"{text}: taken from {kept}")
             return f"file:{kept.name}"
         typed = ask_secret(f"{text} (empty: later, in the variable {BMC})")
-        return self._kept(name, typed) if typed else f"env:{BMC}"
+        return self._store_secret(name, typed) if typed else f"env:{BMC}"
 
     def given_bmc_login(self) -> dict[str, str]:
         """Return the keys ``user`` and ``password`` of a BMC, as far as the user has given them already."""
@@ -242,10 +242,10 @@ class _Site:
     def _token(self) -> str:
         """Return the reference to the token's secret. Without one, explain how to get it, ask for it and store it."""
         if self.options.token_file:
-            return f"file:{self._named(self.options.token_file)}"
+            return f"file:{self._name_in_inventory(self.options.token_file)}"
         if os.environ.get(TOKEN):
             return f"env:{TOKEN}"
-        if (kept := self._secret("api-token")).exists():
+        if (kept := self._secret_file("api-token")).exists():
             return f"file:{kept.name}"
         from pytest_pveha.run.planning.token_roles import TOKEN as NAME
         from pytest_pveha.run.planning.token_roles import restore_commands, token_commands, under_policy
@@ -268,13 +268,13 @@ class _Site:
                 "that is no token's secret, because it has a space or a special character, so it wasn't kept; "
                 "repeat the command, and paste only the value, without the table's border"
             )
-        reference = self._kept("api-token", secret)
+        reference = self._store_secret("api-token", secret)
         self._has_typed_token = True
         return reference
 
     def discard_token(self, reference: str) -> str:
         """Remove a refused secret that the user has just typed. Say what to do next, and where any other one is."""
-        kept = self._secret("api-token")
+        kept = self._secret_file("api-token")
         if self._has_typed_token:
             kept.unlink(missing_ok=True)
             return "The secret wasn't kept, so the next `pveha init` asks for it again."
@@ -282,17 +282,17 @@ class _Site:
             return f"The secret comes from {kept}. Correct that file, or delete it to be asked again."
         return f"The secret comes from {self.options.token_file or f'the variable {TOKEN}'}."
 
-    def _secret(self, name: str) -> Path:
+    def _secret_file(self, name: str) -> Path:
         """Return the file for a typed secret. One that exists was typed before."""
         return self.base / f"{api_endpoint(self.options.site)[0]}.{name}"
 
-    def _kept(self, name: str, secret: str) -> str:
+    def _store_secret(self, name: str, secret: str) -> str:
         """Write a typed secret to a file that only we may read, and return its reference."""
         from pytest_pveha.cli.describe.files import keep_out_of_git, write_new
 
         if not secret:
             raise UsageError("the answer is empty, and the cluster can't be read without it")
-        path = self._secret(name)
+        path = self._secret_file(name)
         keep_out_of_git(path)
         write_new(path, f"{secret}\n", 0o600)
         prose(f"written to {path}, for your user alone, and listed in .gitignore")
@@ -320,12 +320,12 @@ class _Site:
     def _bmc_password(self) -> str:
         """Return the reference to the BMCs' password; empty if the user hasn't given one."""
         if self.options.bmc_password_file:
-            return f"file:{self._named(self.options.bmc_password_file)}"
-        if (kept := self._secret("bmc-password")).exists():
+            return f"file:{self._name_in_inventory(self.options.bmc_password_file)}"
+        if (kept := self._secret_file("bmc-password")).exists():
             return f"file:{kept.name}"
         return f"env:{BMC}" if os.environ.get(BMC) else ""
 
-    def _named(self, path: Path | None) -> str:
+    def _name_in_inventory(self, path: Path | None) -> str:
         """Return a file's name for the inventory: relative if it lies in or below its folder."""
         if path is None:
             return ""
@@ -349,19 +349,19 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     site.ask_bmc_login(description.draft)  # the record has it too, or --update would take it for a change
     draft, now = deepcopy(description.draft), LiveClock().utc().astimezone()
     del draft.data["site"]["version"]  # the next update would outdate it
-    tested = 0
-    if description.propose_standby(draft, person):
+    ha_guests = 0
+    if description.propose_standby(draft, person):  # the site is a standby, and the draft is now one for it
         ask_names(draft, person, getpass.getuser())
-        guests = f"the standby for {counted(len(draft.get('standby', 'guests')), 'guest')}"
+        guests_in_words = f"the standby for {counted(len(draft.get('standby', 'guests')), 'guest')}"
     else:
         description.propose(draft)
         choose_power(draft, person, site.given_bmc_login())
         fill_in(draft, person, getpass.getuser())
-        tested = len(draft.get("guests") or ())
-        guests = counted(tested, "HA guest")
+        ha_guests = len(draft.get("guests") or ())
+        guests_in_words = counted(ha_guests, "HA guest")
         as_rules(draft, keep_list=site.options.list_guests)
     site.offer_signing_key(draft, path)
-    if tested and not draft.get("guests"):
+    if ha_guests and not draft.get("guests"):
         draft.note("guests", line=f"to probe an application, list its guest; {record_of(path).name} has proposals")
     consent_command = f"pveha plan {shell_word(path)} --preset acceptance --consent"
     draft.note("consent", line=f"nothing is broken without a consent; `{consent_command}` prints it")
@@ -383,7 +383,7 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
         prose(f"not read: {'.'.join(where)}: {why}")
     for warning in draft.warnings:
         prose(f"warning: {warning}")
-    say(f"written: {path} ({counted(len(draft.get('nodes')), 'node')}, {guests})")
+    say(f"written: {path} ({counted(len(draft.get('nodes')), 'node')}, {guests_in_words})")
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
     marks = re.findall(r"# (guess|confirm|missing|not read): ", text)
     say(f"marked:  {', '.join(f'{count} times `{word}:`' for word, count in Counter(marks).items())}")

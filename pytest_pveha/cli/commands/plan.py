@@ -139,6 +139,7 @@ def _plan_and_propose(options: argparse.Namespace) -> tuple[int, Handover | None
 
 
 def _plan(options: argparse.Namespace, variables: dict[str, str]) -> int:
+    """Let pytest print the plan, with these further environment variables, and return its exit code."""
     from pytest_pveha.run.selection.rest import TYPED
 
     sys.stdout.flush()

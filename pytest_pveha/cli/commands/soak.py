@@ -85,7 +85,7 @@ def run(options: argparse.Namespace) -> int:
     reports = options.reports.absolute() / inventory.name
     played: list[FinishedRun] = []
     while not played or _may_go_on(played, seconds):
-        played.append(_play(command(options, len(played)), reports))
+        played.append(_run_pytest(command(options, len(played)), reports))
         last = played[-1]
         row(f"run {len(played)}", f"{last.verdict.get('verdict') or f'exit code {last.code}'}  {last.folder or ''}")
     total = summed(played)
@@ -115,7 +115,7 @@ def _may_go_on(played: Sequence[FinishedRun], seconds: float) -> bool:
     return sum(run.seconds for run in played) + max(run.seconds for run in played) <= seconds
 
 
-def _play(words: Sequence[str], reports: Path) -> FinishedRun:
+def _run_pytest(words: Sequence[str], reports: Path) -> FinishedRun:
     """Run pytest to its end, and return its result. After a signal, wait until it has healed the site."""
     earlier_folders = set(run_folders(reports))
     process, stopped = subprocess.Popen(words), False
@@ -125,7 +125,7 @@ def _play(words: Sequence[str], reports: Path) -> FinishedRun:
             break
         except KeyboardInterrupt as end:  # on a terminal pytest also gets the signal, heals, and ends
             stopped = True
-            if type(end) is not KeyboardInterrupt:
+            if type(end) is not KeyboardInterrupt:  # a subclass means SIGTERM or SIGHUP, which only we got
                 process.send_signal(signal.SIGTERM)
     new_folders = [folder for folder in run_folders(reports) if folder not in earlier_folders]
     if not new_folders:

@@ -100,7 +100,7 @@ def _check_command(words: list[str]) -> None:
 
 
 def _hand_over(inventory: InventoryFile, continued: Path) -> None:
-    """Heal the stopped update, but leave production off its failed node. The new run takes that over."""
+    """Heal what the stopped update has left, but not its emptied node, which the new run takes over."""
     from pytest_pveha.logbook.lease import Lease
     from pytest_pveha.logbook.open_runs import open_runs
     from pytest_pveha.run.update.record import can_be_taken_over
@@ -113,7 +113,7 @@ def _hand_over(inventory: InventoryFile, continued: Path) -> None:
     say(f"healing what the update in {continued} has left")
     try:
         heal_site(inventory.path, by="pveha update", tell=lambda line: None, only=continued)
-    except HealFailed:
+    except HealFailed:  # it also fails if only that node is left
         if not can_be_taken_over(continued):
             raise
 

@@ -178,6 +178,7 @@ class _Progress:
         self._waiting_for = self._printed = ""
 
     def tell(self, waiting_for: str, saw: str) -> None:
+        """Print a status without a wait, or that of a wait which the previous call named too. Repeat no line."""
         from pytest_pveha.results.report.words import short
 
         line = short(": ".join(filter(None, (waiting_for, saw))), 200)

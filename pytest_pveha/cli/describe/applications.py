@@ -69,13 +69,15 @@ def proposal(doors: Iterable[tuple[int, Place]], clock: Clock) -> Proposal | Non
     Args:
         doors: a guest's open ports, each with where this machine reaches it.
     """
-    doubtful = None
+    conditional = None
     for port, place in doors:
-        found = _command(_RECIPES[port], place, clock) if port in _RECIPES else _page(_SCHEMES.get(port), place, clock)
-        if found is not None and not found.but:
-            return found
-        doubtful = doubtful or found
-    return doubtful
+        proposed = (
+            _command(_RECIPES[port], place, clock) if port in _RECIPES else _page(_SCHEMES.get(port), place, clock)
+        )
+        if proposed is not None and not proposed.but:
+            return proposed
+        conditional = conditional or proposed
+    return conditional
 
 
 def _command(recipe: _Recipe, place: Place, clock: Clock) -> Proposal | None:

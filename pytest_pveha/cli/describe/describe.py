@@ -87,7 +87,7 @@ def describe(
         site = connect(load(access.base / "(the description)", json.dumps(as_inventory(draft.data)).encode()), clock)
         try:
             with one_pass(clock):
-                source = Source(access, api, clock, _open(site, draft))
+                source = Source(access, api, clock, _log_in(site, draft))
                 logged_in(source)
                 return read_blocks(source, draft, say)
         finally:
@@ -96,7 +96,7 @@ def describe(
         api.close()
 
 
-def _open(site: Site, draft: Draft) -> dict[str, Node]:
+def _log_in(site: Site, draft: Draft) -> dict[str, Node]:
     """Log in once to each node, and return those that let us in. Note the errors of the others in ``draft.unread``."""
     nodes = {}
     for node in site.nodes:
@@ -105,7 +105,7 @@ def _open(site: Site, draft: Draft) -> dict[str, Node]:
         try:
             node.host_name(site.clock.deadline(SITE_TIMEOUT))
         except PvehaError as error:  # also a key file that can't be used
-            draft.unread["nodes", node.name, "bmc"] = str(error)
+            draft.unread["nodes", node.name, "bmc"] = str(error)  # its BMC is read over this login
         else:
             nodes[node.name] = node
     return nodes

@@ -43,18 +43,18 @@ def guests(source: Source, draft: Draft) -> None:
     """Put each guest that HA keeps running into the draft, with its name, tier, preferred node and tried probes."""
     with draft.reading("guests"):
         tested = source.tested()
-        names = Counter(source.guests[sid].name for sid in tested)
+        name_counts = Counter(source.guests[sid].name for sid in tested)
         addresses = {sid: sorted(_addresses(source, sid), key=_first_v4) for sid in tested}
         listening = _listening(source, addresses)
         tried = in_parallel(tested, lambda sid: proposal(listening[sid], source.clock))
         proposals = affordable({sid: found for sid, found in tried.items() if found})
-        homes = _homes(source.ha)
+        preferred_nodes = _homes(source.ha)
         for sid in tested:
-            if names[source.guests[sid].name] == 1 and source.guests[sid].name:
+            if name_counts[source.guests[sid].name] == 1 and source.guests[sid].name:
                 draft.put("guests", sid, "name", value=source.guests[sid].name)
             _tier(source, draft, sid)
-            if sid in homes:
-                draft.put("guests", sid, "preferred_node", value=homes[sid])
+            if sid in preferred_nodes:
+                draft.put("guests", sid, "preferred_node", value=preferred_nodes[sid])
             first_open = next((place for _, place in listening[sid]), None)
             _probes(source, draft, sid, addresses[sid], first_open, proposals.get(sid))
 
@@ -67,8 +67,8 @@ def _listening(source: Source, addresses: Mapping[str, list[str]]) -> dict[str, 
             reached[address, port] = place
     answering = _open_ports(reached.values(), source.clock, _KNOCKING)
     listening: dict[str, list[tuple[int, Place]]] = {sid: [] for sid in addresses}
-    for sid, own in addresses.items():
-        for port, address in product(PORTS, own):
+    for sid, guest_addresses in addresses.items():
+        for port, address in product(PORTS, guest_addresses):
             if reached.get((address, port)) in answering:
                 listening[sid].append((port, reached[address, port]))
     return listening
@@ -92,29 +92,33 @@ def as_rules(draft: Draft, *, keep_list: bool) -> None:
 
 def affordable(proposals: Mapping[str, Proposal]) -> dict[str, Proposal]:
     """Return the proposals. Those beyond ``MOST_COMMANDS`` or ``MOST_PAGES`` get a condition, so they are advice."""
-    left = {"command": MOST_COMMANDS, "http": MOST_PAGES}
+    remaining = {"command": MOST_COMMANDS, "http": MOST_PAGES}
     kept = {}
-    for sid, found in proposals.items():
-        (kind,) = found.probe
-        left[kind] -= not found.but  # only unconditional ones count
-        kept[sid] = found if found.but or left[kind] >= 0 else replace(found, but="if this machine can take more")
+    for sid, proposed in proposals.items():
+        (kind,) = proposed.probe
+        remaining[kind] -= not proposed.but  # only unconditional ones count
+        kept[sid] = (
+            proposed if proposed.but or remaining[kind] >= 0 else replace(proposed, but="if this machine can take more")
+        )
     return kept
 
 
 def _addresses(source: Source, sid: str) -> frozenset[str]:
     """Return the addresses of the guest's network cards: those in its configuration, and those that it reports."""
     try:
-        configured = source.cluster.guest_addresses(sid, source.guests[sid].node, source.deadline())
+        macs_and_ips = source.cluster.guest_addresses(sid, source.guests[sid].node, source.deadline())
     except SiteError:
         return frozenset()
-    macs = {mark for mark in configured if _MAC.fullmatch(mark)}
+    macs = {address for address in macs_and_ips if _MAC.fullmatch(address)}
     try:
         cards = _cards(source, sid)
     except SiteError:  # without an agent a VM reports none
         cards = []
     # a guest's own bridges, like docker0, have addresses that lead elsewhere from here
-    own = [card for card in cards if (card.word("hardware-address", "") or card.word("hwaddr", "")).lower() in macs]
-    return (configured - macs).union(*(reported(dict(card.values)) for card in own))
+    real_cards = [
+        card for card in cards if (card.word("hardware-address", "") or card.word("hwaddr", "")).lower() in macs
+    ]
+    return (macs_and_ips - macs).union(*(reported(dict(card.values)) for card in real_cards))
 
 
 def _cards(source: Source, sid: str) -> list[JsonObject]:

@@ -14,11 +14,13 @@ _FIRST, _FEWEST = 9100, 40
 def propose(source: Source, draft: Draft) -> None:
     """Add test guests that spare production. Without HA guests, also add the storages that test guests can prove."""
     with draft.reading("test_guests"):
-        fitting = [storage for storage in source.storages.values() if storage.allocates and "images" in storage.content]
-        shared = [storage for storage in fitting if storage.shared]
+        for_vm_disks = [
+            storage for storage in source.storages.values() if storage.allocates and "images" in storage.content
+        ]
+        shared = [storage for storage in for_vm_disks if storage.shared]
         has_no_ha_guests = not source.tested()
         replicable = [
-            storage for storage in fitting if storage.replicable and (has_no_ha_guests or draft.get("replication"))
+            storage for storage in for_vm_disks if storage.replicable and (has_no_ha_guests or draft.get("replication"))
         ]
         if not (usable := shared or replicable):
             draft.note("test_guests", line="left out, because no shared or replicated storage takes new disks of VMs")
@@ -32,10 +34,11 @@ def propose(source: Source, draft: Draft) -> None:
             draft.put("replication", "max_age", value="30 min", guess="twice Proxmox's default interval of a job")
             tier = {"rto": "10 min", "rpo": "30 min"}
             draft.put("objectives", "tiers", SILVER, value=tier, guess="what you promise for replicated guests")
+        # the test guests' VMIDs stay clear of those for restored copies
         low, high = draft.get("backup", "restore", "ids") or (0, 0)
-        first, copies = max(_FIRST, high + 1), range(low, high + 1)
-        count = max(_FEWEST, len(draft.get("nodes")) * len(fitting))
-        draft.put("test_guests", "ids", value=free_range(source, first, count, copies), guess="free numbers")
+        first, restore_vmids = max(_FIRST, high + 1), range(low, high + 1)
+        count = max(_FEWEST, len(draft.get("nodes")) * len(for_vm_disks))
+        draft.put("test_guests", "ids", value=free_range(source, first, count, restore_vmids), guess="free numbers")
         draft.put("production", value="spare")
 
 

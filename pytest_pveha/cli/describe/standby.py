@@ -72,8 +72,9 @@ def _foreign_backups(source: Source, draft: Draft) -> dict[str, dict[str, _Found
         if not storage.takes_backups:
             continue
         with suppress(SiteError):  # a storage that is offline must not hide the others
+            # the list is newest first, so reversing it keeps each guest's newest backup
             newest = {backup.sid: backup for backup in reversed(Storages(source.api).backups_on(storage, nodes, ()))}
-            foreign = [backup for backup in newest.values() if _is_new(source, backup)]
+            foreign = [backup for backup in newest.values() if _is_of_unknown_guest(source, backup)]
             if not _is_fed_from_elsewhere(source, storage, foreign):
                 continue
             node = next(filter(storage.on, nodes))
@@ -84,7 +85,7 @@ def _foreign_backups(source: Source, draft: Draft) -> dict[str, dict[str, _Found
 
 
 def _strays(source: Source, stored: dict[str, dict[str, _Found]]) -> list[str]:
-    """Return the storages with only stray vzdump files: a backup server has some of their guests, and twice as many."""
+    """Return the storages of stray vzdump files: a backup server shares a guest, and has at least twice as many."""
     servers = [name for name in stored if source.storages[name].type == PBS]
 
     def is_stray(files: dict[str, _Found]) -> bool:
@@ -110,7 +111,7 @@ def _other_copies(stored: dict[str, dict[str, _Found]], person: Person | None) -
     return [name for name in rivals if name != own]
 
 
-def _is_new(source: Source, backup: Backup) -> bool:
+def _is_of_unknown_guest(source: Source, backup: Backup) -> bool:
     return backup.sid not in source.cluster.guests(source.deadline())
 
 
@@ -128,7 +129,7 @@ def _guest(source: Source, backup: Backup, node: str) -> _Found | None:
     try:
         contents = Storages(source.api).backups(backup.storage).contents(backup, node, source.deadline())
     except SiteError:  # the checks will say why, such as a missing key
-        return _Found(backup, "") if _is_new(source, backup) else None
+        return _Found(backup, "") if _is_of_unknown_guest(source, backup) else None
     if row := source.cluster.guests(source.deadline()).get(backup.sid):
         local_settings = RestoredGuests(source.api).settings(backup.sid, row.node, source.deadline())
         if not contents.is_of_another_site(local_settings or {}):
@@ -147,20 +148,20 @@ def _drop_ha(draft: Draft) -> None:
             del marks[where]
 
 
-def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others: list[str]) -> None:
-    """Put the standby's objectives, storages and guests into the draft. ``others`` are storages that don't count."""
+def _put_standby(source: Source, draft: Draft, guests: dict[str, _Found], ignored_storages: list[str]) -> None:
+    """Put the standby's objectives, storages and guests into the draft. Templates and retired guests are left out."""
     if "standby" not in (name := draft.get("site", "name")):  # the runs of its HA tests have a folder of their own
         draft.put("site", "name", value=f"{name}-standby")
     promise = {"rto": "4 h", "rpo": "48 h"}
     draft.put("objectives", "tiers", GOLD, value=promise, guess="what you promise if the first site is lost")
-    startable = {sid: guest for sid, guest in found.items() if not guest.is_template}
+    startable = {sid: guest for sid, guest in guests.items() if not guest.is_template}
     latest = max(guest.newest.taken for guest in startable.values())
     current = {sid: guest for sid, guest in startable.items() if latest - guest.newest.taken < WEEK}
     storages = [guest.newest.storage for guest in current.values()]
     usual = max(storages, key=storages.count)
-    doubt = f", but {' or '.join(others)} may be that copy" if others else ""
+    doubt = f", but {' or '.join(ignored_storages)} may be that copy" if ignored_storages else ""
     draft.put("backup", "storage", value=usual, guess=f"it must be a copy that outlives the first site{doubt}")
-    vmids_for_copies = free_range(source, 9000, max(COPIES, len(current)), [GuestId.of(sid).vmid for sid in found])
+    vmids_for_copies = free_range(source, 9000, max(COPIES, len(current)), [GuestId.of(sid).vmid for sid in guests])
     draft.put("backup", "restore", "ids", value=vmids_for_copies, guess="free numbers")
     draft.put("backup", "restore", "storage", value=_largest(source, draft), guess="it has the most free space")
     draft.note("backup", "restore", line='to check an application, add guests: {"vm:101": {command: [PROGRAM]}}')
@@ -173,7 +174,7 @@ def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others:
         draft.put("standby", "guests", sid, value={key: value for key, value in keys.items() if value})
     draft.note("standby", line='to take DNS or a domain controller over first, add order: ["vm:101"]')
     draft.guesses["standby", "guests"] = "give each guest its tier, or move it to `left_out`"
-    if retired := [sid for sid in found if sid not in current]:
+    if retired := [sid for sid in guests if sid not in current]:
         draft.put("standby", "left_out", value=retired, guess="they are templates, or their backups have stopped")
 
 

@@ -30,18 +30,18 @@ COPIES = 100
 
 def ceph(source: Source, draft: Draft) -> None:
     """Describe Ceph, if the nodes have it. Its CRUSH map may name the nodes' rooms."""
-    rbd = {storage.pool for storage in source.storages.values() if storage.type == "rbd" and storage.pool}
+    rbd_pools = {storage.pool for storage in source.storages.values() if storage.type == "rbd" and storage.pool}
     try:
         Ceph(source.api).status(source.deadline())
     except SiteError as error:
         if not (isinstance(error, ProtocolError) and has_none(error)):
             draft.unread["ceph",] = str(error)
         return
-    draft.put("ceph", value={"pools": sorted(rbd)} if rbd else {})
+    draft.put("ceph", value={"pools": sorted(rbd_pools)} if rbd_pools else {})
     with draft.reading("ceph", "failure_domain"):
         rules = source.any_node(lambda node: shell.rules(node, source.deadline()))
         pools = source.any_node(lambda node: shell.osd_map(node, source.deadline())).pools.values()
-        domains = {rules[pool.rule].failure_domain for pool in pools if pool.name in rbd and pool.rule in rules}
+        domains = {rules[pool.rule].failure_domain for pool in pools if pool.name in rbd_pools and pool.rule in rules}
         if len(domains) == 1 and domains != {"osd"}:
             draft.put("ceph", "failure_domain", value=domains.pop())
         for place in source.any_node(lambda node: shell.places(node, source.deadline())).values():
@@ -114,9 +114,9 @@ def free_range(source: Source, least: int, count: int, besides: Collection[int] 
     """Return the first and the last of ``count`` free VMIDs, from ``least`` on and within ``next-id`` if possible."""
     allowed = next_id.policy(source.cluster).numbers
     taken = {GuestId.of(sid).vmid for sid in source.guests} | {*besides}
-    inside = range(max(least, allowed.start), allowed.stop - count + 1, count)
+    allowed_firsts = range(max(least, allowed.start), allowed.stop - count + 1, count)
     # then try lower numbers that next-id allows, and at last any from ``least`` on
-    firsts = chain(inside, range(allowed.stop - count, allowed.start - 1, -count), range(least, 10**9, count))
+    firsts = chain(allowed_firsts, range(allowed.stop - count, allowed.start - 1, -count), range(least, 10**9, count))
     first = next(first for first in firsts if taken.isdisjoint(range(first, first + count)))
     return [first, first + count - 1]
 
@@ -131,7 +131,7 @@ def restores_onto(source: Source, draft: Draft, onto: Defined) -> None:
 def _with_backups(source: Source) -> list[Defined]:
     """Return the backup servers, and the other storages on which our token sees backups of HA guests.
 
-    The first has recent backups of the most HA guests, or else any; a backup server wins a tie.
+    They are sorted by how many HA guests have a recent backup there, then any backup. A backup server wins a tie.
     """
     tested, now = set(source.tested()), source.clock.now().utc / SECOND
     online = [node for node, member in source.cluster.membership(source.deadline()).online.items() if member]

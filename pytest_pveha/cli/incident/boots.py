@@ -96,7 +96,7 @@ class Boot:
     _kept: dict[str, LogEvent] = field(default_factory=dict)
 
     def add(self, at: float, unit: str, text: str) -> None:
-        """Take the journal's next line, and keep it as an event if its kind is known."""
+        """Take the journal's next line: note its writer and time, and keep it as an event if its kind is known."""
         if unit != "CRON" or _OF_A_JOB.search(text):
             self.writers.add(unit)
         if unit == "kernel" and (uptime := UPTIME.match(text)):
@@ -192,11 +192,11 @@ def joined(parts: Iterable[Boot]) -> dict[str, list[Boot]]:
         boots = nodes.setdefault(part.node, [])
         merged = _boot_of(part, boots)
         if merged is None:
-            part.fresh |= bool(boots)
+            part.fresh |= bool(boots)  # it follows another boot, so the node has booted
             boots.append(part)
             continue
-        known = {(int(event.at), event.text) for event in merged.events}
-        merged.events += [event for event in part.events if (int(event.at), event.text) not in known]
+        seen_lines = {(int(event.at), event.text) for event in merged.events}
+        merged.events += [event for event in part.events if (int(event.at), event.text) not in seen_lines]
         merged.last, merged.last_line = max((merged.last, merged.last_line), (part.last, part.last_line))
         merged.id = merged.id or part.id
         merged.writers |= part.writers

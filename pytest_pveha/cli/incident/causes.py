@@ -41,7 +41,10 @@ def reports(boot: Boot) -> list[LogEvent]:
 
 
 def of_shutdown(boot: Boot, began: float) -> LossCause | None:
-    """Return what forced a shutdown. The next boot doesn't count, because some boards repeat an old error for ever."""
+    """Return what forced the shutdown that ``began`` then: a line of its last minutes, or a UPS on battery.
+
+    Reports at a boot's start don't count, because some boards repeat an old error for ever.
+    """
     lines = between(boot.events, began - _ACTS_WITHIN, inf, *_LAST_WORDS)
     about_earlier_boot = reports(boot) if boot.has_start else []
     if line := next((line for line in lines if line not in about_earlier_boot), None):

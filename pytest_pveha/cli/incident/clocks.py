@@ -18,26 +18,26 @@ def align(journals: NodeLogs) -> None:
     nodes = journals.boots
     if len(nodes) < 2:
         return
-    rings = {node: _rings(boots) for node, boots in nodes.items()}
+    memberships = {node: _membership_times(boots) for node, boots in nodes.items()}
 
     def rank(node: str) -> tuple[int, float, int]:
         """Prefer the node that shares memberships with most others, then the least offset, then the fewest boots."""
-        shared = filter(None, (_anchors(nodes[node], other) for other in rings.values()))
+        shared = filter(None, (_anchors(nodes[node], other) for other in memberships.values()))
         apart = [round(abs(median_low(ahead for _, ahead in anchors))) for anchors in shared]
         return -len(apart), sum(apart), len(nodes[node])
 
     reference, *others = sorted(nodes, key=rank)
-    reference_times = rings[reference]
+    reference_times = memberships[reference]
     for node in others:
         anchors = _anchors(nodes[node], reference_times)
         if not anchors:
-            if any(rings.values()):
+            if any(memberships.values()):
                 journals.notes.append(f"The clock of {node} couldn't be compared with that of {reference}.")
             continue
         for boot in nodes[node]:
             _shift(boot, _anchors([boot], reference_times) or anchors)
         nodes[node].sort(key=lambda boot: boot.first)
-        reference_times = _rings(nodes[node]) | reference_times
+        reference_times = _membership_times(nodes[node]) | reference_times  # later nodes may share only its memberships
         if abs(skew := max((ahead for _, ahead in anchors), key=abs)) > 2 * SLACK:
             journals.notes.append(
                 f"The clock of {node} was up to {duration(abs(skew))} {'ahead of' if skew > 0 else 'behind'} that of "
@@ -45,12 +45,12 @@ def align(journals: NodeLogs) -> None:
             )
 
 
-def _rings(boots: Sequence[Boot]) -> dict[str, float]:
+def _membership_times(boots: Sequence[Boot]) -> dict[str, float]:
     return {event.about[0]: event.at for boot in boots for event in boot.of("ring")}
 
 
 def _anchors(boots: Sequence[Boot], known: Mapping[str, float]) -> list[Anchor]:
-    return sorted((at, at - known[ring]) for ring, at in _rings(boots).items() if ring in known)
+    return sorted((at, at - known[ring]) for ring, at in _membership_times(boots).items() if ring in known)
 
 
 def _shift(boot: Boot, anchors: Sequence[Anchor]) -> None:

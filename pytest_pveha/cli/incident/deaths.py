@@ -39,16 +39,16 @@ class _Evidence(NamedTuple):
 
 
 def deaths(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> list[LoggedDeath]:
-    """Return the guests that died or failed to start on a running node.
+    """Return the guests that died or failed to start on a running node. ``lost`` are the guests of lost nodes.
 
-    If HA gives up a guest that is down already, such as one of ``lost``, the line is appended to that guest's lines.
+    If HA gives up a guest that is down already, that is no new death: the line is appended to that guest's lines.
     """
     found: list[LoggedDeath] = []
     for boots in members.journals.boots.values():
         for kind, sid, lines in (evidence for boot in boots for evidence in _died(boot)):
             # with no line of the death itself: a container's unit ended 6 s after it (seen on PVE 9.2)
-            unseen = ROUND if kind == "guest-stopped" else 0
-            stopped = around(lines[0].at - unseen, lines[-1].at)
+            seconds_earlier = ROUND if kind == "guest-stopped" else 0
+            stopped = around(lines[0].at - seconds_earlier, lines[-1].at)
             found.append(LoggedDeath(kind, guests.after_death(sid, lines, stopped, ran=True)))
     for line in between(members.events, -inf, inf, "given-up"):
         sid = line.about[0]
@@ -83,46 +83,47 @@ def _died(boot: Boot) -> Iterator[_Evidence]:
     died_at: dict[str, float] = {}
     for line in boot.of("guest-oom", "guest-killed", "ended", "spawned"):
         sid = line.about[0]
-        if line.kind == "spawned":
+        if line.kind == "spawned":  # it runs again, so it can die again
             died_at.pop(sid, None)
             continue
         if line.unit not in ("kernel", "systemd") or line.at < died_at.get(sid, -inf) + _ENDS_WITHIN:
             continue
         # the kernel's lines may reach the journal seconds after systemd's
-        hints = between(unmatched_hints, line.at - _ENDS_WITHIN, line.at + ROUND) if sid.startswith("vm:") else []
-        if kind := _kind(line, by_guest[_number(line)], hints):
+        # a line about a killed QEMU names no guest, so each one explains at most one death
+        qemu_lines = between(unmatched_hints, line.at - _ENDS_WITHIN, line.at + ROUND) if sid.startswith("vm:") else []
+        if kind := _kind(line, by_guest[_number(line)], qemu_lines):
             died_at[sid] = line.at
-            hints = [hint for hint in hints if _UNNAMED[hint.kind] == kind]
-            if hints:
-                unmatched_hints.remove(hints[0])
-            yield _Evidence(kind, sid, sorted([*hints[:1], line], key=AT))
+            qemu_lines = [hint for hint in qemu_lines if _UNNAMED[hint.kind] == kind]
+            if qemu_lines:
+                unmatched_hints.remove(qemu_lines[0])
+            yield _Evidence(kind, sid, sorted([*qemu_lines[:1], line], key=AT))
 
 
 def _number(line: LogEvent) -> str:
     return line.about[-1].rpartition(":")[2]
 
 
-def _kind(end: LogEvent, own: Sequence[LogEvent], hints: Sequence[LogEvent]) -> str | None:
+def _kind(end: LogEvent, guest_lines: Sequence[LogEvent], hints: Sequence[LogEvent]) -> str | None:
     """Return how the guest died at the line ``end``; None if it may have been stopped on purpose.
 
-    ``own`` has all lines about the guest. ``hints`` are lines of that time about a killed QEMU, which name no guest.
+    ``hints`` are lines of that time about a killed QEMU, which name no guest. ``work`` lines are starts of tasks.
     """
     if end.kind == "guest-oom" or "'oom-kill'" in end.text:
         return "out-of-memory"
-    place = own.index(end)
-    previous = own[place - 1].kind if place else None
+    place = guest_lines.index(end)
+    previous = guest_lines[place - 1].kind if place else None
     if previous in ("stopping", "restarting"):
         return None
     if end.kind == "guest-killed":
         return "guest-crash"
-    migrated = previous == "work" and own[place - 1].about[0] in MIGRATIONS
+    migrated = previous == "work" and guest_lines[place - 1].about[0] in MIGRATIONS
     if hints and hints[0].at <= end.at + SLACK and not migrated:
         return _UNNAMED[hints[0].kind]
     # A QEMU that gets SIGKILL leaves no line of its own (seen on PVE 9.2). Only HA's start shows that it should run.
-    if previous in ("work", "starting", "not-started", "ended") or end is own[-1]:
+    if previous in ("work", "starting", "not-started", "ended") or end is guest_lines[-1]:
         return None
-    if between(own, end.at - _ENDS_WITHIN, end.at, "work-done"):
+    if between(guest_lines, end.at - _ENDS_WITHIN, end.at, "work-done"):
         return None
-    following = own[place + 1]
+    following = guest_lines[place + 1]
     restarted = (following.kind, following.unit) == ("starting", "pve-ha-lrm") and following.at < end.at + _ENDS_WITHIN
     return "guest-stopped" if restarted else None

@@ -41,7 +41,7 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
     undated: list[str] = []
     cut = 0
     for path in paths:
-        parser, before = Parser(now), len(parts)
+        parser, parts_before = Parser(now), len(parts)
         try:
             for name, text in _texts(path):
                 lines = iter(partial(text.readline, LONGEST), "")
@@ -49,10 +49,10 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
                     parts.append(part)  # a damaged file keeps what was read
         except _DAMAGED as error:
             why = getattr(error, "strerror", None) or error
-            if len(parts) == before:
+            if len(parts) == parts_before:
                 raise UsageError(f"{path}: cannot be read: {why}") from None
             notes.append(f"{path.name} is damaged, so only its beginning was read: {why}.")
-        if len(parts) == before:
+        if len(parts) == parts_before:
             raise UsageError(f"{path}: has no log line with a date that can be read; type on each node: {_EXPORT}")
         undated += [text for kind, text in parser.without_date.items() if kind in LISTED]
         if parser.cut:
@@ -123,14 +123,17 @@ def _refuse_reversed(entries: Iterator[LogEntry], path: Path) -> Iterator[LogEnt
 
 
 def _boots(entries: Iterable[LogEntry], name: str) -> Iterator[Boot]:
-    """Sort the entries into boots. Yield each at its first line, and fill it later. ``name`` is the default node."""
+    """Sort the entries into boots. Yield each at its first line, and fill it later. ``name`` is the default node.
+
+    An entry is ``marked`` if journalctl's line "-- Boot --" stands before it.
+    """
     current: dict[str, Boot] = {}
     by_id: dict[str, Boot] = {}
     for at, host, boot_id, marked, unit, text in entries:
         node = _node(host) or name
         boot = by_id.get(boot_id) if boot_id else current.get(node)
         fresh = not boot_id and (marked or _begins_boot(boot, at, unit, text))
-        if marked and (ended := current.get(node)) and at <= ended.first:  # by their times, both would be one boot
+        if marked and (ended := current.get(node)) and at <= ended.first:  # the clock went back, so note the reboot
             ended.add(ended.last, MARK, NEW_BOOT)
         if boot is None or fresh:
             boot = by_id[boot_id] = Boot(node, boot_id, fresh or marked)

@@ -70,17 +70,17 @@ class Parser:
         """Whether a line lacked its time zone or its year."""
         self.without_date: dict[str, str] = {}
         """The first line of each known kind among those that have no readable date."""
-        self._widths = Counter[int]()
+        self._cut_widths = Counter[int]()
         """The lengths of the lines that end in ``>``, which the pager less puts at the edge of its window."""
         self._earlier_boot = ""
         """The options by which the last pasted command chose a boot that has ended."""
-        self._open: list[str] = []
+        self._unfinished_json: list[str] = []
         """The lines of a JSON object that hasn't ended yet."""
 
     @property
     def cut(self) -> int:
         """How many lines a pager has cut. They all have the width of its window."""
-        return sum(count for count in self._widths.values() if count > 1)
+        return sum(count for count in self._cut_widths.values() if count > 1)
 
     def entries(self, lines: Iterable[str]) -> Iterator[LogEntry]:
         """Yield the entries of a file. If another boot is known to follow the last one, add an entry that says so."""
@@ -92,7 +92,7 @@ class Parser:
                 if entry := self._short_entry(line, short, marked_boot):
                     yield entry
                     last, marked_boot = entry, None
-            elif self._open or line[:_CONTINUED].lstrip(_BETWEEN).startswith("{"):
+            elif self._unfinished_json or line[:_CONTINUED].lstrip(_BETWEEN).startswith("{"):
                 yield from self._json(line)
             elif mark := _MARK.match(line):
                 marked_boot = mark[1] or ""
@@ -102,9 +102,9 @@ class Parser:
             yield LogEntry(last.at, last.host, "", False, MARK, NEW_BOOT)
         elif last and self._earlier_boot:
             yield LogEntry(last.at, last.host, "", False, MARK, self._earlier_boot)
-        if self._open:
+        if self._unfinished_json:
             self.unread += 1
-        self._open, self._earlier_boot = [], ""
+        self._unfinished_json, self._earlier_boot = [], ""
 
     def _short_entry(self, line: str, short: re.Match[str], marked_boot: str | None) -> LogEntry | None:
         """Return the entry of a plain line; None if it continues a message, or has an impossible date."""
@@ -116,7 +116,7 @@ class Parser:
         unit = _WRITERS.get(short["unit"]) or short["unit"].removesuffix(".service")
         text = short["text"].replace("\xa0", " ")
         if text.rstrip().endswith(">") and not _BRACKETED.search(text.rstrip()):
-            self._widths[len(line.rstrip())] += 1
+            self._cut_widths[len(line.rstrip())] += 1
         return LogEntry(at, short["host"] or "", marked_boot or "", marked_boot is not None, unit, text)
 
     def _skip(self, line: str) -> None:
@@ -156,17 +156,20 @@ class Parser:
 
     def _json(self, line: str) -> Iterator[LogEntry]:
         """Yield the JSON entries that end in this line, and keep the text of an unfinished one for the next line."""
-        if self._open and (line.startswith("{") or len(self._open) > LONGEST or len(self._open[0]) > LONGEST):
-            self._open, self.unread = [], self.unread + 1
-        self._open.append(line)
+        # give up an unfinished object if a new one begins, or if it is too long
+        if self._unfinished_json and (
+            line.startswith("{") or len(self._unfinished_json) > LONGEST or len(self._unfinished_json[0]) > LONGEST
+        ):
+            self._unfinished_json, self.unread = [], self.unread + 1
+        self._unfinished_json.append(line)
         if "}" not in line and len(line) < LONGEST:
             return
-        text, self._open = "".join(self._open), []
+        text, self._unfinished_json = "".join(self._unfinished_json), []
         while text := text.lstrip(_BETWEEN):
             try:
                 fields, end = _DECODE(text)
             except (ValueError, RecursionError):
-                self._open = [text]
+                self._unfinished_json = [text]
                 return
             text = text[end:]
             try:

@@ -78,7 +78,7 @@ class GuestLogs:
                 yield restart
 
     def after_death(self, sid: str, evidence: list[LogEvent], stopped: Bounds, *, ran: bool) -> Restart:
-        """Return what became of a guest that these lines show to be down on a running node."""
+        """Return whether, when and where a guest started again that ``evidence`` shows to be down on a running node."""
         node = evidence[0].node
         died = next(line.at for line in reversed(evidence) if sid in line.about)
         attempt, failures = _start(between(self._lines[sid], died, inf, *LIFE))
@@ -99,7 +99,7 @@ class GuestLogs:
         return between(lines, ran, until, "not-started")
 
     def _restart(self, sid: str, loss: NodeLoss) -> Restart | None:
-        """Return what the loss did to a guest; None unless the lines show that it stopped the guest."""
+        """Return when the loss stopped a guest, and when and where it started again; None if no line shows a stop."""
         lines = self._lines[sid]
         node_stopped = loss.stopped or Bounds(loss.began.low, inf)
         recovery = _around_fence(lines, loss)
@@ -119,6 +119,7 @@ class GuestLogs:
             return None
 
         started, target = self._bounds(loss, stopped, decisions, attempt)
+        # count from the guest's own stop in a clean shutdown, and otherwise from the node's failure
         until_start = started.since(stopped if loss.kind in CLEAN and stop_lines else loss.began)
         shown = [*decisions[:1], *decisions[-1:], *failures[:1]]
         if started.high == inf:
@@ -126,11 +127,14 @@ class GuestLogs:
         return Restart(sid, loss.node, ran, stopped, until_start, target, started, shown + attempt[-1:])
 
     def _bounds(
-        self, loss: NodeLoss, stopped: Bounds, decided: list[LogEvent], attempt: list[LogEvent]
+        self, loss: NodeLoss, stopped: Bounds, decisions: list[LogEvent], attempt: list[LogEvent]
     ) -> tuple[Bounds, str | None]:
-        """Return the bounds of a guest's start, and its node if known. A node without a journal may have started it."""
-        begin = decided[-1].at if decided else stopped.low
-        ha_target = decided[-1].about[-1] if decided and decided[-1].kind != "no-node" else None
+        """Return the bounds of a guest's start, and its node if known. A node without a journal may have started it.
+
+        ``decisions`` are HA's lines on where it goes, and ``attempt`` the lines of its first successful start.
+        """
+        begin = decisions[-1].at if decisions else stopped.low
+        ha_target = decisions[-1].about[-1] if decisions and decisions[-1].kind != "no-node" else None
         first = attempt[0] if attempt else None
         if ha_target and (first is None or first.node == ha_target):
             possible_nodes = [ha_target]
@@ -155,10 +159,11 @@ class GuestLogs:
             return begin
         # another node can start the guest only after the lost node's lock has expired
         earliest_start = begin if node == loss.node else max(begin, loss.began.low + LOCK)
-        ends = (
+        # the end of a boot counts only with quorum, because no guest starts without it
+        boot_ends = (
             boot.last for boot in boots[:-1] if boot.last > earliest_start and self._members.quorate(node, boot.last)
         )
-        return next(ends, max(begin, journals.reach(node).high))
+        return next(boot_ends, max(begin, journals.reach(node).high))
 
     def _at_boot(self, line: LogEvent, loss: NodeLoss) -> bool:
         """Return whether the lost node made this start by itself after its boot: by "Start at boot" or its LRM."""

@@ -60,7 +60,7 @@ def _boots(node: Node, clock: Clock, since: float) -> list[Boot]:
     listed = logs.boots(node, clock.deadline(2 * ROUND))
     starts = [first for _, first, _ in listed]
     since_option = f"@{max(0, int(since))}"
-    found = []
+    boots = []
     for index, (boot_id, first, _) in enumerate(listed):
         ended = index + 1 < len(listed)
         if ended and starts[index + 1] < since:
@@ -71,15 +71,15 @@ def _boots(node: Node, clock: Clock, since: float) -> list[Boot]:
                 lines = logs.of_boot(
                     node, boot_id, clock.deadline(_SEARCH), "--until", since_option, *search_options(OF_GUESTS)
                 )
-        for options in (("--since", since_option, *search_options(KINDS.values())), ("-n", "1")):
+        for options in (("--since", since_option, *search_options(KINDS.values())), ("-n", "1")):  # -n 1: its last line
             lines += logs.of_boot(node, boot_id, clock.deadline(_SEARCH), *options)
         if lines:
-            found.append(Boot(node.name, boot_id, fresh=False, first=first))
+            boots.append(Boot(node.name, boot_id, fresh=False, first=first))
             for line in dict.fromkeys(lines):
-                found[-1].add(line.at, line.unit, line.text)
-    if not found:
+                boots[-1].add(line.at, line.unit, line.text)
+    if not boots:
         raise SiteError(f"node {node.name}: its journal is empty")
-    return found
+    return boots
 
 
 def of_site(inventory: InventoryFile, site: Site, measured: timing.MeasuredTimes, since: float) -> Incident:

@@ -96,7 +96,7 @@ class _Ending(NamedTuple):
 
 
 def losses(members: Members) -> list[NodeLoss]:
-    """Return all losses, oldest first."""
+    """Return all losses, oldest first: each end of a boot, and each certain absence that no such end explains."""
     found: list[NodeLoss] = []
     for node in members.nodes:
         boots, absences = members.journals.boots.get(node, []), members.absences[node]
@@ -147,8 +147,9 @@ def _absent(members: Members, absences: Sequence[Absence]) -> NodeLoss:
     logged_until = -inf
     if boot is not None:
         logged_until = members.journals.reach(node).high if boot is boots[-1] else boot.last
-    noticed_it_itself = any(absence.line.node == node for absence in absences)
-    if noticed_it_itself and logged_until >= min(back - SLACK, began.high + RESET):
+    logged_own_absence = any(absence.line.node == node for absence in absences)
+    # it kept logging until its return, or for longer than a watchdog would have let it
+    if logged_own_absence and logged_until >= min(back - SLACK, began.high + RESET):
         kind = "cut-off"
     elif all(absence.announced for absence in absences):
         kind = "left"
@@ -169,9 +170,12 @@ def _add_fence(members: Members, loss: NodeLoss, until: float) -> None:
         loss.fenced = next((line for line in decisions if line.about[1] == loss.node), None)
     if loss.fenced and loss.kind != "cut-off":  # a fence implies that its watchdog was armed
         low, high = loss.stopped or (loss.began.low, inf)
-        latest = loss.fenced.at if "shutdown" in loss.kind or loss.kind == "reboot" else loss.began.high + RESET
+        # a node that shut down was off by the fence; any other was reset by its watchdog
+        latest_stop = loss.fenced.at if "shutdown" in loss.kind or loss.kind == "reboot" else loss.began.high + RESET
         # only bounds that are wider than a watchdog's reset are narrowed
-        loss.stopped = Bounds(low, min(high, latest) if latest > low + 2 * SLACK and high - low > RESET else high)
+        loss.stopped = Bounds(
+            low, min(high, latest_stop) if latest_stop > low + 2 * SLACK and high - low > RESET else high
+        )
 
 
 def _loss_at_end(members: Members, boot: Boot, next_boot: Boot | None) -> NodeLoss | None:
@@ -189,7 +193,7 @@ def _loss_at_end(members: Members, boot: Boot, next_boot: Boot | None) -> NodeLo
     complete = _shows_shutdowns(members, boot, next_boot, absences)
     certain = [absence for absence in absences if absence.certain]
     kind, began, stopped = _ending(members, boot, certain or absences, booted, complete=complete)
-    if next_boot is None and (stopped.high == inf or members.journals.live):
+    if next_boot is None and (stopped.high == inf or members.journals.live):  # a node that we have asked is running
         return None
     stopped = Bounds(stopped.low, max(stopped.low, min(stopped.high, booted + SLACK)))
     back_at = [absence.until for absence in absences] + [
@@ -207,20 +211,21 @@ def _shows_shutdowns(members: Members, boot: Boot, next_boot: Boot | None, absen
     """Return whether the lack of a shutdown's lines means that there was none."""
     if next_boot is None or members.journals.live or is_unfiltered([boot, next_boot]):
         return True
-    vanished = any(absence.line.kind == "ring" and not absence.announced for absence in absences)
-    return vanished or any(line.kind == "unclean" for line in causes.reports(next_boot))
+    left_without_notice = any(absence.line.kind == "ring" and not absence.announced for absence in absences)
+    return left_without_notice or any(line.kind == "unclean" for line in causes.reports(next_boot))
 
 
 def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: float, *, complete: bool) -> _Ending:
     """Return the kind of a boot's end, when that began, and when the node stopped.
 
     Args:
+        absences: how the journals show it dropping out of the cluster then.
         booted: when the next boot began.
         complete: whether a shutdown would show. If not, the node may have run for days after its last line.
     """
     last = boot.last
-    dropped = _agreed(absences) if absences else None
-    last_alive = max(last, dropped.low) if dropped else last
+    drop_out = _agreed(absences) if absences else None
+    last_alive = max(last, drop_out.low) if drop_out else last
     open_end = around(last_alive, inf)
     watchdog_lines = between(boot.events, last_alive - 3 * WATCHDOG_RESETS, inf, *_FIRES)
     announced = any(absence.announced for absence in absences if absence.line.node != boot.node)
@@ -230,19 +235,19 @@ def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: f
     quorum_loss = _lost_quorum(members, boot, watchdog_lines[0].at if watchdog_lines else last)
     crashes = between(boot.events, last_alive - RESET, quorum_loss.line.at if quorum_loss else inf, "crashed")
     ends_in_crash = complete and bool(crashes) and crashes[-1].at > last - ROUND
-    if crashes and (dropped or watchdog_lines or "panic" in crashes[-1].text or ends_in_crash):
-        return _crash(boot, crashes, dropped, open_end)
+    if crashes and (drop_out or watchdog_lines or "panic" in crashes[-1].text or ends_in_crash):
+        return _crash(boot, crashes, drop_out, open_end)
     if watchdog_lines:
-        kind, began = _why_fired(boot, watchdog_lines[0], quorum_loss, dropped)
+        kind, began = _why_fired(boot, watchdog_lines[0], quorum_loss, drop_out)
         return _Ending(kind, began, around(last, max(last, watchdog_lines[0].at + WATCHDOG_GIVEN_UP)))
     if not complete and between(boot.events, last - ROUND, inf, "cluster-stopped"):  # that costs its quorum, too
-        return _Ending("left", dropped or around(last, last), open_end)
+        return _Ending("left", drop_out or around(last, last), open_end)
     if quorum_loss and quorum_loss.until >= booted - SLACK:
         return _without_quorum(boot, quorum_loss, booted, open_end)
 
-    if dropped and dropped.low == -inf:
-        dropped = around(last, min(dropped.high, booted))
-    began = dropped or around(last, booted)
+    if drop_out and drop_out.low == -inf:
+        drop_out = around(last, min(drop_out.high, booted))
+    began = drop_out or around(last, booted)
     if announced:
         return _Ending("left", began, open_end)
     return _Ending("no-trace" if complete else "booted-again", began, open_end)
@@ -271,14 +276,14 @@ def _crash(boot: Boot, crashes: Sequence[LogEvent], dropped: Bounds | None, open
     return _Ending("kernel-crash", around(crashes[0].at, crashes[0].at), stopped)
 
 
-def _without_quorum(boot: Boot, lost: Absence, booted: float, open_end: Bounds) -> _Ending:
+def _without_quorum(boot: Boot, quorum_loss: Absence, booted: float, open_end: Bounds) -> _Ending:
     """Return the end of a boot that never got its quorum back. It fenced itself if it ends at a watchdog's warning."""
-    warnings = between(boot.events, lost.line.at, inf, "watchdog-near-miss")
+    warnings = between(boot.events, quorum_loss.line.at, inf, "watchdog-near-miss")
     if warnings and booted < inf:
         reset = warnings[-1].at + ROUND + WATCHDOG_GIVEN_UP
         if boot.last < reset:
-            return _Ending("self-fenced", lost.began, around(boot.last, reset))
-    return _Ending("stopped-without-quorum", lost.began, open_end)
+            return _Ending("self-fenced", quorum_loss.began, around(boot.last, reset))
+    return _Ending("stopped-without-quorum", quorum_loss.began, open_end)
 
 
 def _lost_quorum(members: Members, boot: Boot, at: float) -> Absence | None:
@@ -291,17 +296,22 @@ def _lost_quorum(members: Members, boot: Boot, at: float) -> Absence | None:
     return None
 
 
-def _why_fired(boot: Boot, fire: LogEvent, lost: Absence | None, dropped: Bounds | None) -> tuple[str, Bounds]:
-    """Return the kind of a loss that ended in the watchdog's reset, and when the failure began."""
+def _why_fired(boot: Boot, fire: LogEvent, quorum_loss: Absence | None, dropped: Bounds | None) -> tuple[str, Bounds]:
+    """Return the kind of a loss that ended in the watchdog's reset, and when the failure began.
+
+    ``fire`` is the watchdog's line, and ``dropped`` says when the node dropped out of the cluster.
+    """
     if fire.kind != "watchdog-expired":
         return "ha-daemon", around(fire.at, fire.at)
-    if lost:
-        return "self-fenced", lost.began
+    if quorum_loss:
+        return "self-fenced", quorum_loss.began
     if dropped and dropped.high < fire.at - FENCE_DELAY / 2:  # its corosync hung, and so logged nothing
         return "self-fenced", dropped
     # the watchdog expires FENCE_DELAY after its last update
-    unfed = around(fire.at - FENCE_DELAY - ROUND, fire.at - FENCE_DELAY + ROUND)
-    troubled = between(boot.events, unfed.low, fire.at, "token", "retransmits", "messages-late", "lock-lost", "ring")
-    failed = between(boot.events, unfed.low, fire.at, "daemon-failed")
-    stayed_member = dropped is not None and dropped.low > fire.at - ROUND and not troubled
-    return "ha-daemon" if stayed_member or failed else "watchdog", unfed
+    last_update = around(fire.at - FENCE_DELAY - ROUND, fire.at - FENCE_DELAY + ROUND)
+    cluster_trouble = between(
+        boot.events, last_update.low, fire.at, "token", "retransmits", "messages-late", "lock-lost", "ring"
+    )
+    daemon_failures = between(boot.events, last_update.low, fire.at, "daemon-failed")
+    stayed_member = dropped is not None and dropped.low > fire.at - ROUND and not cluster_trouble
+    return "ha-daemon" if stayed_member or daemon_failures else "watchdog", last_update

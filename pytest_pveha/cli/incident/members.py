@@ -96,16 +96,19 @@ class Members:
                 return names
 
     def _candidate_ids(self) -> list[tuple[str, set[str]]]:
-        """Return pairs of a node and the ids that it may have. Each observation gives one pair."""
+        """Return pairs of a node and the corosync ids that it may have.
+
+        The ids are those in all its member lists, those missing when HA misses it, or those that left as it rebooted.
+        """
         candidates = [(node, _own_ids(events)) for node, events in self.own.items()]
-        away: dict[str, set[str]] = defaultdict(set)
+        missed_ids: dict[str, set[str]] = defaultdict(set)
         for event in self.events:
             if event.kind == "ring":
-                away[event.node] = (away[event.node] | set(event.left)) - set(event.present)
+                missed_ids[event.node] = (missed_ids[event.node] | set(event.left)) - set(event.present)
             elif event.kind in ("offline", "fenced"):
-                candidates.append((event.about[0], away[event.node]))
+                candidates.append((event.about[0], missed_ids[event.node]))
             elif event.kind == "recovered":
-                candidates.append((event.about[1], away[event.node]))
+                candidates.append((event.about[1], missed_ids[event.node]))
         for node, boots in self.journals.boots.items():  # a paste may end before corosync starts
             for ended, then in pairwise(boots):
                 left: set[str] = set()
@@ -117,6 +120,7 @@ class Members:
 
     def _absences(self) -> Iterator[Absence]:
         """Yield each absence at its first line. Later lines set its ``until`` and ``certain``."""
+        # the absences that haven't ended, by the absent node and its witness
         pending: dict[tuple[str, str], Absence] = {}
         for event in self.events:
             for absence in self._begun(event, {node for node, _ in pending}):
@@ -164,9 +168,9 @@ class Members:
             return event.about[0] == absence.node
         if event.kind not in ("ring", "members") or absence.node not in map(self.name, event.present):
             return False
-        if event.node == absence.node:
+        if event.node == absence.node:  # a node always lists itself
             return False
-        if event.node == absence.line.node:
+        if event.node == absence.line.node:  # the witness that missed it sees it again
             return True
         return event.at > absence.line.at + SLACK and self.quorate(event.node, event.at + SLACK)
 
@@ -175,17 +179,19 @@ class Members:
         lines = between(self.own[noticed.node], noticed.at - NOTICED, noticed.at, "token", "ring", "quorate")
         joins = [line.at for line in lines if line.kind == "ring" and line.present and line.at < noticed.at]
         tokens = [line for line in lines if line.kind == "token" and line.at > max(joins, default=-inf)]
-        last_well = max((line.at - ROUND for line in lines if line.kind == "quorate"), default=noticed.at - NOTICED)
-        low = min((line.at - int(line.about[0]) / 1000 for line in tokens), default=last_well)
-        alone = noticed.kind != "ring" or len(noticed.left) == 1  # a second node may have failed later
-        return around(low, tokens[-1].at if tokens and alone else noticed.at)
+        last_seen_well = max(
+            (line.at - ROUND for line in lines if line.kind == "quorate"), default=noticed.at - NOTICED
+        )
+        low = min((line.at - int(line.about[0]) / 1000 for line in tokens), default=last_seen_well)  # about[0] is in ms
+        is_single_loss = noticed.kind != "ring" or len(noticed.left) == 1  # a second node may have failed later
+        return around(low, tokens[-1].at if tokens and is_single_loss else noticed.at)
 
 
 def _own_ids(events: Sequence[LogEvent]) -> set[str]:
     """Return the ids that a node may have: it is in all its lists of members, and never loses itself."""
     lists = {event.about for event in events if event.kind == "members"}
-    whole = [set(ids.split()) for count, ids in lists if str(len(ids.split())) == count]
+    complete_lists = [set(ids.split()) for count, ids in lists if str(len(ids.split())) == count]
     peers: set[str] = set()
     for event in between(events, -inf, inf, "link-down"):
         peers.update(re.findall(r"host: (\d+)", event.text))
-    return set.intersection(*whole) - peers if whole else set()
+    return set.intersection(*complete_lists) - peers if complete_lists else set()

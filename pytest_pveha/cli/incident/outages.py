@@ -112,9 +112,9 @@ def examine(journals: NodeLogs, since: float, now: float) -> Incident:
     clocks.align(journals)
     members = Members(journals)
     guests = GuestLogs(members)
-    result, lost = Incident(journals, since, now, [], []), losses(members)
+    result, node_losses = Incident(journals, since, now, [], []), losses(members)
     outage_groups = []
-    for group in _groups(loss for loss in lost if (loss.back if loss.back < inf else loss.booted) >= since):
+    for group in _groups(loss for loss in node_losses if (loss.back if loss.back < inf else loss.booted) >= since):
         if all(loss.brief for loss in group):
             result.brief += group
         else:
@@ -123,12 +123,12 @@ def examine(journals: NodeLogs, since: float, now: float) -> Incident:
         if (death.guest.started or death.guest.stopped).high >= since:
             result.outages.append(_of_death(members, death))
     for group, restarts in outage_groups:
-        before = _before(members, _began(group), {loss.node for loss in group})
-        result.outages.append(PastOutage(group, restarts, _chain(members, group, restarts), before))
+        steps_before = _steps_before(members, _began(group), {loss.node for loss in group})
+        result.outages.append(PastOutage(group, restarts, _chain(members, group, restarts), steps_before))
     result.outages.sort(key=lambda outage: outage.began.high)
-    shown = [step.line for outage in result.outages for step in (*outage.before, *outage.chain)]
+    quoted_lines = [step.line for outage in result.outages for step in (*outage.before, *outage.chain)]
     down = [guest for outage in result.outages for guest in outage.guests]
-    result.troubles = troubles(members, lost, down, shown, since)
+    result.troubles = troubles(members, node_losses, down, quoted_lines, since)
     _note_gaps(members)
     return result
 
@@ -147,7 +147,7 @@ def _groups(lost: Iterable[NodeLoss]) -> list[list[NodeLoss]]:
 def _of_death(members: Members, death: LoggedDeath) -> PastOutage:
     guest = death.guest
     return PastOutage(
-        [], [guest], _chain(members, [], [guest]), _before(members, guest.stopped, {guest.source}), death.kind
+        [], [guest], _chain(members, [], [guest]), _steps_before(members, guest.stopped, {guest.source}), death.kind
     )
 
 
@@ -174,7 +174,8 @@ def _began(group: Sequence[NodeLoss]) -> Bounds:
     return Bounds(min(loss.began.low for loss in group), min(loss.began.high for loss in group))
 
 
-def _opening(began: Bounds) -> float:
+def _earliest_begin(began: Bounds) -> float:
+    """Return the earliest moment at which the loss may have begun; without a lower bound, some minutes earlier."""
     low, high = began
     return low if low > -inf else high - RECOVERED
 
@@ -188,7 +189,7 @@ def _together(group: Sequence[NodeLoss], loss: NodeLoss) -> bool:
     return bool(overlap) or loss.began.high <= first + 2 * ROUND
 
 
-def _said(line: LogEvent) -> OutageStep:
+def _as_step(line: LogEvent) -> OutageStep:
     return OutageStep(patterns.meaning(line.kind, line.about), line)
 
 
@@ -196,7 +197,7 @@ def _chain(members: Members, group: Sequence[NodeLoss], restarts: Sequence[Resta
     """Return the steps in order. Of those that say the same about one node, only the first is kept."""
     lost = {loss.node for loss in group}
     steps = [step for loss in group for step in _steps(members, loss, lost)]
-    steps += [_said(line) for restart in restarts for line in restart.lines]
+    steps += [_as_step(line) for restart in restarts for line in restart.lines]
     first: dict[tuple[str, str], OutageStep] = {}
     for step in sorted(steps, key=lambda step: step.line.at):
         first.setdefault((step.says, step.line.node), step)
@@ -205,17 +206,17 @@ def _chain(members: Members, group: Sequence[NodeLoss], restarts: Sequence[Resta
 
 def _steps(members: Members, loss: NodeLoss, lost: set[str]) -> Iterator[OutageStep]:
     """Yield the steps of one loss, from its cause to the next boot. ``lost`` has all nodes of the outage."""
-    node, boot, begin = loss.node, loss.boot, _opening(loss.began)
+    node, boot, begin = loss.node, loss.boot, _earliest_begin(loss.began)
     end = min(loss.back + SLACK, loss.booted, begin + LONGEST_TASK)
     if loss.cause and loss.cause.line.at < loss.booted:
-        yield _said(loss.cause.line)
+        yield _as_step(loss.cause.line)
     if boot:
         yield from _own_steps(members, loss, between(boot.events, begin, end))
     yield from _witness_steps(members, node, Bounds(begin, end), lost)
     until = loss.fenced.at if loss.fenced else min(end, loss.began.high + RECOVERED)
     for line in between(members.events, loss.began.high - SLACK, until, "master", "offline", "fenced"):
-        if line.about in ((), (node,)):
-            yield _said(line)
+        if line.about in ((), (node,)):  # a new master's line names no node
+            yield _as_step(line)
     if boot and boot.last <= end and loss.kind not in (*CLEAN, "cut-off"):
         unit, text = boot.last_line
         yield OutageStep("its journal ends", LogEvent(boot.last, node, unit, "last", (), text.strip()))
@@ -235,7 +236,7 @@ def _own_steps(members: Members, loss: NodeLoss, lines: Sequence[LogEvent]) -> I
         elif line.kind == "ring" and line.left:
             yield OutageStep(f"it lost contact with {', '.join(sorted(map(members.name, line.left)))}", line)
         elif line.kind not in hidden and patterns.KINDS[line.kind].meaning:
-            yield _said(line)
+            yield _as_step(line)
         # watchdog-mux then ends as a consequence
         if line.kind in ("watchdog-expired", "daemon-ended"):
             hidden.add("mux-ended")
@@ -260,8 +261,8 @@ def _boot_steps(loss: NodeLoss, boot: Boot) -> Iterator[OutageStep]:
     mark = LogEvent(boot.first, loss.node, "journal", "kernel", (), "-- Boot --")
     yield OutageStep("it booted", starts[0] if starts else mark)
     routine = ("reset-note", "unclean") if loss.planned else ()
-    yield from (_said(line) for line in causes.reports(boot) if line.kind not in routine)
-    yield from map(_said, [*boot.of("dump")[:1], *boot.of("quorate")[:1]])
+    yield from (_as_step(line) for line in causes.reports(boot) if line.kind not in routine)
+    yield from map(_as_step, [*boot.of("dump")[:1], *boot.of("quorate")[:1]])
 
 
 def _link(line: LogEvent, to: str = "") -> OutageStep:
@@ -269,14 +270,14 @@ def _link(line: LogEvent, to: str = "") -> OutageStep:
     return OutageStep(f"corosync link {number}{to} went down", line)
 
 
-def _before(members: Members, began: Bounds, lost: set[str]) -> list[OutageStep]:
+def _steps_before(members: Members, began: Bounds, lost: set[str]) -> list[OutageStep]:
     """Return the steps shortly before the outage: bad news on the lost nodes, and backups or other tasks on any."""
-    begin = _opening(began)
+    begin = _earliest_begin(began)
     since = begin - JUST_BEFORE
     steps: dict[tuple[str, ...], OutageStep] = {}
     for line in between(members.events, since, begin, *patterns.TROUBLES, "link-down", "daemon-failed", "on-battery"):
         if line.node in lost:
-            steps[line.node, line.kind] = _said(line)
+            steps[line.node, line.kind] = _as_step(line)
     for node, boots in members.journals.boots.items():
         boot = next((boot for boot in reversed(boots) if boot.first <= begin), None)
         work = ("work", "backup", "work-done", "backup-done")

@@ -82,7 +82,7 @@ def _lane(downtime: _Downtime, zero: float, end: float) -> svg.Lane:
     """Return a lane in seconds after ``zero``, up to ``end``. The time between a pair of bounds is unknown."""
     label, down, up = downtime
     edges = (-inf, down.low, min(down.high, up.low), up.low, up.high, inf)
-    times = [min(max(edge - zero, -end / 15), end) for edge in edges]
+    times = [min(max(edge - zero, -end / 15), end) for edge in edges]  # a lane begins a little before zero
     parts = zip(times, times[1:], ("good", "unknown", "bad", "unknown", "good"), strict=False)
     segments = tuple(svg.Segment(start, stop, state) for start, stop, state in parts if stop > start)
     return svg.Lane(printable(label), segments)

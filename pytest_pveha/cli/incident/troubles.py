@@ -70,11 +70,11 @@ def troubles(
     """Return the troubles that no outage explains, oldest first. ``shown`` has the lines that the outages quote."""
     explained = {
         *_consequences(members, losses, guests),
-        *_like(members, shown),
+        *_with_repetitions(members, shown),
         *_of_boots(members.journals),
-        *_thawed(members),
-        *_named_later(members),
-        *_reconfigured(members),
+        *_ended_freezes(members),
+        *_start_errors_named_later(members),
+        *_reconfigured_ports(members),
     }
     lines_by_message: dict[tuple[str, str], list[LogEvent]] = defaultdict(list)
     for line in between(members.events, since, inf):
@@ -124,7 +124,7 @@ def _plugged_in_again(members: Members, loss: LogEvent) -> bool:
     return any(line.about == loss.about for line in soon)
 
 
-def _reconfigured(members: Members) -> Iterator[LogEvent]:
+def _reconfigured_ports(members: Members) -> Iterator[LogEvent]:
     """Yield the lines of ports that were only added or removed: no NIC lost its link then."""
     for line in between(members.events, -inf, inf, "uplink-lost"):
         if not between(members.own[line.node], line.at - NOTICED, line.at + NOTICED, "card-flaps"):
@@ -142,7 +142,7 @@ def _lasts(lines: Sequence[LogEvent], gap: float) -> bool:
     return False
 
 
-def _named_later(members: Members) -> Iterator[LogEvent]:
+def _start_errors_named_later(members: Members) -> Iterator[LogEvent]:
     """Yield the errors of starts that name no VM, if the end of their task does."""
     for line in between(members.events, -inf, inf, "start-error"):
         if between(members.own[line.node], line.at, line.at + NOTICED, "not-started"):
@@ -164,7 +164,7 @@ def _consequences(members: Members, losses: Sequence[NodeLoss], guests: Sequence
                 yield line
 
 
-def _like(members: Members, shown: Iterable[LogEvent]) -> Iterator[LogEvent]:
+def _with_repetitions(members: Members, shown: Iterable[LogEvent]) -> Iterator[LogEvent]:
     """Yield the quoted lines, and their repetitions of that time."""
     for line in shown:
         if line.kind in LISTED:
@@ -184,7 +184,7 @@ def _of_boots(journals: NodeLogs) -> Iterator[LogEvent]:
                 yield from boot.of("rebooted")
 
 
-def _thawed(members: Members) -> Iterator[LogEvent]:
+def _ended_freezes(members: Members) -> Iterator[LogEvent]:
     """Yield the freezes that ended, as they do in each update."""
     frozen: dict[str, list[LogEvent]] = defaultdict(list)
     for line in between(members.events, -inf, inf, "frozen", "thawed", "started"):

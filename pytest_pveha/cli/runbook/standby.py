@@ -40,19 +40,19 @@ def restores(site: Site, model: Inventory) -> list[PrintedStep]:
     takeover = Takeover(site)
     block = takeover.block
     taken = {GuestId.of(sid).vmid for sid in site.cluster.guests()}
-    used = taken | {GuestId.of(sid).vmid for sid in (*block.guests, *block.left_out)}
-    unused = (number for number in count(takeover.terms.ids[1] + 1) if number not in used)
+    reserved = taken | {GuestId.of(sid).vmid for sid in (*block.guests, *block.left_out)}
+    free_vmids = (vmid for vmid in count(takeover.terms.ids[1] + 1) if vmid not in reserved)
     printed = []
     for step in takeover_steps(takeover, model.objectives):
         name = f"{known} ({step.sid})" if (known := block.guests[step.sid].name) else step.sid
         if not step.node:
             printed.append(PrintedStep(step, name))
             continue
-        number = GuestId.of(step.sid).vmid
-        if is_renumbered := number in taken:
-            number = next(unused)
-        taken.add(number)
-        command, tied = _command(takeover, step, number), tuple(ties(step.settings))
+        vmid = GuestId.of(step.sid).vmid
+        if is_renumbered := vmid in taken:
+            vmid = next(free_vmids)
+        taken.add(vmid)
+        command, tied = _command(takeover, step, vmid), tuple(ties(step.settings))
         responds, check = can_respond(step.sid, step.settings), takeover.terms.of(step.sid).command
         printed.append(PrintedStep(step, name, command, is_renumbered, tied, responds, check[0] if check else ""))
     return printed

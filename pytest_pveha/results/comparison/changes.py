@@ -56,9 +56,11 @@ def updates(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
     A part that only one run has is compared only if both runs asked for it.
     """
     parts = {*old, *new} if _has_packages(old) and _has_packages(new) else old.keys() & new.keys()
-    added = {PACKAGE + name for name in ADDED_PACKAGES}
-    if added.isdisjoint(old) or added.isdisjoint(new):  # earlier versions didn't record these packages
-        parts -= added
+    newly_recorded = {PACKAGE + name for name in ADDED_PACKAGES}
+    if newly_recorded.isdisjoint(old) or newly_recorded.isdisjoint(
+        new
+    ):  # earlier versions didn't record these packages
+        parts -= newly_recorded
     parts.discard(f"{PACKAGE}pve-manager")  # the version of Proxmox VE is that of this package
     rows = []
     for part in sorted(parts, key=lambda part: (part != PROXMOX, part.startswith(PACKAGE), part)):

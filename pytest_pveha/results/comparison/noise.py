@@ -134,7 +134,7 @@ class _Pair(NamedTuple):
 def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
     """Compare the samples of one phase or measure.
 
-    It is ``worse`` in ``EVENTS`` worse events or one drastic one, and ``watch`` in fewer.
+    It is ``worse_events`` in ``EVENTS`` worse events or one drastic one, and ``watch`` in fewer.
     """
     if not now:
         return Compared(of, "missing", earlier[0].unit, _median(earlier), None)
@@ -142,17 +142,17 @@ def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Comp
     pairs = _pairs(earlier, now)
     if not pairs:
         return Compared(of, "new", unit, None, _median(now))
-    worse, better = _changed_events(pairs)
+    worse_events, better_events = _changed_events(pairs)
     state: State = "same"
-    if worse:
+    if worse_events:
         is_drastic = of in SITE and any(_is_drastic(pair.sample, pair.earlier) for pair in pairs)
-        state = "worse" if worse >= EVENTS or is_drastic else "watch"
-    elif better >= EVENTS:
+        state = "worse" if worse_events >= EVENTS or is_drastic else "watch"
+    elif better_events >= EVENTS:
         state = "better"
     before, after = _medians(pairs)
-    if worse and before == after:  # most values are as they were, often 0, and would hide the few that changed
+    if worse_events and before == after:  # most values are as they were, often 0, and would hide the few that changed
         before, after = _medians([pair for pair in pairs if _direction(pair.sample, pair.earlier)])
-    return Compared(of, state, unit, before, after, worse or better)
+    return Compared(of, state, unit, before, after, worse_events or better_events)
 
 
 def _pairs(earlier: Sequence[Sample], now: Sequence[Sample]) -> list[_Pair]:

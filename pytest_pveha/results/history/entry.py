@@ -304,7 +304,7 @@ def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
     are subtracted, because a plan adds their time itself.
     """
     accepted = {test.id for test in tests if test.verdict in ("accepted", "not applicable")} - _postponed(lines)
-    begun: dict[str, int] = {}
+    start_by_test: dict[str, int] = {}
     seconds: dict[str, float] = {}
     first_judge: dict[str, str] = {}
     moves_and_trials: set[str] = set()
@@ -317,10 +317,10 @@ def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
             opened = TestOpen.from_json(line.data)
             if opened.moves or opened.trial:
                 moves_and_trials.add(line.test)
-        begin = begun.setdefault(line.test, line.mono)
-        judged = first_judge.get(line.test, line.test)
-        if line.kind == TestClose.KIND and line.test in moves_and_trials:  # shift all starts by its length
-            begun = {test: moment + line.mono - begin for test, moment in begun.items()}
-        elif line.kind == TestClose.KIND and judged in accepted:
+        begin = start_by_test.setdefault(line.test, line.mono)
+        judging_test = first_judge.get(line.test, line.test)
+        if line.kind == TestClose.KIND and line.test in moves_and_trials:  # take its time out of the begun tests
+            start_by_test = {test: moment + line.mono - begin for test, moment in start_by_test.items()}
+        elif line.kind == TestClose.KIND and judging_test in accepted:
             seconds[plain(line.test)] = (line.mono - begin) / SECOND
     return seconds

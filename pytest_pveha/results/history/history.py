@@ -120,7 +120,7 @@ def _summed(
     ``present`` has the guests' present identities, so that earlier guests with their VMIDs don't count.
     """
     entries = _without_former_guests(entries, present)
-    newest: dict[object, Proof] = {}
+    newest_proofs: dict[object, Proof] = {}
     seconds: dict[str, float] = {}
     accepted: dict[str, str] = {}
     tried: dict[str, str] = {}
@@ -130,13 +130,13 @@ def _summed(
         failed = {test: findings for test, findings in failed.items() if test not in entry.accepted}
         failed |= entry.failed
         identities |= entry.identities
-        newest.update({(proof.cell, proof.test): proof for proof in entry.proofs})
+        newest_proofs.update({(proof.cell, proof.test): proof for proof in entry.proofs})
         seconds |= entry.seconds
         accepted |= dict.fromkeys(entry.accepted, entry.past.at)
         tried |= dict.fromkeys(entry.tried, entry.past.at)
     return History(
         runs=tuple(entry.past for entry in entries),
-        proofs=tuple(newest[cell] for cell in sorted(newest, key=str)),
+        proofs=tuple(newest_proofs[cell] for cell in sorted(newest_proofs, key=str)),
         seconds=seconds,
         accepted=accepted,
         uncounted=tuple(sorted(uncounted)),

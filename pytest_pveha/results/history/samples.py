@@ -79,10 +79,10 @@ def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str,
         lines: its journal.
         tests: the tests of its verdict.json.
     """
-    collected = list(_measures(facts, tests))
+    all_samples = list(_measures(facts, tests))
     seen_events: set[str] = set()
     for test in facts.tests.values():
-        collected += _reboots(test)
+        all_samples += _reboots(test)
         event = test.event or test.id
         if event in seen_events or not test.faults or _PRACTICE in test.id:
             continue
@@ -93,12 +93,12 @@ def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str,
             continue
         for phase, subject, low, high in _phases(test, begin):
             low, high = max(0.0, low), max(0.0, high)
-            collected.append(Sample(phase, subject, event, _kind(test), (low + high) / 2, low, high))
-        collected += _echoes(test, event)
-    collected += _migrations(lines)
+            all_samples.append(Sample(phase, subject, event, _kind(test), (low + high) / 2, low, high))
+        all_samples += _echoes(test, event)
+    all_samples += _migrations(lines)
     if any(test.update for test in facts.tests.values()):  # an update happens once, so each guest and node is an event
-        collected = [replace(sample, event=sample.subject, fault=UPDATE) for sample in collected]
-    return [Sample(*sample.to_json()) for sample in collected]  # rounded, as the store has them
+        all_samples = [replace(sample, event=sample.subject, fault=UPDATE) for sample in all_samples]
+    return [Sample(*sample.to_json()) for sample in all_samples]  # rounded, as the store has them
 
 
 def _reboots(test: TestFacts) -> Iterator[Sample]:
@@ -214,6 +214,7 @@ def _by_ha(test: TestFacts) -> Iterator[_Duration]:
 
 def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
     """Return the least and most seconds from the node's power-on or reset until it rejoined; None if unknown."""
+    # ``told`` has the observed changes of a value, each between the moments ``low`` and ``high``
     lost = _change(test.told(f"membership/{node}"), "offline", begin)
     back = None if lost is None else _change(test.told(f"membership/{node}"), "online", lost.high)
     if back is None:
@@ -224,8 +225,8 @@ def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
         if on is None or on.high > back.high:
             return None
         # only the heal switches the node on, and a late BMC still says "off" after that
-        switched = max((at for at in heals if off.high <= at <= on.high), default=on.low)
-        return _between(_Moment(switched, on.high), _Moment(back.low, back.high))
+        earliest_on = max((at for at in heals if off.high <= at <= on.high), default=on.low)
+        return _between(_Moment(earliest_on, on.high), _Moment(back.low, back.high))
     # it rejoined right after a cut was healed, so it may have booted long before
     if any(back.low - _REJOINS * SECOND < at <= back.high for at in heals):
         return None

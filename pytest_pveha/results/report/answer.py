@@ -224,7 +224,7 @@ def _why_late(test: JudgedTest, names: GuestNames) -> str:
 
 def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer | None:
     """Return the answer about the slowest of these guests; None unless each is calculated to miss its RTO."""
-    forecasts, seconds = {forecast.sid: forecast for forecast in site.forecasts}, {}
+    forecasts, earliest_return = {forecast.sid: forecast for forecast in site.forecasts}, {}
     for guest in failed:
         forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
         if forecast is None or forecast.boot is None or forecast.expected is None:
@@ -232,9 +232,9 @@ def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer 
         earliest, _ = forecast.expected
         if rto is None or earliest <= rto:
             return None
-        seconds[guest.id] = math.floor(earliest)
-    slowest = max(failed, key=lambda guest: seconds[guest.id])
-    at_least, rto = seconds[slowest.id], site.rtos[slowest.id]
+        earliest_return[guest.id] = math.floor(earliest)
+    slowest = max(failed, key=lambda guest: earliest_return[guest.id])
+    at_least, rto = earliest_return[slowest.id], site.rtos[slowest.id]
     others = [guest.name for guest in failed if guest is not slowest]
     return Answer(
         lead=f"If a node fails, {slowest.name} would be down for at least {length(at_least)}. You allow {limit(rto)}.",
@@ -256,7 +256,7 @@ def _failure(site: KnownSite) -> Answer:
         )
         why = guests[0].why if len(guests) == 1 else f"{guests[0].name}: {guests[0].why}"
         return Answer(lead, words.short(why, 2 * _LONGEST_DETAILS) if guests[0].why else "")
-    if found := causes(site.failed_tests, site.names):
-        return Answer(found[0].sentence, limits=_NO_PROMISE)
+    if reasons := causes(site.failed_tests, site.names):
+        return Answer(reasons[0].sentence, limits=_NO_PROMISE)
     failed = next(need for need in site.needs if need.state is State.FAILED)
     return Answer(f"{failed.label} has failed.", words.short(failed.why, 2 * _LONGEST_DETAILS), _NO_PROMISE)

@@ -100,24 +100,24 @@ def _decisive(test: JudgedTest) -> list[Finding]:
 
 
 def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
-    """Return one cause for a group of similar findings: the worst of them, and whom else it concerns."""
+    """Return one cause for a group of similar findings: the worst of them, and the other guests or nodes concerned."""
     first = group[0].finding
-    findings: list[Finding] = []
+    same_verdict: list[Finding] = []
     for test, _ in group:
-        findings += [finding for finding in test.findings if finding.verdict == first.verdict]
-    alike = [finding for finding in findings if words.alike(finding) == words.alike(first)]
-    shown = _worst(alike or [first])
-    related = [*alike, *(finding for finding in findings if words.topic(finding) == words.topic(shown))]
-    others = sorted({finding.subject for finding in related} - {shown.subject, ""})
+        same_verdict += [finding for finding in test.findings if finding.verdict == first.verdict]
+    alike = [finding for finding in same_verdict if words.alike(finding) == words.alike(first)]
+    worst = _worst(alike or [first])
+    related = [*alike, *(finding for finding in same_verdict if words.topic(finding) == words.topic(worst))]
+    other_subjects = sorted({finding.subject for finding in related} - {worst.subject, ""})
     details = words.joined(
-        words.as_sentence(words.short(shown.details, _LONGEST)),
-        f"It also concerns {listed(others)}." if others else "",
+        words.as_sentence(words.short(worst.details, _LONGEST)),
+        f"It also concerns {listed(other_subjects)}." if other_subjects else "",
     )
     return VerdictReason(
         first.verdict,
         entries=tuple(sorted(dict.fromkeys(test.id for test, _ in group), key=classic_first)),
-        sentence=words.short(names.sentence(shown.headline), _LONGEST),
-        remedy=names.remedy(shown.remedy),
+        sentence=words.short(names.sentence(worst.headline), _LONGEST),
+        remedy=names.remedy(worst.remedy),
         details=words.named(details, names.guests),
     )
 

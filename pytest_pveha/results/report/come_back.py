@@ -67,12 +67,12 @@ def rows(
         needs: what the acceptance needs. A guest's state there replaces its forecast's own result.
         limits: each guest's RTO.
     """
-    guests = {need.id: need for need in needs if need.kind is Kind.GUEST}
+    unlisted_needs = {need.id: need for need in needs if need.kind is Kind.GUEST}
     table = []
     for guest in sorted(forecasts, key=lambda guest: _WORST_FIRST.index(guest.outcome)):
-        need = guests.pop(guest.sid, None)
+        need = unlisted_needs.pop(guest.sid, None)
         table.append(_row(guest, results.word(need.state) if need else word(guest)))
-    for need in guests.values():  # those that are left have no forecast
+    for need in unlisted_needs.values():  # those that are left have no forecast
         table.append(ComeBackRow(need.id, f"{results.word(need.state)}\n{need.why}".rstrip(), seen="nothing"))
     table = [row._replace(rto=limit(limits[row.guest])) if row.guest in limits else row for row in table]
     return sorted(table, key=lambda row: _RESULTS.index(row.result.partition("\n")[0]))
@@ -113,7 +113,7 @@ def _row(guest: Forecast, result_word: str) -> ComeBackRow:
     if not guest.ha:
         why = "It isn't under HA, so it stays down with its node."
         return ComeBackRow(guest.sid, f"{results.NO_RESULT}\n{why}", nodes="none")
-    by_earlier_runs = result_word == results.PROVEN != word(guest)
+    by_earlier_runs = result_word == results.PROVEN != word(guest)  # proven, but not by this forecast alone
     result = "\n".join([result_word, *(["Earlier runs have proven the rest."] if by_earlier_runs else _reasons(guest))])
     nodes = " or ".join(guest.nodes) or "none"
     if not guest.expected:

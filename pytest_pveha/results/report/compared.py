@@ -100,7 +100,7 @@ def day(moment: str) -> str:
 
 
 def word(row: ComparedFigure) -> str:
-    """Return the row's result. The state ``same`` also has large differences that don't count as a change."""
+    """Return the row's result: its state, or ``unclear`` for a large difference that the state calls ``same``."""
     is_alike = row.before == row.now or (row.percent is not None and abs(row.percent) <= _ALIKE)
     return _UNCLEAR if row.state == "same" and not is_alike else row.state
 

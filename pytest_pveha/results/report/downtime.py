@@ -30,23 +30,24 @@ _SEEN_BY: Final = {
 
 def table(verdict: StoredVerdict, names: Mapping[str, str]) -> dict[str, Any] | None:
     """Return the report's section, with the worst guests first; None if no guest was down and no fault injected."""
-    down = _by_guest(verdict.downtime)
+    outages_by_guest = _by_guest(verdict.downtime)
     stops = {row.guest: row for row in verdict.stops}
     stopped_or_unwatched = [row.guest for row in verdict.stops if not row.complete or row.ours != StopCounts()]
     guests = sorted(
-        dict.fromkeys([*down, *stopped_or_unwatched]), key=lambda sid: -stops.get(sid, _UNCOUNTED).ours.crashes
+        dict.fromkeys([*outages_by_guest, *stopped_or_unwatched]),
+        key=lambda sid: -stops.get(sid, _UNCOUNTED).ours.crashes,
     )
     if not guests and not stops:
         return None
     shown = guests[:_MOST_GUESTS]
-    outages = _outages_of(shown, down)[:_MOST_OUTAGES]
+    outages = _outages_of(shown, outages_by_guest)[:_MOST_OUTAGES]
     return {
-        "guests": [{"guest": words.named(sid, names), **_figures([sid], down, stops)} for sid in shown],
-        "total": _figures(guests, down, stops),
+        "guests": [{"guest": words.named(sid, names), **_figures([sid], outages_by_guest, stops)} for sid in shown],
+        "total": _figures(guests, outages_by_guest, stops),
         "more_guests": len(guests) - len(shown),
         "spared": len(stops.keys() - {*guests}),
         "outages": [_outage_row(outage, names) for outage in outages],
-        "more_outages": sum(map(len, down.values())) - len(outages),
+        "more_outages": sum(map(len, outages_by_guest.values())) - len(outages),
     }
 
 
@@ -69,7 +70,7 @@ def middle(time: Outage | Stall) -> float:
 
 
 def length(outages: Sequence[Outage], *, unseen: bool = False) -> str:
-    """Return the sum of these outages. Time in which we couldn't ask a guest makes it a range, and isn't counted in."""
+    """Return the sum of these outages in words. It is a lower bound if ``unseen``, or if an end wasn't observed."""
     low = sum(outage.low for outage in outages)
     ends = [outage.high for outage in outages if outage.high is not None]
     if unseen or len(ends) < len(outages) or any(map(_lacks_its_boot, outages)):

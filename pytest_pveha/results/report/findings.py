@@ -149,20 +149,20 @@ def _warnings(run: StoredRun, owner: str) -> Iterator[Problem]:
         )
 
 
-def _impact(word: str, tests: Sequence[str], verdict: StoredVerdict) -> str:
+def _impact(test_verdict: str, tests: Sequence[str], verdict: StoredVerdict) -> str:
     """Return what that verdict of the tests means, and name the statements that it fails or leaves open."""
-    unaffected = ["accepted", "warning", "not applicable"]
-    if word == "rejected":
-        unaffected.append("not proven")
+    skipped_verdicts = ["accepted", "warning", "not applicable"]
+    if test_verdict == "rejected":
+        skipped_verdicts.append("not proven")  # a failure names only the statements that it fails
     concerned = []
     for statement in verdict.requirements:
-        if statement.verdict not in unaffected and any(test.id in tests for test in statement.tests):
+        if statement.verdict not in skipped_verdicts and any(test.id in tests for test in statement.tests):
             concerned.append(f"“{statement.question}”")
-    text = _IMPACT.get(word, _UNKNOWN)
+    text = _IMPACT.get(test_verdict, _UNKNOWN)
     if not concerned:
         return text
     named = abridged(concerned, _MOST_STATEMENTS, clauses=True)
-    return f"{text} {'Not met' if word == 'rejected' else 'Not proven yet'}: {named}."
+    return f"{text} {'Not met' if test_verdict == 'rejected' else 'Not proven yet'}: {named}."
 
 
 def _command(tests: Sequence[str], inventory: str) -> str:

@@ -116,6 +116,7 @@ class _Page:
             self._names[sid] = f"test guest {sid}"
 
     def context(self) -> dict[str, Any]:
+        """Return all variables of report.html.j2."""
         run, verdict, environment = self._run, self._verdict, self._environment
         return {
             **self._about_tests(),
@@ -176,10 +177,10 @@ class _Page:
         """Return the findings with links to their tests, and the tests whose details are open at first."""
         linked, opened = [], []
         for finding in findings(self._run):
-            places = [anchors[test] for test in finding.tests if test in anchors]
-            linked.append({"finding": finding, "anchors": places})
-            if places and finding.badge != WARNING:
-                opened.append(places[0])
+            test_anchors = [anchors[test] for test in finding.tests if test in anchors]
+            linked.append({"finding": finding, "anchors": test_anchors})
+            if test_anchors and finding.badge != WARNING:
+                opened.append(test_anchors[0])
         return {"findings": linked, "opened": opened[:_MOST_OPEN]}
 
     def _ran(self, test: JudgedTest) -> bool:
@@ -198,13 +199,13 @@ class _Page:
 
     def _untested(self, tests: Sequence[JudgedTest], ran: Sequence[JudgedTest]) -> list[dict[str, Any]]:
         """Return the table's rows for the tests that didn't run and the missing results, one row for each reason."""
-        shown, known = {test.id for test in ran}, {RUN, *(test.id for test in tests)}
+        ran_ids, listed_ids = {test.id for test in ran}, {RUN, *(test.id for test in tests)}
         by_reason: dict[_Untested, list[str]] = {}
         for test in tests:
-            if test.id not in shown:
+            if test.id not in ran_ids:
                 by_reason.setdefault(_Untested(test.verdict, test.reason, "test"), []).append(test.heading)
         for item in self._verdict.not_proven:
-            if item.id not in known and item.code not in UNASKED:
+            if item.id not in listed_ids and item.code not in UNASKED:
                 kind = "test" if "::" in item.id else "result"
                 by_reason.setdefault(_Untested("not proven", item.reason, kind), []).append(words.measure(item.id))
         rows = []
@@ -220,6 +221,7 @@ class _Page:
         return rows
 
     def _facts(self) -> list[tuple[str, str]]:
+        """Return the rows of the table about the run, as label and value. Empty ones are left out."""
         verdict, environment = self._verdict, self._environment
         facts = {
             "Site": f"{verdict.site} (simulated)" if verdict.simulated else verdict.site,
@@ -242,6 +244,7 @@ class _Page:
         return [(name, value) for name, value in facts.items() if value]
 
     def _statement(self, row: Statement, anchors: Mapping[str, str]) -> dict[str, Any]:
+        """Return the template's variables for one statement, with links to its tests."""
         return {
             "text": row.text,
             "badge": badge(row.word),

@@ -147,6 +147,7 @@ def _lost_or_twice(tests: Sequence[JudgedTest], names: Mapping[str, str]) -> Key
     """Return how many guests never answered again after a fault, or ran on two nodes at the same time."""
     name = "Guests lost or running twice"
     recoveries, placements = _judged_claims(tests, *_RECOVERY), _judged_claims(tests, *_TWICE)
+    # a recovery without an upper bound means that the guest never responded again
     lost = {claim.subject for claim in recoveries if claim.verdict == "rejected" and claim.high is None}
     twice = {claim.subject for claim in placements if claim.verdict == "rejected"}
     if lost or twice:

@@ -106,7 +106,7 @@ def causes(summary: Summary) -> Iterator[Part]:
     """Yield what went wrong, each cause with its remedy."""
     lines = terminal.causes(summary)
     if lines:
-        yield Part(Need.TO_ACT, lines[:2])
+        yield Part(Need.TO_ACT, lines[:2])  # the heading and the main cause
     for line in lines[2:]:
         yield Part(Need.NOTES, [line])
 
@@ -140,11 +140,11 @@ def of_acceptance(
     """
     of_this_run = summarise(run)
     parts = [Part(Need.NOTES, [Styled(terminal.heading(run))]), *measured(record)]
-    closing = [terminal.verdict_line(record)]
+    verdict_lines = [terminal.verdict_line(record)]
     if not run.verdict.is_accepted and words.word(of_this_run.verdict) != words.word(record.verdict):
         shortened = replace(of_this_run, sentence=words.short(of_this_run.sentence, _LONGEST))
-        closing = [Styled(f"record: {record.headline}", terminal.colour(record.verdict))]
-        closing.append(terminal.verdict_line(shortened))
+        verdict_lines = [Styled(f"record: {record.headline}", terminal.colour(record.verdict))]
+        verdict_lines.append(terminal.verdict_line(shortened))
     elif not run.verdict.is_accepted and of_this_run.sentence != record.sentence:
         sentence = words.short(f"this run: {of_this_run.headline}", _LONGEST)
         parts.append(Part(Need.ALWAYS, [Styled(sentence, terminal.colour(of_this_run.verdict))]))
@@ -155,4 +155,4 @@ def of_acceptance(
     parts += evidence
     next_steps = record.steps if asks_for_a_run else (*run.environment.steps, *record.steps)
     next_steps = tuple(replace(step, text=words.short(step.text, _LONGEST_STEP)) for step in next_steps)
-    return [*parts, *steps(next_steps), *answer(record), Part(Need.ALWAYS, closing)]
+    return [*parts, *steps(next_steps), *answer(record), Part(Need.ALWAYS, verdict_lines)]

@@ -16,6 +16,7 @@ def page(summary: Summary, more: Sequence[str] = ()) -> str:
 
 
 def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
+    """Yield the lines of summary.md from top to bottom."""
     yield f"# {summary.title}: {_text(summary.subject)}"
     if answer := summary.answer:
         yield from ("", words.joined(f"**{_text(answer.lead)}**", _text(answer.basis), _text(answer.limits)))
@@ -35,6 +36,7 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
 
 
 def _next_steps(summary: Summary) -> Iterator[str]:
+    """Yield the section on what to do next: the remedies, then each step with its commands."""
     if remedies := [words.joined(cause, remedy) for cause, remedy in summary.remedies()]:
         yield from _list(NEXT, remedies)
     elif summary.steps:
@@ -48,6 +50,7 @@ def _next_steps(summary: Summary) -> Iterator[str]:
 
 
 def _measurements(summary: Summary) -> Iterator[str]:
+    """Yield the table of results, the tests that it leaves out, and the stages of the failover."""
     if summary.results:
         yield from ("", "## What was measured", "", "| | result | measured | note |", "| --- | --- | --- | --- |")
     for row in summary.results:
@@ -59,7 +62,7 @@ def _measurements(summary: Summary) -> Iterator[str]:
 
 
 def _change(change: BeforeAndAfter) -> Iterator[str]:
-    """Yield lists, because a mail shows a table as plain text."""
+    """Yield the comparison with an earlier run. It uses lists, because a mail shows a table as plain text."""
     yield from ("", f"## {change.title}", "", _text(change.sentence))
     if change.rows:
         yield ""

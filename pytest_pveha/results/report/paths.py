@@ -39,6 +39,7 @@ def _cell(path: PathLine | None) -> dict[str, str]:
     if path is None:
         sign, css = _LOOKS["cant_tell"]
         return {"sign": sign, "css": css, "text": "not asked"}
+    # the checks: the BMC responds, it is that node's own, and our user may switch its power
     sign, css = _LOOKS[min((path.answer, path.own, path.may), key=_WORST.index)]
     if path.answer == "yes":
         text = durations.seconds(path.seconds[1])

@@ -184,6 +184,7 @@ def _collides(label: Label, x: float, placed: Sequence[tuple[Mark, Label]], axis
         other_left, other_right = _extent(other)
         if other.y == label.y and left < other_right + _GAP and other_left < right + _GAP:
             return True
+        # each line runs down from its label, so it can cross only lower labels
         if other.y < label.y and left < axis.x(mark.at) < right:
             return True
         if other.y > label.y and other_left < x < other_right:

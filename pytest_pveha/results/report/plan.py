@@ -145,7 +145,7 @@ class PlanPage:
         return self.seconds
 
     @property
-    def _barred(self) -> dict[str, str]:
+    def _not_running(self) -> dict[str, str]:
         """Test id → why it is known not to run."""
         barred: dict[str, str] = {}
         for word, tests in _outcomes(self.decisions).items():
@@ -155,7 +155,7 @@ class PlanPage:
 
     @property
     def _running(self) -> list[PlanEntry]:
-        barred, seconds = self._barred, self._seconds
+        barred, seconds = self._not_running, self._seconds
         return [test for test in self.document.destructive_tests if test.id not in barred and test.event_id in seconds]
 
     def _page(self, cut: Cut, width: int) -> Iterator[str]:
@@ -195,7 +195,7 @@ class PlanPage:
         rows = self.document.stays_unproven
         if rows:
             yield from gap_lines("will stay unproven", rows, details=cut is Cut.NOTHING)
-        elif rows is not None and not self.exceeded_limits:
+        elif rows is not None and not self.exceeded_limits:  # None: the plan isn't for an acceptance
             yield "Nothing that we can foresee keeps the record from being complete."
 
     def _faults(self, cut: Cut) -> Iterator[str]:
@@ -212,7 +212,7 @@ class PlanPage:
         document, seconds = self.document, self._seconds
         if not document.destructive_tests:
             return
-        yield from _timetable(document.destructive_tests, seconds, self._barred)
+        yield from _timetable(document.destructive_tests, seconds, self._not_running)
         yield ""
         if document.test_guests:
             yield from staging_lines(document)
@@ -235,8 +235,8 @@ class PlanPage:
             yield f"{breaking}, {_total(running, sum(self._seconds.values()))}"
         else:
             yield breaking
-        if looking := len(document.tests) - len(self.document.destructive_tests):
-            yield f"{looking} more only read{'s' if looking == 1 else ''}"
+        if read_only := len(document.tests) - len(self.document.destructive_tests):
+            yield f"{read_only} more only read{'s' if read_only == 1 else ''}"
         yield from _left_out(document) if cut is Cut.NOTHING else _left_out_in_short(document, cut)
         if cut < Cut.REPEATS:
             yield from not_granted(document.not_granted)
@@ -252,7 +252,7 @@ class PlanPage:
 
     def _obstacles(self, cut: Cut) -> Iterator[str]:
         """Yield what is known to refuse or fail tests: the site's state, the consent, and the second signature."""
-        yield from _known(self.decisions, cut)
+        yield from _predicted_outcomes(self.decisions, cut)
         for word in ("would not be proven", "will reject the run", _REFUSED):
             yield from _first_of(self._trouble(word), cut)
         if self.proposes:
@@ -400,7 +400,7 @@ def _outcomes(decisions: Decisions) -> dict[str, dict[str, Sequence[Finding]]]:
     return outcomes
 
 
-def _known(decisions: Decisions, cut: Cut) -> Iterator[str]:
+def _predicted_outcomes(decisions: Decisions, cut: Cut) -> Iterator[str]:
     """Yield the predicted outcomes, grouped by their findings' code: the findings, their remedies, and the tests."""
     for word, findings_by_test in _outcomes(decisions).items():
         if word in (_APART, _UNPROVEN) and cut >= Cut.REMARKS:  # the conclusion counts them

@@ -52,7 +52,7 @@ def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> Loss
     phases = {phase.name: phase for phase in row.phases if phase.name in _STAGES}
     if _MISSED not in phases or row.verdict is Outcome.STALE:
         return None
-    if _RUNNING in phases:
+    if _RUNNING in phases:  # the choice of nodes is shown only if no start followed
         phases.pop(_PLACED, None)
     slowest_first = sorted(row.recoveries, key=lambda claim: (claim.verdict != "rejected", -claim.at_worst))
     shown = slowest_first[:_MOST_GUESTS]

@@ -118,7 +118,7 @@ def _summary(guests: Sequence[GuestPrice]) -> str:
 
 
 def _table(guests: Sequence[GuestPrice], cut: Cut, width: int) -> Iterator[str]:
-    """Yield the table of costs, the worst guests first. Guests with the same counts share a row with their maximum."""
+    """Yield the table of costs, the worst guests first. Guests with equal counts share a row, which shows the worst."""
     groups: dict[tuple[int, ...], list[GuestPrice]] = {}
     for guest in guests:
         figures = list(guest.counts)
@@ -183,7 +183,7 @@ def _shutdowns(document: RunPlan, cut: Cut) -> Iterator[str]:
     staying, making_room, reasons = set[str](), set[str](), list[str]()
     for emptied in document.emptied:
         staying.update(sid for sid in emptied.shutdowns if sid not in emptied.elsewhere)
-        making_room.update(emptied.elsewhere)
+        making_room.update(emptied.elsewhere)  # guests that are shut down on other nodes
         for sid in emptied.shutdowns:
             reasons.append(f"for the tests of {emptied.node}, {sid} is SHUT DOWN: {emptied.stops[sid]}")
     if staying and cut >= Cut.SOME_NAMES:

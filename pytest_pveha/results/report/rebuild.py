@@ -42,8 +42,11 @@ def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str
         )
         for phase, writes in rebuild.phases
     ]
-    rows = [(claims[name, subject], remark) for name, subject, remark in rebuild.remarks if (name, subject) in claims]
-    unmeasured = [remark for claim, remark in rows if claim.unit != "s" and claim.low is None]
+    claims_with_remarks = [
+        (claims[name, subject], remark) for name, subject, remark in rebuild.remarks if (name, subject) in claims
+    ]
+    # claims in seconds are the rebuild's times; the others are about the load
+    unmeasured = [remark for claim, remark in claims_with_remarks if claim.unit != "s" and claim.low is None]
     return {
         "load": "" if rebuild.load.why_not else _described(rebuild.load),
         "unmeasured": [words.clean(why) for why in dict.fromkeys(unmeasured)],
@@ -55,7 +58,7 @@ def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str
                 "figure": claim.figure,
                 "remark": words.clean(remark),
             }
-            for claim, remark in rows
+            for claim, remark in claims_with_remarks
             if claim.unit == "s"
         ],
     }

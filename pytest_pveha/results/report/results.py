@@ -168,30 +168,30 @@ def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
     row_word = (
         PROVEN if is_only_late else word(row.shown)
     )  # a production guest that may be late has a result of its own
-    needed = progress.classic(row.id) if progress else None
-    if needed is None or row_word in (FAILED, UNCLEAR):
+    requirement = progress.classic(row.id) if progress else None
+    if requirement is None or row_word in (FAILED, UNCLEAR):
         return row_word
-    return word(needed.state)
+    return word(requirement.state)
 
 
 def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
-    """Return the result of a classic test. If no figure shows why it failed, the note does."""
+    """Return the result of a classic test. Its note says why, if no figure does or the acceptance changes the word."""
     result_word, claim = word_of_classic(row, progress), row.claim
     note = row.note if row.verdict in (Outcome.ACCEPTED, Outcome.STALE, Outcome.WAIVED) else ""
     if row.verdict is Outcome.WAIVED:
         note = f"It is waived: {words.sentence(note)}"
     if row.shown is Outcome.WARNING:
         note = words.joined(_warning([claim]) if claim else ONLY_A_WARNING, note)
-    needed = progress.classic(row.id) if progress else None
+    requirement = progress.classic(row.id) if progress else None
     # the acceptance has changed the row's own word
-    if needed and result_word not in (word_of_classic(row, None), EXCEPTED):
-        note = words.short(needed.why, _LONGEST_WHY)
+    if requirement and result_word not in (word_of_classic(row, None), EXCEPTED):
+        note = words.short(requirement.why, _LONGEST_WHY)
         if result_word == PROVEN and row.verdict is not Outcome.ACCEPTED:
             note = BY_EARLIER_RUN
     if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure
-    if needed and result_word == FAILED and claim is None:
-        note = words.short(needed.why, _LONGEST_WHY)
+    if requirement and result_word == FAILED and claim is None:
+        note = words.short(requirement.why, _LONGEST_WHY)
     return _result(row.name, result_word, claim, row.felt, note)
 
 

@@ -200,9 +200,9 @@ def _note(test: JudgedTest) -> str:
     if only_late(test.findings):
         return _ONLY_LATE
     result = results.of_test(test)
-    felt = f"Guests were {result.measured}." if result.measured and result.claim is None else ""
+    downtime = f"Guests were {result.measured}." if result.measured and result.claim is None else ""
     warned = "With a warning." if test.is_accepted and test.findings else ""
-    return words.joined(felt, results.caveat(test) or warned)
+    return words.joined(downtime, results.caveat(test) or warned)
 
 
 def _margin(claim: Claim | None, names: Mapping[str, str]) -> Margin | None:
@@ -256,7 +256,7 @@ def _guests(tests: Sequence[JudgedTest]) -> tuple[list[str], int]:
 def _badness(test: JudgedTest) -> tuple[int, tuple[int, float]]:
     """Return a sort key that is greatest for the worst test, or else for the one whose figure is worst."""
     claim = _shown_claim(test)
-    rank = 2 * -WORST_FIRST.index(of_test(test).css) + bool(test.findings)
+    rank = 2 * -WORST_FIRST.index(of_test(test).css) + bool(test.findings)  # warnings break a tie
     return rank, (0, -1.0) if claim is None else margins.strain(claim)
 
 

@@ -131,8 +131,8 @@ def production(harm: Harm, names: Mapping[str, str]) -> list[Fact]:
 
 
 def _was_only_shut_down(sid: str, stops: Sequence[GuestStops]) -> bool:
-    own = [row for row in stops if row.guest == sid]
-    return any(row.ours.restarts for row in own) and not any(row.ours.crashes or row.silences for row in own)
+    rows = [row for row in stops if row.guest == sid]
+    return any(row.ours.restarts for row in rows) and not any(row.ours.crashes or row.silences for row in rows)
 
 
 def _longest_outage(harm: Harm) -> Iterator[str]:

@@ -71,6 +71,7 @@ class _Test:
         self._anchor, self._test, self._timeline, self._names = anchor, test, timeline, names
 
     def context(self) -> dict[str, Any]:
+        """Return the template's variables for the test. A key ``more_…`` counts the rows that its table leaves out."""
         test, timeline = self._test, self._timeline
         claims = margins.worst(test.claims, _MOST_ROWS)
         outages = self._outages()
@@ -88,7 +89,7 @@ class _Test:
             "repaired": test.repaired,
             "means": means.told(test),
             "has_fault": timeline is None or timeline.has_fault,
-            "zero": self._zero(),
+            "zero": self._time_origin(),
             "claims": [self._claim(claim) for claim in claims],
             "more_claims": len(test.claims) - len(claims),
             "claims_charts": self._claims_charts(),
@@ -98,10 +99,10 @@ class _Test:
             "phases": self._phases(),
             "phases_chart": self._phases_chart(),
             "lanes_chart": self._lanes_chart(),
-            "more_lanes": max(0, self._watched() - _MOST_DRAWN),
+            "more_lanes": max(0, self._probe_count() - _MOST_DRAWN),
             "outages": outages[:_MOST_ROWS],
             "more_outages": len(outages) - len(outages[:_MOST_ROWS]),
-            "watched": self._watched(),
+            "watched": self._probe_count(),
             "expectations": self._expectations(),
             "paths": matrix(timeline.paths) if timeline else None,
         }
@@ -109,7 +110,7 @@ class _Test:
     def _name(self, subject: str) -> str:
         return self._names.get(subject, subject)
 
-    def _zero(self) -> str:
+    def _time_origin(self) -> str:
         return "the fault" if self._timeline is None or self._timeline.has_fault else "the beginning of the test"
 
     # --- its figures
@@ -150,6 +151,7 @@ class _Test:
     # --- where the time went
 
     def _phases(self) -> list[dict[str, str]]:
+        """Return a numbered table row for each phase."""
         return [
             {
                 "number": str(number),
@@ -183,7 +185,7 @@ class _Test:
 
     # --- who answered when
 
-    def _watched(self) -> int:
+    def _probe_count(self) -> int:
         return sum(bool(probe.segments) for probe in self._timeline.probes) if self._timeline else 0
 
     def _shown_probes(self) -> Sequence[ProbeTimeline]:
@@ -191,7 +193,7 @@ class _Test:
 
     def _lanes_chart(self) -> Markup | None:
         """Return the chart of each probe's responses over time, with the phases as marks; None without probes."""
-        if not self._watched() or self._timeline is None:
+        if not self._probe_count() or self._timeline is None:
             return None
         rows = [
             svg.Lane(
@@ -209,7 +211,7 @@ class _Test:
         return svg.lanes(
             f"{self._anchor}-lanes",
             f"Who responded when: {self._test.title}",
-            f"{described or 'Every probe answered throughout'}. Times are counted from {self._zero()}.",
+            f"{described or 'Every probe answered throughout'}. Times are counted from {self._time_origin()}.",
             rows,
             marks,
             fault=self._timeline.has_fault,
@@ -235,6 +237,7 @@ class _Test:
     # --- what was expected
 
     def _expectations(self) -> list[dict[str, Any]]:
+        """Return a table row for each condition that the test waited for."""
         return [
             {
                 "condition": words.clean(expected.condition),

@@ -50,6 +50,7 @@ def statement(row: JudgedStatement, known: Mapping[str, JudgedTest]) -> Statemen
         is_only_advice = row.verdict == WARNING and not any(map(_warns_of_no_proof, tests))
         word = results.PROVEN if is_only_advice else results.word(row.verdict)
         return Statement(text, word, reason, "", tests, tested=row.verdict != NOT_APPLICABLE)
+    # ``UNASKED`` has the codes of tests that the run wasn't asked to include
     if UNASKED.isdisjoint(row.left_out):
         return _partly_tested(row, tests)
     return _as_far_as_asked(row, tests)
@@ -79,11 +80,11 @@ def _unproven(tests: Sequence[JudgedTest]) -> list[JudgedTest]:
 
     As for the record, it is enough that a test has shown all of its promise on one node. An isolated node is lost too.
     """
-    shown = set()
+    proven_functions = set()
     for test in tests:
         if test.is_accepted and results.caveat(test) in ("", NO_POWER_CUT):
-            shown.add(without_target(test.id))
-    return [test for test in tests if not test.is_accepted or without_target(test.id) not in shown]
+            proven_functions.add(without_target(test.id))
+    return [test for test in tests if not test.is_accepted or without_target(test.id) not in proven_functions]
 
 
 def _core_among(key: str, tests: Sequence[JudgedTest]) -> Core | None:
@@ -101,7 +102,7 @@ def _partly_tested(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> State
     sentences = [_passed([test for test in tests if test.is_accepted and test.caveat not in (STOPPED, NO_MIGRATION)])]
     if any(test.caveat == NO_CONTENT for test in tests):
         sentences.append(NO_CONTENT)
-    if "rejected" in verdicts:
+    if "rejected" in verdicts:  # the judge leaves it open only if a late guest was that test's only failure
         sentences.append("Its own checks passed in a test where a guest was late.")
     note = words.joined(*sentences)
     tested = bool(note) or not verdicts.isdisjoint((NOT_PROVEN, "waived"))

@@ -143,23 +143,23 @@ def summarise(run: StoredRun) -> Summary:
     verdict = run.verdict
     guests = {**come_back.names(run.forecasts), **run.environment.guests}
     names = GuestNames(guests, verdict.production.test_guests)
-    rows = [] if verdict.is_watched else run.classics
-    tests = _words_of_tests(verdict)
-    ran = [row for row in rows if row.verdict not in (Outcome.NOT_TESTED, Outcome.NOT_APPLICABLE)]
+    classics = [] if verdict.is_watched else run.classics
+    test_words = _words_of_tests(verdict)
+    ran = [row for row in classics if row.verdict not in (Outcome.NOT_TESTED, Outcome.NOT_APPLICABLE)]
     reasons = _causes(verdict, names)
     kind = "Watched update" if verdict.is_watched else "High availability test"
-    covered = scope.facts(tests, len(ran), scope.requirements(run), run.forecasts)
+    covered = scope.facts(test_words, len(ran), scope.requirements(run), run.forecasts)
     owners_answer, progress = _answer(run, names), run.completeness
     lacks_proofs = progress is not None and not progress.is_complete
     return Summary(
         subject=f"{kind} of {verdict.site or 'an unknown site'}",
         simulated=verdict.simulated,
         verdict=verdict.verdict,
-        sentence=_accepted(run, rows, tests) if verdict.is_accepted else _not_accepted(verdict, reasons),
+        sentence=_accepted(run, classics, test_words) if verdict.is_accepted else _not_accepted(verdict, reasons),
         scope=(*covered, *scope.production(scope.Harm.of(verdict), guests)),
         results=tuple(_watched(run) if verdict.is_watched else [results.of_classic(row, progress) for row in ran]),
-        left_out=left_out(rows) if ran else "",
-        timeline=timeline(rows, names, owners_answer),
+        left_out=left_out(classics) if ran else "",
+        timeline=timeline(classics, names, owners_answer),
         causes=tuple(reasons),
         steps=_steps(run, signable=verdict.is_accepted and bool(ran)),
         notes=tuple(_notes(run, names)),
@@ -242,7 +242,7 @@ def classics_passed(
 
 
 def what_failed(main: VerdictReason, entries: Sequence[JudgedTest], which: str = "") -> str:
-    """Return which tests have the main cause's verdict, and that cause."""
+    """Return the sentences that say which tests have the main cause's verdict, and why. ``which`` may name them."""
     first = main.entries[0] if main.entries else ""
     which = which or _which(first, main.verdict, entries)
     lead = _OWN_LEADS.get((first, main.verdict)) or _LEADS[main.verdict].format(which=which, Which=words.capital(which))
@@ -300,16 +300,16 @@ def _accepted(run: StoredRun, rows: Sequence[ClassicTest], tests: Sequence[str])
         return words.sentence(watched_update.finished(verdict))
     if not tests:
         return "Only the run's own checks and steps ran, because no selected test applies to the cluster."
-    spared = _measured_test_guests(verdict)
+    on_test_guests = _measured_test_guests(verdict)
     applying = [row for row in rows if not row.verdict.is_left_out]
     failed_earlier = results.FAILED in [results.word_of_classic(row, run.completeness) for row in applying]
     if {row.verdict for row in applying} == {Outcome.ACCEPTED} and not failed_earlier:
         nodes = [node for node, result in verdict.nodes.items() if result == "accepted"]
-        return classics_passed(rows, run.completeness, nodes, test_guests=spared)
+        return classics_passed(rows, run.completeness, nodes, test_guests=on_test_guests)
     which = "the only test" if len(tests) == 1 else f"the {len(tests)} tests"
     if tests == [results.PROVEN, results.PROVEN]:
         which = "both tests"
-    return _passed(which, tests.count(results.PROVEN), len(tests), (), test_guests=spared)
+    return _passed(which, tests.count(results.PROVEN), len(tests), (), test_guests=on_test_guests)
 
 
 def _measured_test_guests(verdict: StoredVerdict) -> bool:
@@ -392,7 +392,10 @@ def _of_whole_run(item: Unproven, names: GuestNames) -> VerdictReason:
 
 
 def _steps(run: StoredRun, *, signable: bool) -> tuple[NextStep, ...]:
-    """Return the next steps: the record's if one follows the run, or else those that the run has stored."""
+    """Return the next steps: the record's if one follows the run, or else those that the run has stored.
+
+    ``signable`` means that the run is accepted, and had a classic test.
+    """
     environment, progress = run.environment, run.completeness
     if environment.record and progress is not None and progress.steps:
         return progress.steps

@@ -121,10 +121,10 @@ def bars(ident: str, title: str, description: str, rows: Sequence[ValueBar]) -> 
     objectives = {(row.objective, row.floor) for row in rows if row.objective is not None}
     top = _TOP
     parts = []
-    if len(objectives) == 1:
-        only, floor = objectives.pop()
-        demand = f"objective {'at least ' if floor else ''}{limit(only)}"
-        parts.append(_text("demand", scale.x(only), 12.0, demand, anchor="middle"))
+    if len(objectives) == 1:  # a shared objective gets a caption above the axis
+        objective, is_minimum = objectives.pop()
+        caption = f"objective {'at least ' if is_minimum else ''}{limit(objective)}"
+        parts.append(_text("demand", scale.x(objective), 12.0, caption, anchor="middle"))
         top += _CAPTION
     height = top + _ROW * len(rows)
     parts += [scale.grid(height, y=top - _TOP), scale.labels(y=top - _TOP)]
@@ -222,6 +222,7 @@ def margin(
 ) -> Markup:
     """Draw a measured value within its objective, as small as a table's cell. The text beside it says the same."""
     bar_end = low if value is None else value
+    # the scale leaves room on the right of the objective, and grows for a value far beyond it
     span = max(objective - origin, (bar_end - origin) * 0.93, ((high or bar_end) - origin) * 0.93)
     scale = _Scale(origin, origin + span * 1.15, 1.0, _MARGIN - 12)
     parts = [_rect("track", scale.x(origin), scale.x(objective), 4.0, 10.0)]

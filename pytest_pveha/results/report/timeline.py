@@ -39,7 +39,7 @@ def gaps(probe: ProbeTimeline) -> Iterator[AnswerGap]:
 
 
 def worst_probes(probes: Sequence[ProbeTimeline], most: int) -> list[ProbeTimeline]:
-    """Return the probes that asked anything, in their order, but only those that were longest without an answer."""
+    """Return the ``most`` probes that were longest without a good answer, in their order. Unused ones are left out."""
     asked = [probe for probe in probes if probe.segments]
     chosen = sorted(range(len(asked)), key=lambda index: _silence(asked[index]), reverse=True)[:most]
     return [asked[index] for index in sorted(chosen)]

@@ -237,7 +237,7 @@ class Forecast:
         return row | ({"since": self.since} if self.stale is None else {"stale": self.stale})
 
     def lacking(self, size: int) -> Forecast:
-        """Return the forecast for a recovery node that lacks so many bytes of memory."""
+        """Return the forecast for a recovery node that lacks ``size`` bytes. It may become accepted if that is 0."""
         if size == self.lacks_memory:
             return self
         forecast = replace(self, lacks_memory=size, stored={**self.stored, "lacks_memory": size})
@@ -251,7 +251,7 @@ class Forecast:
         return self.in_time is InTime.YES and not self.lacks_memory and not self.unseen
 
     def waiting(self, seconds: float) -> Forecast:
-        """Return the forecast with at least so many seconds for start tasks. One without ``waits`` stays as it is."""
+        """Return the forecast with ``waits``, its time for start tasks, raised to ``seconds``, and a later end."""
         if self.waits is None or self.expected is None or seconds <= self.waits:
             return self
         earliest, latest = self.expected

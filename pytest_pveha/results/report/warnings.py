@@ -56,8 +56,8 @@ def warnings(verdict: StoredVerdict, names: Mapping[str, str]) -> list[WarningGr
 def main_warnings(groups: Sequence[WarningGroup]) -> list[WarningGroup]:
     """Return all warnings about what happened in the run, and advice on the configuration until there are three."""
     happened = [group for group in groups if not all(map(_only_reads, group.tests))]
-    repeated = {_SAME_ADVICE.get(group.code) for group in happened}
-    advice = [group for group in groups if group not in happened and group.code not in repeated]
+    covered_advice = {_SAME_ADVICE.get(group.code) for group in happened}
+    advice = [group for group in groups if group not in happened and group.code not in covered_advice]
     return [*happened, *advice][: max(_MAIN, len(happened))]
 
 
