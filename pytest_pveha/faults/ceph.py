@@ -106,13 +106,14 @@ class OsdKilled(Fault):
 @verb
 def osd_killed(faults: Faults, osd: OsdDaemon, *, at_most: str = "20 min") -> Broken:
     """Kill the OSD's process at the start."""
-    return _osd(faults, osd, OsdKilled, at_most)
+    return _break_osd(faults, osd, OsdKilled, at_most)
 
 
-def _osd(faults: Faults, osd: OsdDaemon, fault: Callable[[str, int, int, float], Fault], at_most: str) -> Broken:
+def _break_osd(faults: Faults, osd: OsdDaemon, fault: Callable[[str, int, int, float], Fault], at_most: str) -> Broken:
+    """Return the fault for this OSD, made from its node, its id, and its present process and weight."""
     run = faults.run
     pid = run.site.nodes[osd.node].units.main_pid(osd.unit)
-    osds = _map(run.observer).osds
+    osds = _osd_map(run.observer).osds
     if osd.id not in osds:
         raise refusal(WRONG_TARGET, f"Ceph knows no {osd.name}, so nothing was broken")
     return in_force(faults, fault(osd.node, osd.id, pid, osds[osd.id].weight), [osd.node], at_most, dies=False)
@@ -164,7 +165,7 @@ class OsdLost(Fault):
         gone = _process_gone(observer, self.node, self.osd, self.pid)
         if gone.verdict != "yes":
             return gone
-        if _map(observer, self.node).osds[self.osd].up:
+        if _osd_map(observer, self.node).osds[self.osd].up:
             return no(f"Ceph still calls osd.{self.osd} up")
         return yes(f"{gone.saw}, and Ceph calls osd.{self.osd} down")
 
@@ -178,7 +179,7 @@ class OsdLost(Fault):
 @verb
 def osd_lost(faults: Faults, osd: OsdDaemon, *, at_most: str = "90 min", out: bool = False) -> Broken:
     """Keep the OSD stopped. With ``out``, mark it out at once, as the mons would after ten minutes."""
-    return _osd(faults, osd, partial(OsdLost, out=out), at_most)
+    return _break_osd(faults, osd, partial(OsdLost, out=out), at_most)
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,7 +234,10 @@ class CephNetworkCut(Fault):
         )
 
     def preflight(self, observer: Observer) -> None:
-        """Refuse also if corosync or our own way to a node uses that network."""
+        """Refuse unless the node's OSDs are up and in, rules can name all addresses, and only Ceph needs the network.
+
+        Corosync and our own connection to a node must not use it.
+        """
         if not self.osds:
             raise refusal(
                 WRONG_TARGET, f"no OSD stands on {self.node}: a cut of Ceph's {self.network} network proves nothing"
@@ -264,11 +268,12 @@ class CephNetworkCut(Fault):
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node remove its own rules, and the victim start its OSDs. A reboot does the same."""
         script = rules.undo_script(self.tag)
-        own = (*script, *(line for osd, weight in self.osds for line in _undo(osd, weight)))
+        victims_script = (*script, *(line for osd, weight in self.osds for line in _undo(osd, weight)))
         names = [name for name, _ in self.addresses]
-        return DeadMan.on_every(*(Undo(name, own if name == self.node else script) for name in names))
+        return DeadMan.on_every(*(Undo(name, victims_script if name == self.node else script) for name in names))
 
     def inject(self, observer: Observer) -> None:
+        """Make the victim drop all traffic with the other nodes' addresses, and them all traffic with the victim's."""
         others = tuple(address for name, addresses in self.addresses if name != self.node for address in addresses)
         victim_addresses = dict(self.addresses)[self.node]
         for name, _ in self.addresses:
@@ -280,7 +285,7 @@ class CephNetworkCut(Fault):
         observer.look()  # keeps watching the site
         if self.echoed:
             return self._ignores_pings(observer)
-        down_osds = [osd for osd, _ in self.osds if not _map(observer, self.node).osds[osd].up]
+        down_osds = [osd for osd, _ in self.osds if not _osd_map(observer, self.node).osds[osd].up]
         if not down_osds:
             return no(f"Ceph calls every OSD of {self.node} up")
         return yes(
@@ -327,12 +332,13 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
     """
     run, site = faults.run, faults.run.site
     deadline = site.clock.deadline
-    osd_map = _map(run.observer)
+    osd_map = _osd_map(run.observer)
     if has_one_network(osd_map):
         network = PUBLIC
     osds = osd_map.osds
     places = ask_any_node(run.observer, lambda node: shell.places(node, deadline(ASK)))
     mons = ask_any_node(run.observer, lambda node: shell.mons(node, deadline(ASK)))
+    # each node's addresses on that network are those of its daemons; Ceph calls the cluster network "back"
     addresses: dict[str, set[str]] = {name: set() for name in site.nodes.names}
     for osd, place in places.items():
         if place.host in addresses and osd in osds:
@@ -354,7 +360,7 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
             mon=victim.name in mons.names,
             cidr=site.ceph_networks.get(network, ""),
             guests=tuple(sorted(victim.processes(deadline(READ)).ages)),
-            echoed=_echoed(site, victim, addresses[victim.name] - {""}),
+            echoed=_answers_pings(site, victim, addresses[victim.name] - {""}),
         ),
         CephNetworkCut.kind,
         (victim.name,),
@@ -363,7 +369,7 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
     )
 
 
-def _echoed(site: Site, victim: Node, addresses: Collection[str]) -> bool:
+def _answers_pings(site: Site, victim: Node, addresses: Collection[str]) -> bool:
     """Whether all these addresses of the victim answer pings from the first other node that can send them."""
     for node in site.nodes - {victim}:
         try:
@@ -400,7 +406,7 @@ class NooutSet(Fault):
 
     def preflight(self, observer: Observer) -> None:
         try:
-            flags = _map(observer).flags
+            flags = _osd_map(observer).flags
         except SiteError as error:
             raise refusal(SITE_UNREADABLE, f"Ceph's flags cannot be told, so none is set: {error}") from error
         if "noout" in flags:
@@ -421,21 +427,21 @@ class NooutSet(Fault):
         _on_any_node(observer, lambda node: shell.set_flag(node, "noout", observer.site.clock.deadline(ASK)))
 
     def took_effect(self, observer: Observer) -> Answer:
-        return yes("noout is set") if self._set(observer) else no("noout is not set")
+        return yes("noout is set") if self._is_set(observer) else no("noout is not set")
 
     def heal(self, observer: Observer) -> None:
-        if self._set(observer):
+        if self._is_set(observer):
             _on_any_node(observer, lambda node: shell.unset_flag(node, "noout", observer.site.clock.deadline(ASK)))
 
     def healed(self, observer: Observer) -> Answer:
-        return no("noout is still set") if self._set(observer) else yes("noout is not set")
+        return no("noout is still set") if self._is_set(observer) else yes("noout is not set")
 
     @property
     def _unsetting(self) -> tuple[str, ...]:
         return shell.words("osd", "unset", "noout")
 
-    def _set(self, observer: Observer) -> bool:
-        return "noout" in _map(observer, *observer.site.nodes.names[:1]).flags
+    def _is_set(self, observer: Observer) -> bool:
+        return "noout" in _osd_map(observer, *observer.site.nodes.names[:1]).flags
 
 
 @verb
@@ -460,7 +466,7 @@ class OsdNooutSet(NooutSet):
 
     @classmethod
     def of(cls, observer: Observer, node: str) -> OsdNooutSet:
-        """Leave out the OSDs that have the flag already, because it is a colleague's. Raises SiteError."""
+        """Return the fault for the node's OSDs, except those on which a colleague has set noout. Raises SiteError."""
         site = observer.site
         osds = set(site.ceph.daemons(site.nodes.names).osds.get(node, ()))
         return cls(node, tuple(sorted(osds - _with_noout(observer, node))))
@@ -470,7 +476,7 @@ class OsdNooutSet(NooutSet):
         return Reach(frozenset(), costs_membership=False)
 
     def preflight(self, observer: Observer) -> None:
-        if self._set(observer):
+        if self._is_set(observer):
             raise refusal(SITE_CHANGING, f"somebody has just set noout for an OSD of {self.victim}")
 
     def inject(self, observer: Observer) -> None:
@@ -478,27 +484,27 @@ class OsdNooutSet(NooutSet):
         _on_any_node(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *setting))
 
     def heal(self, observer: Observer) -> None:
-        if self._set(observer):
+        if self._is_set(observer):
             _on_any_node(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *self._unsetting))
 
     @property
     def _unsetting(self) -> tuple[str, ...]:
         return shell.words("osd", "rm-noout", *map(str, self.osds))
 
-    def _set(self, observer: Observer) -> bool:
+    def _is_set(self, observer: Observer) -> bool:
         return not _with_noout(observer, self.victim).isdisjoint(self.osds)
 
 
 def _with_noout(observer: Observer, asked_last: str) -> set[int]:
-    return {osd.id for osd in _map(observer, asked_last).osds.values() if osd.noout}
+    return {osd.id for osd in _osd_map(observer, asked_last).osds.values() if osd.noout}
 
 
 # --- shared ----------------------------------------------------------------------------------------------------------
 
 
-def _map(observer: Observer, *but: str) -> OsdMap:
-    """Return the OSD map. Asks the nodes in ``but`` last."""
-    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)), but)
+def _osd_map(observer: Observer, *asked_last: str) -> OsdMap:
+    """Return the OSD map from the first node that answers."""
+    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)), asked_last)
 
 
 def _on_any_node(observer: Observer, act: Callable[[Node], object]) -> None:
@@ -521,7 +527,7 @@ def _preflight(observer: Observer, name: str, osd: int, pid: int) -> None:
 
 def _require_up_and_in(observer: Observer, name: str, osds: Iterable[int]) -> None:
     try:
-        states = _map(observer, name).osds
+        states = _osd_map(observer, name).osds
     except SiteError as error:
         raise refusal(SITE_UNREADABLE, f"whether the OSDs of {name} are up cannot be told: {error}") from error
     if bad := [f"osd.{osd}" for osd in osds if osd not in states or not (states[osd].up and states[osd].in_)]:
@@ -540,7 +546,7 @@ def _heal_osds(observer: Observer, name: str, osds: Iterable[int], weights: dict
     for osd in osds:
         if not node.units.active(osd_unit(osd)):
             node.units.give_back(osd_unit(osd), observer.site.clock.deadline(STOP))
-    states = _map(observer).osds
+    states = _osd_map(observer).osds
     for osd, weight in weights.items():
         if osd in states and states[osd].weight != weight:
             _take_in(observer, osd, weight)
@@ -553,7 +559,7 @@ def _take_in(observer: Observer, osd: int, weight: float) -> None:
 def _up_and_in(observer: Observer, name: str, weights: dict[int, float]) -> Answer:
     """Whether the node's OSDs run, and have been up and in with these weights for ``STEADY`` seconds."""
     observer.look()  # keeps watching the site
-    node, states = observer.site.nodes[name], _map(observer).osds
+    node, states = observer.site.nodes[name], _osd_map(observer).osds
     for osd, weight in weights.items():
         if not node.units.active(osd_unit(osd)):
             return no(f"{osd_unit(osd)} on {name} does not run")
@@ -584,10 +590,11 @@ def _in_again(osd: int, weight: float) -> tuple[ShellLine, ...]:
 def _dead_man(observer: Observer, name: str, osd: int, weight: float) -> DeadMan:
     """Let its node start the OSD and mark it in, also after a reboot. Another node marks it in, too."""
     nodes = observer.site.nodes
+    # nodes in other rooms come first
     others = sorted(nodes - {nodes[name]}, key=lambda node: node.room == nodes[name].room)
-    own = Undo(name, _undo(osd, weight), outlives_reboot=True)
-    more = [Undo(node.name, _in_again(osd, weight), outlives_reboot=True) for node in others[:1]]
-    return DeadMan.on_every(own, *more)
+    on_osds_node = Undo(name, _undo(osd, weight), outlives_reboot=True)
+    on_another_node = [Undo(node.name, _in_again(osd, weight), outlives_reboot=True) for node in others[:1]]
+    return DeadMan.on_every(on_osds_node, *on_another_node)
 
 
 def _other_use_of_network(observer: Observer, is_in_network: Callable[[str], bool]) -> str:

@@ -100,14 +100,14 @@ class CephLoad(Fault):
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether another node sees the image."""
-        return yes(self._listed) if self._exists(observer) else no(self._gone)
+        return yes(self._exists_text) if self._exists(observer) else no(self._gone_text)
 
     def heal(self, observer: Observer) -> None:
         """End the writer by deleting its lease file. If it doesn't remove its image in time, try ``rbd rm``."""
         clock = observer.site.clock
         with suppress(SiteError):  # the writer of a dead node has ended, too
             observer.site.nodes[self.node].disk.discard(self.scratch.lease, clock.deadline(READ))
-        writer_ends, watch_ends = clock.deadline(ENDS), clock.deadline(WATCHED)
+        writer_ends, watch_expires = clock.deadline(ENDS), clock.deadline(WATCHED)
         while self._exists(observer):
             if writer_ends.expired():
                 try:
@@ -116,25 +116,25 @@ class CephLoad(Fault):
                     )
                     return
                 except SiteError:
-                    if watch_ends.expired():  # until then, a killed writer's watch may block the removal
+                    if watch_expires.expired():  # until then, Ceph may count a killed writer as the image's user
                         raise
             observer.look()  # keeps watching the site
             clock.sleep(5 if writer_ends.expired() else 1)
 
     def healed(self, observer: Observer) -> Answer:
         observer.look()  # keeps watching the site
-        return no(self._listed) if self._exists(observer) else yes(self._gone)
+        return no(self._exists_text) if self._exists(observer) else yes(self._gone_text)
 
     def _exists(self, observer: Observer) -> bool:
         scratch, clock = self.scratch, observer.site.clock
         return ask_any_node(observer, lambda node: scratch.exists(node, clock.deadline(ASK)), (self.node,))
 
     @property
-    def _listed(self) -> str:
+    def _exists_text(self) -> str:
         return f"pool {self.pool} has the image {self.image}"
 
     @property
-    def _gone(self) -> str:
+    def _gone_text(self) -> str:
         return f"pool {self.pool} has no image {self.image}"
 
 
@@ -201,12 +201,13 @@ def _begin(run: FaultScenario, osd: OsdDaemon, terms: LoadTerms, at_most: float,
     try:
         cleanup.enter_context(run.break_with(make, CephLoad.kind, (osd.node,), at_most, dies=False))
     except (SiteError, NoEffect) as error:
-        if getattr(error, "__notes__", None):  # it wasn't healed either
+        if getattr(error, "__notes__", None):  # the session adds a note to the error if the heal has failed, too
             raise
         raise NoLoad(f"the load didn't start: {error}") from error
     LoadLine(osd.node, pool, load.size, load.block_size, load.rate, load.depth).write_to(observer.write)
     writes = cleanup.enter_context(LoadWrites(observer, run.site.nodes[osd.node], made[-1].scratch))
     deadline = run.site.clock.deadline(load.before + WARM_UP)
+    # ``read`` records the new writes, and returns the seconds that are measured so far
     while writes.read() < load.before - 1 and not (writes.error or deadline.expired()):
         run.hold("5 s")
     if writes.error or not writes.seconds:
@@ -239,14 +240,16 @@ def pool_for(maps: CephMap, osd: int, ceph: Ceph) -> str:
     return pool.name
 
 
-def _check_room(maps: CephMap, pool: Pool, rebuilt: float, size: int) -> None:
+def _check_room(maps: CephMap, pool: Pool, fullest_after_rebuild: float, size: int) -> None:
     """Raise NoLoad if the image could bring an OSD or the pool's quota to Ceph's nearfull ratio.
 
     Args:
-        rebuilt: how full the fullest OSD is after the rebuild. The image may lie on it completely.
+        fullest_after_rebuild: the used share of the fullest OSD then. The image may lie on it completely.
     """
     osd_usage, limit = [osd for osd in maps.rooms.values() if osd.total], maps.osd_map.nearfull
-    fullest = max(rebuilt, *(osd.used / osd.total for osd in osd_usage)) + size / min(osd.total for osd in osd_usage)
+    fullest = max(fullest_after_rebuild, *(osd.used / osd.total for osd in osd_usage)) + size / min(
+        osd.total for osd in osd_usage
+    )
     remedy = "free some space, or choose a smaller `ceph.load.size`"
     if fullest >= limit:
         raise NoLoad(f"the image could fill an OSD to {fullest:.0%}, and Ceph is nearly full at {limit:.0%}; {remedy}")

@@ -56,11 +56,11 @@ class ClosedNetwork(Fault):
         return ClosedBridges(self.node, {original: name for name, original, _, _ in self.bridges})
 
     def preflight(self, observer: Observer) -> None:
-        if taken := self._present(observer):
+        if taken := self._existing_bridges(observer):
             raise refusal(LEFT_OVER, f"{self.node} already has a link named {taken[0]}, so no bridge was created")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Its timer outlives a reboot, because only such a timer can be postponed in a long drill."""
+        """Let the node delete the bridges. Only a timer that outlives a reboot can be postponed in a long drill."""
         script = tuple(ignoring_errors(quote(*bridges.removal(name))) for name in self.network.names.values())
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
 
@@ -76,15 +76,15 @@ class ClosedNetwork(Fault):
 
     def heal(self, observer: Observer) -> None:
         site = observer.site
-        for name in self._present(observer):
+        for name in self._existing_bridges(observer):
             site.nodes[self.node].act(site.clock.deadline(ACT), *bridges.removal(name))
 
     def healed(self, observer: Observer) -> Answer:
-        if left := self._present(observer):
+        if left := self._existing_bridges(observer):
             return no(f"{self.node} still has bridge {', '.join(left)}")
         return yes(f"{self.node} has none of our bridges")
 
-    def _present(self, observer: Observer) -> list[str]:
+    def _existing_bridges(self, observer: Observer) -> list[str]:
         links = bridges.links(observer.site.nodes[self.node])
         return [name for name in self.network.names.values() if name in links]
 

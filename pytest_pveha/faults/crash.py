@@ -90,6 +90,7 @@ class KernelCrash(Fault):
         node = _node(observer, self.node)
         if not self.returns and node.operator is not None and means_of(node) == "operator":
             text = f"go to {self.node}, which will crash and need a reset; touch nothing, and say when you stand there."
+            # the tag is pveha-RUN-FAULT, and a question's name begins with the fault's
             ask_operator(observer, f"{self.tag.split('-', 2)[2]}-ready", text, node.operator)
 
     def preflight(self, observer: Observer) -> None:
@@ -137,6 +138,7 @@ class KernelCrash(Fault):
         )
 
     def heal(self, observer: Observer) -> None:
+        """Reset a silent node: at once if nothing else restarts it, and otherwise only when its boot is overdue."""
         if not _stays_silent(observer, self.node):
             return
         if self.returns:
@@ -192,24 +194,27 @@ class DaemonKilled(Fault):
 
     def preflight(self, observer: Observer) -> None:
         _preflight(observer, self.node)
-        if self.pid not in _processes(observer, self.node):
+        if self.pid not in _pids(observer, self.node):
             raise refusal(ALREADY_DOWN, f"{self.unit} on {self.node} does not run; nothing to kill")
+        # this reading bounds the time of the daemon's death
         _note_daemons(observer, self.node, self.unit, "runs")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let other nodes reset the node at its BMC. Without one it resets itself, unless its watchdog did before."""
         if _node(observer, self.node).bmc is not None:
             return reset_by_others(observer, self.node, kept)
-        runs = all_of(quote("systemctl", "is-active", self.unit), quote("exit", "0"))
-        return DeadMan.on_every(Undo(self.node, (runs, quote("sync", f"{kept}.fired"), quote(*RESET_ITSELF))))
+        exit_if_running = all_of(quote("systemctl", "is-active", self.unit), quote("exit", "0"))
+        return DeadMan.on_every(
+            Undo(self.node, (exit_if_running, quote("sync", f"{kept}.fired"), quote(*RESET_ITSELF)))
+        )
 
     def inject(self, observer: Observer) -> None:
-        _node(observer, self.node).act(_read(observer), "systemctl", "kill", "-s", "KILL", self.unit)
+        _node(observer, self.node).act(_read_deadline(observer), "systemctl", "kill", "-s", "KILL", self.unit)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table."""
         asked = observer.site.clock.now()
-        if self.pid in _processes(observer, self.node):
+        if self.pid in _pids(observer, self.node):
             return no(f"process {self.pid} of {self.unit} still runs on {self.node}")
         observer.note(seen_name(self.unit, node=self.node), "gone", asked, observer.site.clock.now(), "ssh")
         return yes(
@@ -218,15 +223,16 @@ class DaemonKilled(Fault):
         )
 
     def heal(self, observer: Observer) -> None:
+        """Reset the node if it is silent for longer than a boot, or if it runs on without the daemon."""
         node = _node(observer, self.node)
         if _stays_silent(observer, self.node):
             reset_silent_node(observer, self.node, self.tag)
-        elif observer.boot_id(node) == self.boot_id and not node.units.active(self.unit, _read(observer)):
+        elif observer.boot_id(node) == self.boot_id and not node.units.active(self.unit, _read_deadline(observer)):
             reset_node(observer, self.node, self.tag, f"{self.node} still ran without {self.unit}")
 
     def healed(self, observer: Observer) -> Answer:
         node = _node(observer, self.node)
-        if not node.units.active(self.unit, _read(observer)):
+        if not node.units.active(self.unit, _read_deadline(observer)):
             return no(f"{self.unit} on {self.node} does not run")
         return yes(f"{self.unit} on {self.node} runs")
 
@@ -276,10 +282,10 @@ class DaemonsFrozen(Fault):
 
     def preflight(self, observer: Observer) -> None:
         _preflight(observer, self.node)
-        gone = sorted(set(self.pids) - _processes(observer, self.node))
+        gone = sorted(set(self.pids) - _pids(observer, self.node))
         if gone or not self.pids:
             raise refusal(ALREADY_DOWN, f"not all of {', '.join(self.units)} run on {self.node}; nothing was stopped")
-        _note_daemons(observer, self.node, self._named, "runs")
+        _note_daemons(observer, self.node, self._journal_name, "runs")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let the node continue the daemons. A reset does the same."""
@@ -289,18 +295,18 @@ class DaemonsFrozen(Fault):
         """Freeze the daemons. If watchdog-mux keeps running, first wait for the LRM to feed it, to time the reset."""
         if MUX not in self.units:
             self._wait_for_lrm_round(observer)
-        _node(observer, self.node).act(_read(observer), *self._signal("STOP"))
+        _node(observer, self.node).act(_read_deadline(observer), *self._signal("STOP"))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether all of them are stopped, by the node's process table."""
         asked = observer.site.clock.now()
-        still_running = set(self.pids) - watchdog.stopped(_node(observer, self.node), _read(observer))
+        still_running = set(self.pids) - watchdog.stopped(_node(observer, self.node), _read_deadline(observer))
         if still_running:
             return no(f"not all of {', '.join(self.units)} stand still on {self.node}")
-        observer.note(seen_name(self._named, node=self.node), "stopped", asked, observer.site.clock.now(), "ssh")
+        observer.note(seen_name(self._journal_name, node=self.node), "stopped", asked, observer.site.clock.now(), "ssh")
         return yes(
             f"{', '.join(self.units)} stand still on {self.node}; {_describe_watchdog(observer, self.node)}",
-            observer.change(seen_name(self._named, node=self.node)),
+            observer.change(seen_name(self._journal_name, node=self.node)),
         )
 
     def heal(self, observer: Observer) -> None:
@@ -308,15 +314,15 @@ class DaemonsFrozen(Fault):
         node = _node(observer, self.node)
         if _stays_silent(observer, self.node):
             reset_silent_node(observer, self.node, self.tag)
-        elif watchdog.stopped(node, _read(observer)) & set(self.pids):
-            node.act(_read(observer), *self._signal("CONT"))
+        elif watchdog.stopped(node, _read_deadline(observer)) & set(self.pids):
+            node.act(_read_deadline(observer), *self._signal("CONT"))
             mark(observer, f"continued/{self.node}")
         else:
             reset_given_up(observer, self.node, self.tag)
 
     def healed(self, observer: Observer) -> Answer:
         """Whether the daemons continue, the watchdog can no longer reset the node, and the node is guarded again."""
-        if watchdog.stopped(_node(observer, self.node), _read(observer)) & set(self.pids):
+        if watchdog.stopped(_node(observer, self.node), _read_deadline(observer)) & set(self.pids):
             return no(f"daemons of {self.node} stand still")
         if self._may_still_reset(observer):
             return no(f"{self.node} goes on; whether its watchdog still resets it is not known yet")
@@ -332,7 +338,7 @@ class DaemonsFrozen(Fault):
         return continued is not None and observer.site.clock.now().mono < continued + GIVES_UP * SECOND
 
     @property
-    def _named(self) -> str:
+    def _journal_name(self) -> str:
         return self.units[0] if len(self.units) == 1 else "userland"
 
     def _signal(self, signal: str) -> tuple[str, ...]:
@@ -345,10 +351,10 @@ class DaemonsFrozen(Fault):
         new_stamps = 0
         while new_stamps < 2 and not deadline.expired():  # the first status is of an earlier round
             asked = clock.now()
-            stamp = watchdog.lrm_stamp(node, _read(observer))
+            stamp = watchdog.lrm_stamp(node, _read_deadline(observer))
             new_stamps += observer.note(f"lrm_stamp/{self.node}", stamp, asked, clock.now(), "ssh")  # True if new
             clock.sleep(0.2)
-        _note_daemons(observer, self.node, self._named, "runs")
+        _note_daemons(observer, self.node, self._journal_name, "runs")
 
 
 @verb
@@ -390,11 +396,11 @@ def given_up(observer: Observer, name: str) -> bool:
     node = _node(observer, name)
     if not observer.site.cluster.proxmox:
         return False
-    return not node.units.active(MUX, _read(observer)) and node.watchdog_has_clients(_read(observer))
+    return not node.units.active(MUX, _read_deadline(observer)) and node.watchdog_has_clients(_read_deadline(observer))
 
 
 def given_up_unless_restarting(observer: Observer, name: str) -> bool:
-    """Return ``given_up`` for a node that may be restarting. One that we have seen given up must respond."""
+    """Like ``given_up``, but a silent node counts as restarting. Raises SiteError if we have seen it given up."""
     try:
         return given_up(observer, name)
     except SiteError:
@@ -422,7 +428,7 @@ def reset_given_up(observer: Observer, name: str, tag: str) -> None:
 
 
 def on_guard(observer: Observer, name: str) -> bool:
-    """Whether the LRM of a node that we reset has written its status since, and guards the node's services.
+    """Whether the LRM of a node that we reset has written its status since, and guards the node's started services.
 
     Until then HA may call the services started although they aren't: the node was back before HA missed it (seen on PVE
     9.2). True for a node that we didn't reset.
@@ -438,12 +444,12 @@ def on_guard(observer: Observer, name: str) -> bool:
     return lrm.guarded or all(row.node != name or row.state != "started" for row in manager.services.values())
 
 
-def _read(observer: Observer) -> Deadline:
+def _read_deadline(observer: Observer) -> Deadline:
     return observer.site.clock.deadline(READ)
 
 
-def _processes(observer: Observer, name: str) -> frozenset[int]:
-    return _node(observer, name).pids(_read(observer))
+def _pids(observer: Observer, name: str) -> frozenset[int]:
+    return _node(observer, name).pids(_read_deadline(observer))
 
 
 def _note_daemons(observer: Observer, name: str, unit: str, state: str) -> None:
@@ -475,15 +481,15 @@ def _preflight(observer: Observer, name: str) -> None:
                 f"the LRM of {name} is {lrm.state if lrm else 'not there'}, so its watchdog guards nothing and would "
                 f"not reset it; a node's LRM is active while HA guests are on it",
             )
-        if not node.watchdog_has_clients(_read(observer)):
+        if not node.watchdog_has_clients(_read_deadline(observer)):
             raise refusal(
                 WATCHDOG_UNARMED,
                 f"no daemon holds the watchdog of {name} open (/run/watchdog-mux.active), though its LRM is active: "
                 f"nothing would reset it; `systemctl status watchdog-mux pve-ha-lrm` there",
             )
         settings = {
-            "watchdog": watchdog.identity(node, _read(observer)),
-            "kernel.panic": str(watchdog.restarts_after_panic(node, _read(observer))),
+            "watchdog": watchdog.identity(node, _read_deadline(observer)),
+            "kernel.panic": str(watchdog.restarts_after_panic(node, _read_deadline(observer))),
         }
     except SiteError as error:
         raise refusal(SITE_UNREADABLE, f"{name} is not broken: {error}") from error

@@ -101,10 +101,11 @@ class GuestKilled(Fault):
         return migrations(observer)
 
     def healed(self, observer: Observer) -> Answer:
-        """Whether the guest runs where HA has it, and answers as before."""
+        """Whether the guest runs where HA has it and responds as before, or somebody else has stopped it since."""
         answer = _runs(observer, self.sid)
         if answer.verdict != "yes":
             return _changed_by_others(observer, self.sid) or answer
+        # the guest may have got another address at its restart
         new_places = (_places(guest) for guest in observer.site.guests if guest.sid == self.sid and guest.moved)
         places = next(new_places, self.places)
         silent = set(places) - set(answering(observer.site.clock, places))
@@ -204,6 +205,7 @@ class GuestMoved(Fault):
             if _changed_by_others(observer, self.sid, self.home):
                 return
             cluster = observer.site.cluster
+            # we may restart only a guest that the test has restarted, and only if its LRM's last task for it has failed
             cannot_migrate = not self.alive and HaRefusals().of(observer, _node(observer, row.node), [self.sid])
             move = cluster.relocate if cannot_migrate else cluster.migrate
             move(self.sid, self.home, observer.site.clock.deadline(READ))
@@ -289,6 +291,7 @@ class BridgeDown(Fault):
         """Whether the guest no longer answers us."""
         if open_places := answering(observer.site.clock, self.places):
             return no(f"{self.sid} still responds at {_listed(open_places)}")
+        # a guest without a probed port shows the loss by its other probes, such as pings
         with_other_probes = [guest for guest in observer.site.guests if guest.sid == self.sid and not self.places]
         if not all(map(observer.guest_answers.silent, with_other_probes)):
             return no(f"no probe of {self.sid} has failed yet")

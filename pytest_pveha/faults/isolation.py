@@ -102,6 +102,7 @@ class Isolation(Fault):
         return _dead_man(self.node, self.tag)
 
     def inject(self, observer: Observer) -> None:
+        """Drop all traffic with the other nodes and the quorum device's port. On ``ring``, drop corosync's alone."""
         traffic = [rules.TrafficFilter(self.addresses), rules.TrafficFilter(self.ring, KNET)]
         traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
         _add_rules(observer, self.node, self.tag, *traffic)
@@ -119,6 +120,7 @@ class Isolation(Fault):
         return yes(f"{self.node} is isolated, and left the membership; no power was cut")
 
     def heal(self, observer: Observer) -> None:
+        """Remove the unit and the rules, and reset the node if it runs on although its watchdog-mux has ended."""
         _remove_rules(observer, self.node, self.tag)
         reset_given_up(observer, self.node, self.tag)
 
@@ -212,12 +214,12 @@ def _dead_man(name: str, tag: str) -> DeadMan:
 
 def _add_rules(observer: Observer, name: str, tag: str, *traffic: rules.TrafficFilter) -> None:
     """Make the node drop that traffic now, and after each boot while its dead-man is armed."""
-    node, deadline, kept = observer.site.nodes[name], observer.site.clock.deadline, kept_of(tag)
-    adding = rules.add_script(node, tag, f"{kept}.rules", *traffic, deadline=deadline(ACT))
+    node, deadline, base_path = observer.site.nodes[name], observer.site.clock.deadline, kept_of(tag)
+    adding = rules.add_script(node, tag, f"{base_path}.rules", *traffic, deadline=deadline(ACT))
     script = "\n".join(("#!/bin/sh", only_while_armed(tag), *adding, ""))
-    node.disk.write(f"{kept}.boot", script, deadline(ACT))
-    node.units.at_boots(_unit(tag), f"{kept}.boot", deadline(ACT))
-    node.act(deadline(ACT), "sh", f"{kept}.boot")
+    node.disk.write(f"{base_path}.boot", script, deadline(ACT))
+    node.units.at_boots(_unit(tag), f"{base_path}.boot", deadline(ACT))
+    node.act(deadline(ACT), "sh", f"{base_path}.boot")
 
 
 def _remove_rules(observer: Observer, name: str, tag: str) -> None:
@@ -293,6 +295,7 @@ class _Outside:
         """
         observer, name = self.observer, self.victim.name
         online = view.membership.online if view.membership is not None and view.membership.quorate else {}
+        # the answer may come from the isolated node itself, which always counts itself
         if online.get(name) and sum(online.values()) > 1:
             raise NoEffect(
                 f"{name} joined the cluster again while it was to be isolated, so nothing is proven; does its "
@@ -301,9 +304,8 @@ class _Outside:
         if self.due is None or self.went_down or observer.site.clock.now().mono < self.due:
             return
         with suppress(SiteError):  # its shell may not be up yet: the next look asks again
-            responds = life.answers(observer, self.victim) or life.answers(
-                observer, self.victim
-            )  # a packet may be lost
+            # asked twice, because a packet may be lost
+            responds = life.answers(observer, self.victim) or life.answers(observer, self.victim)
             if responds and observer.boot_id(self.victim) == self.boot_id:
                 finding = NOT_RESET(name, within=RESET)
                 raise carrying(HarmSeen(finding.text), finding)

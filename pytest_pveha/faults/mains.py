@@ -98,13 +98,13 @@ class MainsCut(Fault):
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node and its BMC are silent, and the node left the membership."""
-        view = observer.look()  # first, because the outlet may have been another node's
+        view = observer.look()  # first, because it raises if the outlet was another node's
         answer = without_mains(observer, observer.site.nodes[self.node], view)
         if answer.verdict != "yes":
             return answer
-        # the node died between the act and the moment at which the cluster missed it
-        missed = observer.change(f"membership/{self.node}")
-        return yes(answer.saw, None if missed is None else (0, missed[1]))
+        # the node died by the moment at which the cluster was seen without it; 0 sets no earliest time
+        left_cluster = observer.change(f"membership/{self.node}")
+        return yes(answer.saw, None if left_cluster is None else (0, left_cluster[1]))
 
     def heal(self, observer: Observer) -> None:
         outlets_on(observer, self.node, self._pdu(observer))
@@ -147,10 +147,10 @@ def has_left(observer: Observer, node: Node, view: View) -> Answer:
 
 
 def dark_bmc(node: Node, chassis: str) -> Answer:
-    """Whether the BMC of a node that left is silent or missing.
+    """Whether the BMC of a node that has left the cluster is silent or missing, as it must be without mains.
 
     Args:
-        chassis: the answer of ``note_bmc``.
+        chassis: what the BMC said: ``on``, ``off``, ``silent``, or ``none`` without a BMC.
     """
     if chassis not in ("none", "silent"):
         return no(

@@ -124,8 +124,10 @@ def ask_master(observer: Observer, name: str, verb: str) -> None:
 @verb
 def maintenance(faults: Faults, node: Node, *, at_most: str = "45 min") -> Broken:
     """Keep the node in maintenance."""
-    falling = tuple(sid for sid in faults.run.site.cluster.manager().at_work(node.name) if GuestId.of(sid).is_container)
-    return in_force(faults, Maintenance(node.name, falling), [node.name], at_most)
+    containers = tuple(
+        sid for sid in faults.run.site.cluster.manager().at_work(node.name) if GuestId.of(sid).is_container
+    )
+    return in_force(faults, Maintenance(node.name, containers), [node.name], at_most)
 
 
 def _restart_stuck_lrm(node: str) -> ShellLine:

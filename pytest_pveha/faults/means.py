@@ -46,12 +46,19 @@ def injected(kinds: Iterable[str], inventory: Inventory) -> tuple[str, ...]:
     Roles are bound when a test begins, so this covers the means of all nodes.
     """
     used = {means_of(node) for node in controls(inventory).values()}
-    cuts = [kind for means, kind in POWER_CUT.items() if means in used]
-    return tuple(dict.fromkeys(real for kind in kinds for real in (cuts if kind == POWER_CUT["bmc"] else [kind])))
+    power_cut_kinds = [kind for means, kind in POWER_CUT.items() if means in used]
+    return tuple(
+        dict.fromkeys(
+            real_kind for kind in kinds for real_kind in (power_cut_kinds if kind == POWER_CUT["bmc"] else [kind])
+        )
+    )
 
 
 def impossible(kind: str, inventory: Inventory, victims: Collection[str]) -> str | None:
-    """Return why that fault can't be injected or undone on some victim; None if it can on all."""
+    """Return why that fault can't be injected or undone on some victim; None if it can on all.
+
+    A power cut needs no power control on Proxmox VE, because an isolation can stand in for it there.
+    """
     switched_at_outlet = [name for name, node in inventory.nodes.items() if node.bmc and node.bmc.switches_outlet]
     if kind == "clean-power-off" and (stuck := [name for name in switched_at_outlet if name in victims]):
         return _OUTLET.format(nodes=", ".join(stuck))

@@ -95,6 +95,7 @@ class Partition(Fault):
 
     @property
     def reach(self) -> Reach:
+        """The nodes that may be reset: those that are cut off, or all if either side or the whole site may lose."""
         everybody = frozenset((*self.cut_off, *self.rest))
         if self.halves:
             sides = frozenset(self.cut_off), frozenset(self.rest)
@@ -133,6 +134,7 @@ class Partition(Fault):
             rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
 
     def _traffic(self, name: str) -> rules.TrafficFilter:
+        """Return the corosync traffic that this node drops: from the other side and, with ``apart``, from its own."""
         others = {*self.rest, *self.silent, *(self.cut_off if self.apart else ())}
         unheard = others if name in self.cut_off else set(self.cut_off)
         addresses = tuple(
@@ -173,24 +175,29 @@ class Partition(Fault):
         return self.cut_off if name in self.cut_off else self.rest
 
     def heal(self, observer: Observer) -> None:
-        observer.site.cluster.shun(self.tag, frozenset())
+        """Remove the rules, and reset each node that runs on although its watchdog-mux has ended."""
+        observer.site.cluster.shun(self.tag, frozenset())  # every node's API may be asked again
         with observer.waiting():  # for nodes that have reset themselves, and answer only after their boot
-            remove_rules(observer, self.tag, self._lasting, self._may_reset)
+            remove_rules(observer, self.tag, self._staying_up, self._may_reset)
             for name in self._may_lose_quorum:
                 reset_given_up(observer, name, self.tag)
 
     def healed(self, observer: Observer) -> Answer:
         """Whether no rule is left, and no node keeps running that its watchdog failed to reset."""
-        answer = none_left(observer, self.tag, self._lasting, self._may_reset)
+        answer = none_left(observer, self.tag, self._staying_up, self._may_reset)
         if answer.verdict != "yes":
             return answer
-        if left := [name for name in self._may_lose_quorum if given_up_unless_restarting(observer, name)]:
-            return no(f"{', '.join(left)} goes on, given up by its watchdog-mux: it must be reset")
-        late = [name for name in self._may_lose_quorum if not on_guard(observer, name)]
-        return no(f"{', '.join(late)} was reset, and its LRM does not guard its guests again") if late else answer
+        if not_reset := [name for name in self._may_lose_quorum if given_up_unless_restarting(observer, name)]:
+            return no(f"{', '.join(not_reset)} goes on, given up by its watchdog-mux: it must be reset")
+        unguarded = [name for name in self._may_lose_quorum if not on_guard(observer, name)]
+        return (
+            no(f"{', '.join(unguarded)} was reset, and its LRM does not guard its guests again")
+            if unguarded
+            else answer
+        )
 
     @property
-    def _lasting(self) -> tuple[str, ...]:
+    def _staying_up(self) -> tuple[str, ...]:
         """The nodes that stay up."""
         return () if self.halves or self.site or self.pair else self.rest
 
@@ -292,7 +299,7 @@ def _cut_pair(
 
 
 def _brief_cut(run: FaultScenario, cut_off: Nodes, **how: Any) -> Broken:
-    """Cut nodes off for so short that no watchdog expires, even if only the nodes undo it."""
+    """Return a cut that the nodes undo themselves before any watchdog expires. ``how`` has fields of ``Partition``."""
     ring = corosync.ring(run.site.cluster)
     at_most = f"{ring.undone_by - SOON:.1f} s"
     return cut_links(run, cut_off, cut_off, at_most, grace=SOON, brief=ring.undone_by, **how)
@@ -390,6 +397,7 @@ class LinkLoss(Fault):
         return DeadMan.on_every(*(Undo(name, rules.undo_script(self.tag)) for name in self.nodes))
 
     def inject(self, observer: Observer) -> None:
+        """Make each node drop the others' packets to this link's UDP port: that of link 0 plus the link's number."""
         for name in self.nodes:
             others = tuple(address for node, address in self.addresses if node != name)
             traffic = rules.TrafficFilter(others, (KNET[0] + self.link, KNET[0] + self.link))

@@ -57,6 +57,7 @@ class News:
             ids: the nodes' corosync ids. Without them, a link to any node may go down.
         """
         victim_nodes = tuple(victims) if majority else ()  # no names means every node
+        # the others may be without quorum until the quorum device votes, if the fault takes nodes away at all
         without_quorum = _UNDECIDED if self.on_victims and not majority else ()
         news = [
             *expected(without_quorum),

@@ -66,6 +66,7 @@ class PowerCutByPeer(Fault):
         try:
             path = self._path(observer)
             reply = path.power_state(round(BMC))
+            # the BMC's identity, as the peer reads it, must be the one that the victim reads over its local interface
             ownership = compared(node, path.tells(round(BMC)), in_band(observer, node)) if reply.power else None
         except SiteError as error:
             raise refusal(

@@ -94,15 +94,15 @@ class CordPulled(Fault):
         operator = self._operator(observer)
         text = f"pull ALL power cables of {self.node} now, and leave them out until you are asked to put them in."
         observer.questions.put(self._step("pull"), text, operator, operator.answer_within, harmful=True)
-        looked = observer.site.clock.now().mono
+        last_poll = observer.site.clock.now().mono
 
         def has_lost_power(observer: Observer) -> Answer:
-            nonlocal looked
+            nonlocal last_poll
             node, now = observer.site.nodes[self.node], observer.site.clock.now().mono
             responds = answers(observer, node)
-            if responds and now - looked < LOOK:  # while it lives, poll the cluster only now and then
+            if responds and now - last_poll < LOOK:  # while it lives, poll the cluster only now and then
                 return no(f"{self.node} lives, and no operator says that its power cable is pulled")
-            looked = now
+            last_poll = now
             view = self._look(observer)
             return no(f"{self.node} lives") if responds else without_mains(observer, node, view)
 
@@ -121,15 +121,17 @@ class CordPulled(Fault):
             return no(f"{answer.saw}; is one of its power cables still in?")
         if answer.verdict != "yes":
             return answer
+        # the operator need no longer answer
         observer.questions.settle(self._step("pull"))
-        silence, missed = observer.change(f"answering/{self.node}"), observer.change(f"membership/{self.node}")
-        if silence is None or missed is None:
+        silence, left_cluster = observer.change(f"answering/{self.node}"), observer.change(f"membership/{self.node}")
+        if silence is None or left_cluster is None:
             return answer
-        return yes(answer.saw, (silence[0], max(silence[1], missed[1])))
+        return yes(answer.saw, (silence[0], max(silence[1], left_cluster[1])))
 
     def heal(self, observer: Observer) -> None:
         """Tell operators which cords to plug in, and switch the node on at its BMC if it has power and stays off."""
         node, operator = observer.site.nodes[self.node], self._operator(observer)
+        # the operator may still pull a cable, or has pulled one
         if owed(observer, self._step("pull")) or not responding(observer.site.clock, node):
             text = f"put ALL power cables of {self.node} in again, and leave them in from now on."
             observer.questions.remind(self._step("plug"), text, operator, operator.answer_within)

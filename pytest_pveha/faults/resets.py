@@ -72,12 +72,11 @@ def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
         return DeadMan.on_every()
     boot_seconds = boot_time(observer, name).allowance
     script = (
-        all_of(
-            quote("test", "-e", _reset_file(kept)), quote("sleep", f"{boot_seconds:.0f}")
-        ),  # reset before: may be booting
+        # if somebody has reset the victim before, give it time to boot
+        all_of(quote("test", "-e", _reset_file(kept)), quote("sleep", f"{boot_seconds:.0f}")),
         one_of(quote("grep", "-q", '"quorate": 1', MEMBERS), quote("exit", "0")),  # without quorum, do nothing
         all_of(is_member(name), quote("exit", "0")),
-        all_of(reset, into(quote(*UPTIME), _reset_file(kept))),
+        all_of(reset, into(quote(*UPTIME), _reset_file(kept))),  # the file keeps the time of the reset
     )
     others = sorted(site.nodes - {victim}, key=lambda node: node.room == victim.room)
     undos = tuple(
@@ -178,9 +177,9 @@ def reset_node(observer: Observer, name: str, tag: str, why: str) -> None:
         return
     if _may_be_booting(observer, name, _last_reset(observer, name, kept_of(tag))):
         return
-    done = _reset(observer, observer.site.nodes[name], tag)
+    how = _reset(observer, observer.site.nodes[name], tag)
     mark(observer, f"reset_sent/{name}")
-    note_repair(observer, f"{why}, so {done}")
+    note_repair(observer, f"{why}, so {how}")
     _tell_others_of_reset(observer, name, kept_of(tag))
 
 

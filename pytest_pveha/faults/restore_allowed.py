@@ -26,6 +26,7 @@ def not_restorable(
             f"it has {', '.join(keys)}, which PVE lets root@pam alone restore, and no API token: restore it by hand on "
             f"a node (`qmrestore`, `pct restore`), or map the device to the cluster (Datacenter, Resource Mappings)"
         )
+    # each right is a pair of a path and a privilege
     needed = restore_rights.rights(settings, copy, storage)
     if restore_rights.PRIVILEGED in needed:  # only some versions ask for this right for a privileged container
         versions = [site.cluster.versions(site.clock.deadline(READ), node) for node in nodes]

@@ -59,12 +59,12 @@ MON_PORTS = (3300, 6789)
 """Where Ceph's mons listen (Ceph's documentation, "Network Configuration Reference")."""
 
 
-def _with_its_room(site: Site, victim: Node) -> Switched:
+def _devices_of_room(site: Site, victim: Node) -> Switched:
     return _all_switched(site, site.layout.rooms.get(site.layout.room_of(victim.name), ()), prefer_bmc=True)
 
 
-def _with_its_feed(site: Site, victim: Node) -> Switched:
-    """If a node of the feed has no PDU, ``feed_cut`` cuts the power as for a room."""
+def _devices_of_feed(site: Site, victim: Node) -> Switched:
+    """Return the power device of each node on the victim's only feed. If one has no PDU, we prefer BMCs for all."""
     feeds = site.layout.feeds.get(victim.name, ())
     nodes = site.layout.only_feed(feeds[0]) if len(feeds) == 1 else ()
     return _all_switched(site, nodes, prefer_bmc=any(site.nodes[name].pdu is None for name in nodes))
@@ -91,7 +91,7 @@ class RoomPowerCut(Fault):
     kind = "room-power-cut"
     family = "power"
     danger = Danger.POWER
-    prerequisites = Prerequisites(switched=_with_its_room)
+    prerequisites = Prerequisites(switched=_devices_of_room)
     undo = "power each of the nodes on: at its BMC (ipmitool … chassis power on), or else at its PDU"
     takes = 540.0
     news = POWER_LOST
@@ -150,7 +150,7 @@ class RoomPowerCut(Fault):
             secrets.append((name, command.secret))
             if command.status:
                 checks.append(command.status)
-        return _by_others(observer, self.nodes, [*script, *on_until_back(at_bmcs)], secrets, checks)
+        return _undo_by_survivors(observer, self.nodes, [*script, *on_until_back(at_bmcs)], secrets, checks)
 
     def watching(self, observer: Observer) -> AbstractContextManager[None]:
         return timing_the_loss(observer, self.nodes)
@@ -192,8 +192,8 @@ class RoomPowerCut(Fault):
         return all(is_silent(observer, name) for name in self.nodes)
 
     def heal(self, observer: Observer) -> None:
-        at_pdus = partial(_beside, observer, self.by_pdu, lambda node: MainsCut(node.name).heal(observer))
-        _all([at_pdus, partial(switch_on_at_bmcs, observer, self._by_bmc)])
+        at_pdus = partial(_in_parallel, observer, self.by_pdu, lambda node: MainsCut(node.name).heal(observer))
+        _do_all([at_pdus, partial(switch_on_at_bmcs, observer, self._by_bmc)])
 
     def healed(self, observer: Observer) -> Answer:
         """Whether each node itself responds after a new boot, or has never gone down."""
@@ -206,6 +206,7 @@ class RoomPowerCut(Fault):
         def ask(name: str) -> tuple[str, Instant, Instant]:
             asked = clock.now()
             on = responding(clock, observer.site.nodes[name])
+            # the two moments bound the reading; a silent node was already off when it was asked
             return ("on", asked, clock.now()) if on else ("off", asked, asked)
 
         for name, state_and_times in (
@@ -236,7 +237,7 @@ class FeedCut(Fault):
     family = "power"
     means = "pdu"
     danger = Danger.POWER
-    prerequisites = Prerequisites(switched=_with_its_feed)
+    prerequisites = Prerequisites(switched=_devices_of_feed)
     undo = "switch the nodes' outlets on at the PDU, then each node itself if it stays off"
     takes = 540.0
     news = News(on_victims=BOOTS, anywhere=("member-lost", *LINK_LOST), about_victims=FENCED, any_nodes=True)
@@ -281,7 +282,9 @@ class FeedCut(Fault):
                 at_bmcs[name] = command.on
                 secrets.append((name, command.secret))
         pause = [quote("sleep", f"{BMC_BOOTS:.0f}")] if at_bmcs else []
-        return _by_others(observer, self.nodes, [*outlet_lines, *pause, *on_until_back(at_bmcs)], secrets, checks)
+        return _undo_by_survivors(
+            observer, self.nodes, [*outlet_lines, *pause, *on_until_back(at_bmcs)], secrets, checks
+        )
 
     def inject(self, observer: Observer) -> None:
         for name in self.nodes:
@@ -293,21 +296,22 @@ class FeedCut(Fault):
         for answer in (has_left(observer, node, view) for node in nodes):
             if answer.verdict != "yes":
                 return answer
-        chassis = self._bmcs(observer)
+        chassis = self._ask_bmcs(observer)
         for answer in (dark_bmc(node, chassis[node.name]) for node in nodes):
             if answer.verdict != "yes":
                 return answer
+        # the nodes died by the latest moment at which the cluster was seen to lose one; 0 sets no earliest time
         left_at = [change[1] for name in self.nodes if (change := observer.change(f"membership/{name}")) is not None]
         return yes(f"{', '.join(self.nodes)} have no mains, nor their BMCs", (0, max(left_at)) if left_at else None)
 
     def heal(self, observer: Observer) -> None:
-        _all(partial(self._switch, observer, name, "on") for name in self.nodes)
-        _all(partial(switch_on, observer, observer.site.nodes[name]) for name in self.nodes)
+        _do_all(partial(self._switch, observer, name, "on") for name in self.nodes)
+        _do_all(partial(switch_on, observer, observer.site.nodes[name]) for name in self.nodes)
 
     def healed(self, observer: Observer) -> Answer:
         return running_again(observer, self.nodes)
 
-    def _bmcs(self, observer: Observer) -> dict[str, str]:
+    def _ask_bmcs(self, observer: Observer) -> dict[str, str]:
         """Return what each BMC says. Asks all at the same time, and watches the site while dead ones time out."""
         return ask_beside(observer, self.nodes, lambda name: note_bmc(observer, observer.site.nodes[name]), every=TWICE)
 
@@ -375,6 +379,7 @@ class RoomCut(Fault):
 
     @property
     def reach(self) -> Reach:
+        """The losing room, or both rooms as sides if the quorum device decides between them."""
         everybody, room = frozenset((*self.cut_off, *self.rest)), frozenset(self.cut_off)
         sides = (room, frozenset(self.rest)) if self.halves else ()
         hit = everybody if self.halves else room
@@ -424,6 +429,7 @@ def room_cut(faults: Faults, room: Nodes, *, blind: bool = False, at_most: str =
     all_nodes = everybody(faults.run, "a room")
     blind = blind and bool(site.layout.device)
     rest = all_nodes - room
+    # a room without the device's vote loses, and otherwise the smaller one; between equal ones the device decides
     losing, surviving = (room, rest) if blind or len(room) <= len(rest) else (rest, room)
     halves = not blind and len(losing) == len(surviving)
     addresses = unshared({node.name: node.own_addresses() for node in all_nodes})
@@ -526,7 +532,7 @@ class SwitchLoss(Fault):
             rules.add(observer.site.nodes[name], self.tag, *self._traffic(name), deadline=deadline)
 
     def _traffic(self, name: str) -> list[rules.TrafficFilter]:
-        """Return the traffic that the node drops."""
+        """Return what the node drops: the switch's corosync links and other networks, its BMCs and quorum device."""
         peer_rings = [addresses for node, addresses in self.ring if node != name]
         traffic = [
             rules.TrafficFilter(tuple(ring[link] for ring in peer_rings if link < len(ring)), _port(link))
@@ -581,7 +587,7 @@ def filtered(run: FaultScenario, switch: str) -> Callable[[str], SwitchLoss]:
     lost_subnets = [ip_network(layout.cidrs[name]) for name in lost_networks if name in layout.cidrs and name != "bmc"]
     ring_addresses = {address for _, addresses in ring for address in addresses}
     non_ring = unshared({node.name: node.own_addresses() - ring_addresses for node in site.nodes})
-    others = tuple(
+    other_addresses = tuple(
         (
             name,
             tuple(address for address in addresses if any(ip_address(address) in network for network in lost_subnets)),
@@ -593,7 +599,9 @@ def filtered(run: FaultScenario, switch: str) -> Callable[[str], SwitchLoss]:
         device, port = corosync.device_host(next(iter(site.nodes)))
     bmcs = {node.bmc_address[0] for node in site.nodes if node.bmc_address} if "bmc" in lost_networks else set()
     links = links_of(lost_networks)
-    return lambda tag: SwitchLoss(tag, switch, site.nodes.names, links, ring, others, outward_only(bmcs), device, port)
+    return lambda tag: SwitchLoss(
+        tag, switch, site.nodes.names, links, ring, other_addresses, outward_only(bmcs), device, port
+    )
 
 
 def links_of(networks: Iterable[str]) -> tuple[int, ...]:
@@ -638,7 +646,7 @@ def _port(link: int) -> tuple[int, int]:
     return KNET[0] + link, KNET[0] + link
 
 
-def _by_others(
+def _undo_by_survivors(
     observer: Observer,
     lost: Sequence[str],
     script: Sequence[ShellLine],
@@ -653,13 +661,13 @@ def _by_others(
     return DeadMan(undos, min(2, len(undos)))
 
 
-def _beside(observer: Observer, names: Sequence[str], act: Callable[[Node], None]) -> None:
+def _in_parallel(observer: Observer, names: Sequence[str], act: Callable[[Node], None]) -> None:
     """Act on all these nodes at the same time. Raises the first error when all have ended."""
     tasks = [observer.site.clock.spawn(f"room-{name}", partial(act, observer.site.nodes[name])) for name in names]
-    _all(task.join for task in tasks)
+    _do_all(task.join for task in tasks)
 
 
-def _all(acts: Iterable[Callable[[], None]]) -> None:
+def _do_all(acts: Iterable[Callable[[], None]]) -> None:
     """Do each, even if others fail. Raises the first SiteError at the end; a PartlyUndone before any other."""
     failed: list[SiteError] = []
     for act in acts:

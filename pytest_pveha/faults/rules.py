@@ -142,11 +142,11 @@ def _rules(traffic: TrafficFilter, address_field: str, *, leaving: bool) -> list
         f"        {'ip' if version == 4 else 'ip6'} {address_field} {{ {', '.join(addresses)} }}"
         f"{''.join(f' {word}' for word in ports or ())} {'counter drop' if drops else 'accept'}"
         for version, addresses in _families(traffic.addresses).items()
-        for ports, drops in _verdicts(traffic, leaving=leaving)
+        for ports, drops in _ports_and_drops(traffic, leaving=leaving)
     ]
 
 
-def _verdicts(traffic: TrafficFilter, *, leaving: bool) -> list[tuple[Ports | None, bool]]:
+def _ports_and_drops(traffic: TrafficFilter, *, leaving: bool) -> list[tuple[Ports | None, bool]]:
     """Return the ports of each rule in order, and whether it drops them. corosync's packets may always leave."""
     ports = traffic.ports(leaving=leaving)
     if leaving and ports is None:
@@ -173,11 +173,12 @@ def _chains(tag: str, traffic: Sequence[TrafficFilter]) -> list[tuple[str, ...]]
 
 
 def _iptables_rules(traffic: TrafficFilter, address: str) -> list[tuple[str, ...]]:
+    """Return the iptables arguments of each rule for this traffic from and to one address."""
     rules = []
     if traffic.incoming:
         rules.append(("-s", address, *_match(traffic.ports(leaving=False)), "-j", "DROP"))
     if traffic.leaves:
-        for ports, drops in _verdicts(traffic, leaving=True):
+        for ports, drops in _ports_and_drops(traffic, leaving=True):
             rules.append(("-d", address, *_match(ports), "-j", "DROP" if drops else "RETURN"))
     return rules
 

@@ -135,12 +135,12 @@ class Saturation(Fault):
                     f"{peer} doesn't report the speed of its NIC with {address}, as with virtio or Open vSwitch, so "
                     f"nobody could tell when the {self.network} network is full"
                 )
-            offered = STREAM * STREAMS[1] * sender_counts[peer, stream.nics]
+            most_offered = STREAM * STREAMS[1] * sender_counts[peer, stream.nics]
             slowest = min(speeds)
-            if offered < slowest * FULL / 100:
+            if most_offered < slowest * FULL / 100:
                 raise RuledOut(
                     f"{peer} has {slowest / 1000:g} Gbit/s in the {self.network} network, and we can count on SSH "
-                    f"from the other nodes for only {offered / 1000:g}"
+                    f"from the other nodes for only {most_offered / 1000:g}"
                 )
             with _refusing(self.network):
                 why = migration.refusals(observer.site.nodes[sender], {peer: (address, stream.known_by_file)})[peer]
@@ -181,11 +181,13 @@ class Saturation(Fault):
             timeout = ("timeout", str(math.floor(self.seconds - delay)))
             options = "Compression=no", "ControlPath=none"
             login = migration.ssh_to(stream.receiver, stream.address, *options, by_file=stream.known_by_file)
+            # the receiver only counts the bytes; the tag is a shell comment by which pkill finds the connection
             connection = detached(quote(*timeout, "nice", *login, *timeout, "wc", "-c", "#", self.tag), "/dev/zero")
             needed_count = math.ceil(max(speed for _, speed in stream.nics) / STREAM)
             connections = [connection] * min(max(needed_count, STREAMS[0]), STREAMS[1])
             site.nodes[stream.sender].act(site.clock.deadline(READ), "sh", "-c", all_of(*connections))
 
+        # senders to the same receiver start one after the other, so that its sshd accepts all logins
         delays = [STAGGER * receivers[:number].count(peer) for number, peer in enumerate(receivers)]
         began = site.clock.now().mono
         with ExitStack() as tasks:  # side by side, or the last nodes would send for too short
@@ -241,7 +243,7 @@ class Saturation(Fault):
         with one_pass(clock):  # so that all nodes are asked at the same time
             return observer.site.nodes.named(dict.fromkeys(stream.receiver for stream in self.streams)).each(read)
 
-    def _loads(self, before: Counters, now: Counters) -> list[NicLoad]:
+    def _loads(self, first: Counters, second: Counters) -> list[NicLoad]:
         """Return each receiver's busiest NIC in each network, with its Mbit/s between the two readings.
 
         Only the busiest counts, because a switch may send everything to one member of a bond.
@@ -251,7 +253,7 @@ class Saturation(Fault):
             senders.setdefault((stream.receiver, stream.nics), []).append(stream.sender)
         loads = []
         for (receiver, nics), names in senders.items():
-            (began, old), (ended, new) = before[receiver], now[receiver]
+            (began, old), (ended, new) = first[receiver], second[receiver]
             seconds = max(1, ended - began) / SECOND
             rates = {nic: max(0, new.get(nic, 0) - old.get(nic, 0)) * 8 / 1e6 / seconds for nic, _ in nics}
             nic_loads = (NicLoad(receiver, nic, speed, round(rates[nic], 1), names) for nic, speed in nics if speed)
@@ -345,6 +347,7 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
         names = [name for name in nodes.names if name in addresses]
         # each node's NICs towards another node of this network
         ports = {name: nics_to(name, addresses[names[index - 1]]) for index, name in enumerate(names) if len(names) > 1}
+        # ``ports`` has (NIC, Mbit/s) pairs, and a node is as fast as its fastest NIC
         speeds = {name: max((speed for _, speed in nics), default=0.0) for name, nics in ports.items()}
         if not_yet_loaded := [name for name in reversed(ports) if (name, ports[name]) not in seen]:
             streams_to = Counter(stream.receiver for stream in streams)

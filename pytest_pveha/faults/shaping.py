@@ -91,12 +91,15 @@ def add(node: Node, tag: str, at: Sequence[Hook], netem: Sequence[str], deadline
         ("tc", "qdisc", "add", "dev", ifb, "root", "netem", "limit", str(QUEUE), *netem),
         *(("tc", "qdisc", "add", "dev", interface, "clsact") for interface in _with_our_qdisc(at)),
     ]
+    # a flow is a destination's address and UDP port
     for interface, priority, _, flows in at:
         for address, port in flows:
             protocol = "ip" if ip_address(address).version == 4 else "ipv6"
-            where = ("dev", interface, "egress", "pref", str(priority), "protocol", protocol)
+            filter_place = ("dev", interface, "egress", "pref", str(priority), "protocol", protocol)
             match = ("flower", "skip_hw", "ip_proto", "udp", "dst_ip", address, "dst_port", str(port))
-            lines.append(("tc", "filter", "add", *where, *match, "action", "mirred", "egress", "redirect", "dev", ifb))
+            lines.append(
+                ("tc", "filter", "add", *filter_place, *match, "action", "mirred", "egress", "redirect", "dev", ifb)
+            )
     script = each_of(
         ignoring_errors(quote("modprobe", "ifb", "numifbs=0")),  # by default the module creates two devices of its own
         quote("ip", "link", "add", "name", ifb, "type", "ifb"),

@@ -256,9 +256,13 @@ def _up(observer: Observer, name: str) -> Answer:
 
 
 def _switched_off(observer: Observer, name: str) -> str:
-    """Return the end of a sentence if the node should be back by now, and its BMC says that it is off."""
-    clock, bmc, left = observer.site.clock, observer.site.nodes[name].bmc, observer.began(f"membership/{name}")
-    if bmc is not None and left is not None and clock.now().mono - left > boot_time(observer, name).allowance * SECOND:
+    """Return a clause for a message if the node's boot is overdue and its BMC says that it is off; else nothing."""
+    clock, bmc, offline_since = observer.site.clock, observer.site.nodes[name].bmc, observer.began(f"membership/{name}")
+    if (
+        bmc is not None
+        and offline_since is not None
+        and clock.now().mono - offline_since > boot_time(observer, name).allowance * SECOND
+    ):
         with suppress(SiteError):
             if not bmc.power_state(clock.deadline(BMC)).on:
                 return ", and its BMC says that it is switched off"

@@ -142,9 +142,9 @@ class SlowNetwork(Fault):
         A loss without a delay shows only when netem has dropped a packet.
         """
         site, ids = observer.site, dict(self.ids)
-        before = self._each(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
+        before = self._ask_senders(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
         site.clock.sleep(2 * (Timeouts(*self.timeouts).ping_interval + TICK) / 1000)  # two of its pings
-        after = self._each(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
+        after = self._ask_senders(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
         observer.look()
         counts = {name: shaping.counted(site.nodes[name], self.tag, site.clock.deadline(READ)) for name in after}
         if idle := [name for name, counted in counts.items() if not any(counted)]:
@@ -158,14 +158,15 @@ class SlowNetwork(Fault):
             bounds = new.round_trip_since(old) if old and new else None
             if bounds is None and not self.excess:
                 return cant_tell(f"corosync on {name} got no answer from {peer} on link {link}")
-            # half of the least round trip: a ping that is counted between two keys of a reading distorts the mean
+            # A round trip is delayed twice, but we require only one delay: corosync's mean is inexact if it counts a
+            # ping while we read. ``bounds`` are the least and the most milliseconds that the mean may have.
             if bounds is not None and bounds[1] < self.delay - self.jitter:
                 return no(f"corosync on {name} measures only {bounds[1]:.1f} ms to {peer} on link {link}")
             rtts += [bounds[0]] if bounds else []
         measured = f"round trips of {min(rtts):.0f} to {max(rtts):.0f} ms" if rtts else "no answers to its pings"
         return yes(f"corosync measures {measured}; netem has dropped {dropped} of {passed + dropped} packets")
 
-    def _each(self, observer: Observer, ask: Callable[[Node], Stats]) -> dict[str, Stats]:
+    def _ask_senders(self, observer: Observer, ask: Callable[[Node], Stats]) -> dict[str, Stats]:
         with one_pass(observer.site.clock):  # so that all nodes are asked at the same time
             return observer.site.nodes.named(dict(self.hooks)).each(ask)
 
@@ -279,17 +280,25 @@ def _slowed(
 
     with _refusing(), one_pass(site.clock):
         timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))
-        values = impairment(timeouts.tolerated(len(ids)), delay, jitter, loss)
+        delay_jitter_loss = impairment(timeouts.tolerated(len(ids)), delay, jitter, loss)
         senders = nodes.named(name for name, _, _ in ways)
         hooks_by_node = tuple(senders.each(hooks).items())
         has_spare = bool(loss) and all(spare(links, slowed_links) for links in senders.each(corosync.links).values())
-    too_much = excess(timeouts.tolerated(len(ids)), *values, has_spare=has_spare)
-    brief = corosync.ring(site.cluster).undone_by if too_much else 0.0
-    seconds = min(parse_duration(at_most), brief - SOON) if too_much else parse_duration(at_most)
+    too_much = excess(timeouts.tolerated(len(ids)), *delay_jitter_loss, has_spare=has_spare)
+    undone_by = corosync.ring(site.cluster).undone_by if too_much else 0.0
+    seconds = min(parse_duration(at_most), undone_by - SOON) if too_much else parse_duration(at_most)
     timeout_fields = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
     return run.break_with(
         lambda tag: SlowNetwork(
-            tag, victims.names, ways, hooks_by_node, tuple(ids.items()), timeout_fields, *values, too_much, brief
+            tag,
+            victims.names,
+            ways,
+            hooks_by_node,
+            tuple(ids.items()),
+            timeout_fields,
+            *delay_jitter_loss,
+            too_much,
+            undone_by,
         ),
         SlowNetwork.kind,
         nodes.names if too_much else victims.names,
@@ -310,15 +319,15 @@ def impairment(tolerated: float, delay: str | None, jitter: str | None, loss: fl
     """
     if delay is None and GENTLE * tolerated < 1:
         _rule_out("its ping timeout (totem.token, knet_ping_timeout) leaves no room for a delay")
-    mean = 0.8 * GENTLE * tolerated if delay is None else _milliseconds("delay", delay)
-    spread = _milliseconds("jitter", jitter) if jitter is not None else mean / 4 if delay is None else 0.0
+    delay_ms = 0.8 * GENTLE * tolerated if delay is None else _milliseconds("delay", delay)
+    jitter_ms = _milliseconds("jitter", jitter) if jitter is not None else delay_ms / 4 if delay is None else 0.0
     if isinstance(loss, bool) or not isinstance(loss, int | float) or not 0 <= loss <= 100:
         raise UsageError(f"loss={loss!r}: expected per cent from 0 to 100, such as loss=0.5")
-    if spread > mean:
-        raise UsageError(f"jitter={jitter!r}: is more than the delay of {mean:g} ms; give a delay at least as long")
-    if not mean and not loss:
+    if jitter_ms > delay_ms:
+        raise UsageError(f"jitter={jitter!r}: is more than the delay of {delay_ms:g} ms; give a delay at least as long")
+    if not delay_ms and not loss:
         raise UsageError("neither a delay nor a loss is given, so nothing would be slow")
-    return round(mean, 3), round(spread, 3), float(loss)
+    return round(delay_ms, 3), round(jitter_ms, 3), float(loss)
 
 
 def _milliseconds(name: str, text: str) -> float:

@@ -84,8 +84,8 @@ class Undone:
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node remove its own rules, and reinstate its paths."""
-        unfiltered = rules.undo_script(self.tag) if self.servers else ()
-        return DeadMan.on_every(*(Undo(name, (*unfiltered, *self._reinstating(name))) for name in self.nodes))
+        rule_removal = rules.undo_script(self.tag) if self.servers else ()
+        return DeadMan.on_every(*(Undo(name, (*rule_removal, *self._reinstating(name))) for name in self.nodes))
 
     def heal(self, observer: Observer) -> None:
         site = observer.site
@@ -99,8 +99,8 @@ class Undone:
         return none_left(observer, self.tag, self.nodes, ()) if self.servers else yes("the paths are reinstated")
 
     def _reinstating(self, name: str) -> list[ShellLine]:
-        own = (device for node, device in self.failed if node == name)
-        return [ignoring_errors(quote(*multipath.set_path(device, "reinstate"))) for device in own]
+        devices = (device for node, device in self.failed if node == name)
+        return [ignoring_errors(quote(*multipath.set_path(device, "reinstate"))) for device in devices]
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,10 +216,12 @@ def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s", node:
             f"{san_boot[0]} has its own system on the SAN of {storage.name}, so it would hang and couldn't undo the cut"
         )
     paths = [(name, path) for name, _, path in storage.paths(nodes)]
+    # multipathd must fail the paths that don't pass the node's firewall, such as those over Fibre Channel
     paths_to_fail = tuple((name, path.device) for name, path in paths if not (path.session and path.session.filtered))
     if not (storage.servers or paths_to_fail):
         raise RuledOut(f"storage {storage.name} is on no SAN that can be cut off")
     seconds = parse_duration(lasting)
+    # confirming the cut takes some seconds for each node
     at_most = seconds + LOOKED_AT * (len(nodes) + bool(node))
     undone_by = at_most + TRIAL_GRACE
     return faults.run.break_with(

@@ -76,7 +76,7 @@ class StoragePathLoss(Undone, Fault):
             check_free(observer, self.tag, self.nodes)
         for name in self.nodes:
             for lun in multipath.read(site.nodes[name], lvm=True).luns:
-                if not (lost := [path for path in lun.working if self._takes(name, path)]):
+                if not (lost := [path for path in lun.working if self._is_lost(name, path)]):
                     continue
                 if not lun.device:
                     raise refusal(
@@ -93,7 +93,7 @@ class StoragePathLoss(Undone, Fault):
         if dead := [f"{path} on {node}" for node, path in paths_now(observer, self.disks) if not path.works]:
             raise refusal(ALREADY_DOWN, f"the path {dead[0]} is down already; look at `multipath -ll` there")
 
-    def _takes(self, node: str, path: Path) -> bool:
+    def _is_lost(self, node: str, path: Path) -> bool:
         return path.is_cut_with(self.servers) or (node, path.device) in self.failed
 
     def inject(self, observer: Observer) -> None:
@@ -219,12 +219,12 @@ class StorageFailover(Fault):
             f"{self.name}-over", text, failover.operator, failover.operator.answer_within, harmful=True
         )
 
-        def waiting(observer: Observer) -> Answer:
+        def watch_meanwhile(observer: Observer) -> Answer:
             if clock.now().mono - observer.looked >= LOOK:
                 observer.look()
             return no("no operator says that it is done")
 
-        until_done(observer, f"{self.name}-over", failover.operator, deed, waiting)
+        until_done(observer, f"{self.name}-over", failover.operator, deed, watch_meanwhile)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether a node noticed it. A command that does nothing must not prove a failover."""
@@ -292,6 +292,7 @@ def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min"
     disks = tuple((node, path.device) for node, _, path in storage.paths())
     in_use = tuple((node, path.device) for node, _, path in storage.paths() if path.in_use)
     site = faults.run.site
+    # a failover reaches all LUNs and exports of the server, and so the guests of other storages too
     whole_server = served(site, storage.name, lambda: site.clock.deadline(READ), machine=True)
     return faults.run.break_with(
         lambda tag: StorageFailover(

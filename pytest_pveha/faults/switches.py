@@ -114,12 +114,13 @@ class SwitchPulled(Fault):
                 at = observer.site.nodes[name].way().at
             except SiteError as error:
                 raise refusal(SITE_UNREADABLE, f"over which switch we reach {name} cannot be told: {error}") from error
-            over = [f"link {link}" for link in self.links if ring.get(name, ())[link : link + 1] == (at,)]
-            over += [network for network, cidr in lost_subnets.items() if ip_address(at) in cidr]
-            if over:
+            # the slice is the node's address on that link, or empty if it has none
+            lost = [f"link {link}" for link in self.links if ring.get(name, ())[link : link + 1] == (at,)]
+            lost += [network for network, cidr in lost_subnets.items() if ip_address(at) in cidr]
+            if lost:
                 raise refusal(
                     CUTS_US_OFF,
-                    f"we reach {name} at {at}, which is {over[0]}, over switch {self.switch} alone: without it what "
+                    f"we reach {name} at {at}, which is {lost[0]}, over switch {self.switch} alone: without it what "
                     f"happens could be neither seen nor undone; give `nodes.{name}.address` on another network",
                 )
 
@@ -161,7 +162,7 @@ class SwitchPulled(Fault):
         return answer
 
     def heal(self, observer: Observer) -> None:
-        """Tell the operator to reconnect the switch."""
+        """Ask the operator to reconnect the switch if something is still down, or if they may yet take it off."""
         if self._operator_may_act(observer) or self._lacking(observer) is not None:
             operator = self._operator(observer)
             text = (
@@ -206,6 +207,7 @@ class SwitchPulled(Fault):
             ]
         observer.note(f"switch/{self.switch}", UP if still_up else DOWN, asked, clock.now(), "ssh")
         if still_up:
+            # a link over another switch that is down on all nodes suggests that the operator took that one
             wrong_links = [
                 str(link)
                 for link in self.others

@@ -61,6 +61,7 @@ class NodeUpdated(CleanReboot):
         return UpdateCommand(Path(self.folder))
 
     def preflight(self, observer: Observer) -> None:
+        """Wait a while for other updates of the node to end, and refuse if they don't. Then check as for a reboot."""
         if ask(self._is_idle, observer).verdict != "yes":
             try:
                 wait_until(Condition(f"nothing updates {self.node}", self._is_idle), REFRESHES, observer, every=5.0)
@@ -83,6 +84,7 @@ class NodeUpdated(CleanReboot):
                 call.answered("started")
         except OSError as error:
             raise UsageError(f"the update's command can't be started: {error}") from error
+        # the simulated clock stands still meanwhile, so a quick command takes no time, and a seed's run repeats
         if observer.site.simulated:
             head_start = LiveClock().deadline(HEAD_START)
             while self.command.runs and not head_start.expired():

@@ -55,7 +55,10 @@ class UpdateCommand:
         return self.folder / "output.log"
 
     def start(self, words: Sequence[str]) -> None:
-        """Start it in a session of its own, which Ctrl-C doesn't reach. Raises OSError."""
+        """Start the command in a session of its own, which Ctrl-C doesn't reach. Raises OSError.
+
+        A shell runs it and writes its exit code. That shell has the locked file as its input, so the lock ends with it.
+        """
         private_directory(self.folder)
         with (self.folder / "lock").open("w") as lock, self.log.open("a") as log:
             fcntl.flock(lock, fcntl.LOCK_EX)

@@ -119,6 +119,7 @@ def purpose_refusal(site: InventoryFile, purpose: str, scope: str | None = None)
         return f"{site.path}: consent.purpose: is {consent.purpose} ({PURPOSES[consent.purpose]}), but {instead}"
     if purpose not in (ACCEPTANCE, NIGHT) or consent.scope is None or scope is None:
         return None
+    # from five nodes on, scopes other than ``covering`` also cut off several nodes at once
     cuts_off_several = len(site.model.nodes) >= 5 and not site.simulated  # a rehearsal has one-per-role by default
     if includes_scope(consent.scope, scope, cuts_off_several=cuts_off_several):
         return None
@@ -216,6 +217,7 @@ def window_refusal(consent: Consent, now: datetime) -> str | None:
         )
     if now >= consent.not_after:
         return f"not_after: it expired {consent.not_after.isoformat()}, and it is {_utc(now)}; have it renewed"
+    # the present opening of a recurring window, or else the next one
     begin, end = consent.opening(now)
     if (window := consent.window) is None or begin <= now:
         return None

@@ -48,14 +48,17 @@ def split(text: str) -> list[str]:
 def side_by_side(number: int, now: str, better: str) -> str:
     """Return the line as it is and below it as it should be; empty if the difference may be a secret."""
     keyed = _KEYED.search(better) is not None  # else it may be a part of a key or a password over several lines
-    now, better = _veiled(now, keyed=keyed), _veiled(better, keyed=keyed)
+    now, better = _without_secrets(now, keyed=keyed), _without_secrets(better, keyed=keyed)
     if now == better:
         return ""
     return f"\n{number:>9} | {now}\n    write | {better}"
 
 
-def _veiled(line: str, *, keyed: bool) -> str:
-    """Return the line without what may be a secret, and with its special characters visible."""
+def _without_secrets(line: str, *, keyed: bool) -> str:
+    """Return the line without what may be a secret, and with its special characters visible.
+
+    Of a line that isn't ``keyed``, which means that it has no YAML key, only the indentation is shown.
+    """
     indent = line[: len(line) - len(line.lstrip())]
     rest = line[len(indent) :]
     rest = rest if keyed else "…"
@@ -73,8 +76,8 @@ def slips(lines: Sequence[str]) -> Iterator[Correction]:
         code = _without_comment(line).rstrip(" \t")
         if not code:
             continue
-        previous = better = _with_plain_characters(code, previous)
-        if better == code:
+        previous = plain = _with_plain_characters(code, previous)
+        if plain == code:
             continue
         spoils = True
         if "\t" in code[: len(code) - len(code.lstrip())]:
@@ -86,15 +89,15 @@ def slips(lines: Sequence[str]) -> Iterator[Correction]:
         else:
             spoils = False
             cause = "has a tab" if "\t" in code else "has typographic quotes, which YAML takes for a part of the text"
-        yield Correction(number, cause, better + line[len(code) :], spoils)
+        yield Correction(number, cause, plain + line[len(code) :], spoils)
 
 
 def first_of_each(corrections: Iterable[Correction]) -> Iterator[Correction]:
     """Yield the first correction for each cause, with the number of the others."""
-    found: dict[str, list[Correction]] = {}
+    by_cause: dict[str, list[Correction]] = {}
     for correction in corrections:
-        found.setdefault(correction.cause, []).append(correction)
-    for cause, (first, *rest) in found.items():
+        by_cause.setdefault(correction.cause, []).append(correction)
+    for cause, (first, *rest) in by_cause.items():
         more = f" ({len(rest)} more line{'s' * (len(rest) > 1)} like it)" if rest else ""
         yield replace(first, cause=cause + more)
 
@@ -119,6 +122,7 @@ def reindented(lines: Sequence[str], number: int) -> Correction | None:
     block = list(lines[block_start:index])
     if _parses([*block, line]):
         return None
+    # the parser may stop one line after a missing blank
     for earlier in (index, index - 1):
         spaced = _NO_BLANK.sub(r"\1: ", lines[earlier]) if earlier >= block_start else ""
         if spaced and spaced != lines[earlier]:
@@ -129,6 +133,7 @@ def reindented(lines: Sequence[str], number: int) -> Correction | None:
     widths_above = [_indent(above) for above in reversed(block) if above.strip() and not above.lstrip().startswith("#")]
     if not widths_above:
         return None
+    # try the indentations of the lines above, and one level deeper, the nearest first
     for width in sorted(
         dict.fromkeys([*widths_above, widths_above[0] + 2]), key=lambda width: abs(width - present_width)
     ):

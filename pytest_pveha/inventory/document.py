@@ -87,7 +87,7 @@ class Document:
     def refuse(self, findings: Iterable[InventoryFinding]) -> InventoryError:
         """Return the error that lists all findings, one per line, in the order of the file."""
         lines = []
-        for finding in self._caused(list(findings)):
+        for finding in self._by_cause(list(findings)):
             line = self.line(finding.where) if finding.line is None else finding.line
             better = finding.better
             if finding.value is not None and finding.where in self.places:
@@ -97,15 +97,15 @@ class Document:
             lines.append((line, f"{where}{finding.what}{correction}"))
         return InventoryError("\n".join(text for _, text in sorted(dict.fromkeys(lines), key=lambda pair: pair[0])))
 
-    def _caused(self, findings: list[InventoryFinding]) -> list[InventoryFinding]:
+    def _by_cause(self, findings: list[InventoryFinding]) -> list[InventoryFinding]:
         """Replace each finding by its likely cause: a character that only looks right, or a decimal comma.
 
         If such a character may have changed the meaning of other lines, only those characters are reported.
         """
-        wrong = list(slips(self.written))
-        if spoiling := [slip for slip in wrong if slip.spoils]:
+        odd_lines = list(slips(self.written))
+        if spoiling := [slip for slip in odd_lines if slip.spoils]:
             return [corrected(slip) for slip in first_of_each(spoiling)]
-        by_line = {slip.line: slip for slip in wrong}
+        by_line = {slip.line: slip for slip in odd_lines}
         caused = []
         for finding in findings:
             line = self.line(finding.where) if finding.line is None else finding.line
@@ -117,11 +117,13 @@ class Document:
         return caused
 
     def _with_value(self, where: Where, value: str) -> tuple[int, str]:
-        """Return the line of that value, and this line with another value."""
+        """Return the number of the line with that key's value, and that line's text with ``value`` in its place."""
         begin, end = self.places[where]
-        before = split(self.text[:begin])
-        now = self.text_of(len(before))
-        return len(before), before[-1] + value + now[len(before[-1]) + end - begin :]
+        lines_up_to_value = split(self.text[:begin])
+        old_line = self.text_of(len(lines_up_to_value))
+        return len(lines_up_to_value), lines_up_to_value[-1] + value + old_line[
+            len(lines_up_to_value[-1]) + end - begin :
+        ]
 
 
 def corrected(correction: Correction) -> InventoryFinding:
@@ -273,6 +275,7 @@ def _compose(document: Document, text: str) -> Node | None:
         line = 1 if mark is None else mark.line + 1
         if mark is None and isinstance(position, int):
             line = text.count("\n", 0, position) + 1
+        # ``refuse`` names an odd character as the cause by itself; without one, try another indentation
         has_odd_character = any(slip.spoils or slip.line == line for slip in slips(document.written))
         if not has_odd_character and (correction := reindented(document.written, line)) is not None:
             raise document.refuse([corrected(correction)]) from None
@@ -283,7 +286,7 @@ def _compose(document: Document, text: str) -> Node | None:
             ) from None
         # without the mark's snippet, because the line may contain a secret
         parts = [getattr(error, name, None) or getattr(error, other, None) for name, other in _PROBLEM]
-        problem = _blinded(", ".join(str(part) for part in parts if part)) or type(error).__name__
+        problem = _without_file_text(", ".join(str(part) for part in parts if part)) or type(error).__name__
         raise document.refuse([InventoryFinding((), f"not valid YAML: {shown(problem, 200)}", line)]) from None
     except Exception as error:
         # the parser itself may fail on odd input, for example with a ValueError in a directive
@@ -294,7 +297,7 @@ def _compose(document: Document, text: str) -> Node | None:
 _PROBLEM = (("context", "context"), ("problem", "reason"))
 
 
-def _blinded(problem: str) -> str:
+def _without_file_text(problem: str) -> str:
     """Return the parser's message without quotes from the file: a password may begin with * or !."""
     if "undefined alias" in problem:
         return "found an alias (*) without its anchor (&); a text that begins with * needs quotes"
@@ -373,6 +376,7 @@ class _Walk:
             merged_values = self.mapping(node, where, depth + 1)
         finally:
             merged_lines, self._document.lines = self._document.lines, own_lines
+        # ``place[len(where)]`` is the key of this block below which that line belongs
         own_lines.update({place: line for place, line in merged_lines.items() if place[len(where)] not in key_lines})
         for key, value in merged_values.items():
             if key not in key_lines:

@@ -35,6 +35,7 @@ def findings(
             yield misplaced
             continue
         try:
+            # a validator's error may have the corrected value
             yield InventoryFinding(where, _message(detail, where, models), value=getattr(_cause(detail), "value", None))
         except Rewrite as error:
             yield InventoryFinding(where, str(error), value=error.value)
@@ -107,6 +108,7 @@ def _message(detail: ErrorDetails, where: Where, models: _Models) -> str:
         case "tuple_type" | "list_type":
             return f"is {kind(value)}; expected a list"
         case "int_type" | "int_from_float":
+            # this raises Rewrite if the value is only in quotes, as the calls below do
             unquoted(value, r"-?\d{1,18}", "a whole number")
             return f"is {kind(value)}; expected a whole number"
         case "float_type":
@@ -168,14 +170,15 @@ class _Models:
         model: Any = self._root
         value: Any = self._data
         for key in where:
-            model = _plain(_step(model, key))
+            model = _plain(_type_below(model, key))
             value = value.get(key) if isinstance(value, Mapping) else None
             if isinstance(model, type) and issubclass(model, Driver):
                 model = model.model_for(value)
         return model
 
 
-def _step(kind_: Any, key: Key) -> Any:
+def _type_below(kind_: Any, key: Key) -> Any:
+    """Return the type of a model's field, a list's items or a mapping's values; None if there is no such part."""
     if isinstance(kind_, type) and issubclass(kind_, BaseModel):
         field = kind_.model_fields.get(str(key))
         return field.annotation if field else None
@@ -202,5 +205,5 @@ def inner_type(declared: Any) -> tuple[Any, str]:
     inner = _plain(declared)
     while get_args(inner) and get_origin(inner) is not Literal:
         suffix += ".<name>" if len(get_args(inner)) == 2 and get_args(inner)[1] is not Ellipsis else "[]"
-        inner = _plain(_step(inner, "" if suffix.endswith(">") else 0))
+        inner = _plain(_type_below(inner, "" if suffix.endswith(">") else 0))
     return inner, suffix

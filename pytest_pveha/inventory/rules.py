@@ -32,14 +32,14 @@ def broken_rules(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield from rule(inventory)
 
 
-def _twice(entries: Iterator[tuple[Where, str, str]]) -> Iterator[InventoryFinding]:
+def _duplicates(entries: Iterator[tuple[Where, str, str]]) -> Iterator[InventoryFinding]:
     """Yield a finding for each entry whose value occurred before. An entry is (place, value, start of the message)."""
-    first: dict[str, str] = {}
+    first_place: dict[str, str] = {}
     for where, value, words in entries:
-        if value in first:
-            yield InventoryFinding(where, f"{words}, first by {first[value]}; expected each only once")
+        if value in first_place:
+            yield InventoryFinding(where, f"{words}, first by {first_place[value]}; expected each only once")
         else:
-            first[value] = ".".join(str(key) for key in where[:2]) if where[0] == "nodes" else _entry(where)
+            first_place[value] = ".".join(str(key) for key in where[:2]) if where[0] == "nodes" else _entry(where)
 
 
 def _entry(where: Where) -> str:
@@ -48,15 +48,15 @@ def _entry(where: Where) -> str:
 
 def unique_names(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Names, ids and addresses of nodes and guests are unique."""
-    yield from _twice(
+    yield from _duplicates(
         (("nodes", name), name.lower(), "is the same name but for upper and lower case") for name in inventory.nodes
     )
-    yield from _twice(
+    yield from _duplicates(
         (("nodes", name, "address"), f"{node.address} {node.ssh.port}", f"{node.address} is used twice")
         for name, node in inventory.nodes.items()
         if node.address
     )
-    yield from _twice(
+    yield from _duplicates(
         (
             ("nodes", name, "bmc", "address"),
             f"{bmc.address.lower().rstrip('.')} {bmc.effective_port} {bmc.machine}",
@@ -66,7 +66,7 @@ def unique_names(inventory: Inventory) -> Iterator[InventoryFinding]:
         if bmc.address
     )
     for key in ("mac", "guid"):
-        yield from _twice(
+        yield from _duplicates(
             (
                 ("nodes", name, "bmc", "identity", key),
                 str(value).lower().replace("-", ":"),
@@ -75,7 +75,7 @@ def unique_names(inventory: Inventory) -> Iterator[InventoryFinding]:
             for name, bmc in _bmcs(inventory)
             if bmc.identity and (value := getattr(bmc.identity, key))
         )
-    yield from _twice(
+    yield from _duplicates(
         (
             ("guests", index, "id"),
             GuestId.of(guest.id).number,
@@ -83,13 +83,13 @@ def unique_names(inventory: Inventory) -> Iterator[InventoryFinding]:
         )
         for index, guest in enumerate(inventory.guests)
     )
-    yield from _twice(
+    yield from _duplicates(
         (("guests", index, "name"), guest.name, f'name "{shown(guest.name)}" is used twice')
         for index, guest in enumerate(inventory.guests)
         if guest.name
     )
     if inventory.cluster.api:
-        yield from _twice(
+        yield from _duplicates(
             (("cluster", "api", "endpoints", index), endpoint, f"endpoint {endpoint} is listed twice")
             for index, endpoint in enumerate(inventory.cluster.api.endpoints)
         )
@@ -104,22 +104,24 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
     nodes, guests = list(inventory.nodes), [guest.id for guest in inventory.guests]
     tiers = list(inventory.objectives.tiers)
     for index, guest in enumerate(inventory.guests):
-        yield from _known(("guests", index, "tier"), guest.tier or None, tiers, "tier", "objectives.tiers")
-        yield from _known(("guests", index, "preferred_node"), guest.preferred_node, nodes, "node", "nodes")
+        yield from _if_unknown(("guests", index, "tier"), guest.tier or None, tiers, "tier", "objectives.tiers")
+        yield from _if_unknown(("guests", index, "preferred_node"), guest.preferred_node, nodes, "node", "nodes")
     for scenario, overrides in inventory.objectives.scenarios.items():
         for tier in overrides:
             where = ("objectives", "scenarios", scenario, tier)
-            yield from _known(where, tier, tiers, "tier", "objectives.tiers")
+            yield from _if_unknown(where, tier, tiers, "tier", "objectives.tiers")
     yield from _names_in_backup(inventory)
     if inventory.replication:
         for index, guest_id in enumerate(inventory.replication.guests):
-            yield from _known(("replication", "guests", index), guest_id, guests, "guest", "guests")
+            yield from _if_unknown(("replication", "guests", index), guest_id, guests, "guest", "guests")
     if inventory.feeds:
         for name, node in inventory.nodes.items():
             for feed in node.feed:
-                yield from _known(("nodes", name, "feed"), feed, list(inventory.feeds), "feed", "feeds")
+                yield from _if_unknown(("nodes", name, "feed"), feed, list(inventory.feeds), "feed", "feeds")
     for name in inventory.switches:
-        yield from _known(("switches", name), name, named_switches(inventory), "switch", "networks or quorum_device")
+        yield from _if_unknown(
+            ("switches", name), name, named_switches(inventory), "switch", "networks or quorum_device"
+        )
     if inventory.simulator:
         yield from _names_in_simulator(inventory, inventory.simulator)
 
@@ -130,34 +132,36 @@ def _names_in_backup(inventory: Inventory) -> Iterator[InventoryFinding]:
     if not backup:
         return
     for index, tier in enumerate(backup.tiers):
-        yield from _known(("backup", "tiers", index), tier, tiers, "tier", "objectives.tiers")
+        yield from _if_unknown(("backup", "tiers", index), tier, tiers, "tier", "objectives.tiers")
     if not backup.restore:
         return
-    yield from _known(("backup", "restore", "node"), backup.restore.node, list(inventory.nodes), "node", "nodes")
+    yield from _if_unknown(("backup", "restore", "node"), backup.restore.node, list(inventory.nodes), "node", "nodes")
     tier_by_guest = {guest.id: guest.tier for guest in inventory.ha_guests}
     for sid in backup.restore.guests:
         if inventory.standby is None and not _may_be_found(inventory, sid):
-            yield from _known(("backup", "restore", "guests", sid), sid, list(tier_by_guest), "guest", "the HA guests")
+            yield from _if_unknown(
+                ("backup", "restore", "guests", sid), sid, list(tier_by_guest), "guest", "the HA guests"
+            )
     used_tiers = tiers if inventory.find_guests else list(tier_by_guest.values())
     backed_up_tiers = [tier for tier in backup.tiers or tiers if tier in used_tiers]
     for tier in backup.restore.whole_tiers:
         where = ("backup", "restore", "whole_tiers", tier)
-        yield from _known(where, tier, backed_up_tiers, "tier", "the tiers that have HA guests and need backups")
+        yield from _if_unknown(where, tier, backed_up_tiers, "tier", "the tiers that have HA guests and need backups")
 
 
 def _names_in_simulator(inventory: Inventory, simulator: Simulator) -> Iterator[InventoryFinding]:
     """Yield a finding for each name in the block ``simulator`` that doesn't exist."""
     nodes, guests = list(inventory.nodes), [guest.id for guest in inventory.guests]
     for index, simulated in enumerate(simulator.guests):
-        yield from _known(("simulator", "guests", index, "node"), simulated.node, nodes, "node", "nodes")
+        yield from _if_unknown(("simulator", "guests", index, "node"), simulated.node, nodes, "node", "nodes")
     yield from _simulated_storages(simulator, nodes, guests)
     for index, special in enumerate(simulator.nodes):
-        yield from _known(("simulator", "nodes", index, "name"), special.name, nodes, "node", "nodes")
-    yield from _known(("simulator", "way_through"), simulator.way_through, nodes, "node", "nodes")
+        yield from _if_unknown(("simulator", "nodes", index, "name"), special.name, nodes, "node", "nodes")
+    yield from _if_unknown(("simulator", "way_through"), simulator.way_through, nodes, "node", "nodes")
     for index, bmc in enumerate(simulator.bmcs):
-        yield from _known(("simulator", "bmcs", index, "node"), bmc.node, nodes, "node", "nodes")
+        yield from _if_unknown(("simulator", "bmcs", index, "node"), bmc.node, nodes, "node", "nodes")
     for index, name in enumerate(simulator.without_pdu):
-        yield from _known(("simulator", "without_pdu", index), name, nodes, "node", "nodes")
+        yield from _if_unknown(("simulator", "without_pdu", index), name, nodes, "node", "nodes")
     yield from _rooms_of_paths(inventory, simulator)
     yield from _simulated_affinities(simulator, nodes, guests)
 
@@ -174,10 +178,10 @@ def guests_have_tiers(inventory: Inventory) -> Iterator[InventoryFinding]:
             if not guest.tier:
                 yield InventoryFinding(("guests", index, "tier"), f"is missing; expected one of: {', '.join(tiers)}")
         return
-    yield from _known(("find_guests", "tier"), block.tier, tiers, "tier", "objectives.tiers")
+    yield from _if_unknown(("find_guests", "tier"), block.tier, tiers, "tier", "objectives.tiers")
     for index, rule in enumerate(block.rules):
         where: Where = ("find_guests", "rules", index)
-        yield from _known((*where, "tier"), rule.tier, tiers, "tier", "objectives.tiers")
+        yield from _if_unknown((*where, "tier"), rule.tier, tiers, "tier", "objectives.tiers")
         if rule.tier is None and rule.ha is None:
             yield InventoryFinding(where, "says nothing about its guests; expected tier or ha")
 
@@ -197,7 +201,7 @@ def _rooms_of_paths(inventory: Inventory, simulator: Simulator) -> Iterator[Inve
     for index, path in enumerate(simulator.paths):
         for room in path.rooms:
             where = ("simulator", "paths", index, "rooms")
-            yield from _known(where, room, list(dict.fromkeys(rooms)), "room", "nodes or quorum_device")
+            yield from _if_unknown(where, room, list(dict.fromkeys(rooms)), "room", "nodes or quorum_device")
 
 
 def _simulated_storages(simulator: Simulator, nodes: list[str], guests: list[str]) -> Iterator[InventoryFinding]:
@@ -211,11 +215,11 @@ def _simulated_storages(simulator: Simulator, nodes: list[str], guests: list[str
     storage_of = {played.id: played.storage for played in simulator.guests}
     for index, played in enumerate(simulator.guests):
         where = ("simulator", "guests", index, "storage")
-        yield from _known(where, played.storage, list(storages), "storage", "simulator.storages")
+        yield from _if_unknown(where, played.storage, list(storages), "storage", "simulator.storages")
     for index, job in enumerate(simulator.replication):
         here: Where = ("simulator", "replication", index)
-        yield from _known((*here, "guest"), job.guest, all_guests, "guest", "guests")
-        yield from _known((*here, "target"), job.target, nodes, "node", "nodes")
+        yield from _if_unknown((*here, "guest"), job.guest, all_guests, "guest", "guests")
+        yield from _if_unknown((*here, "target"), job.target, nodes, "node", "nodes")
         if job.guest in all_guests and storages.get(storage_of.get(job.guest) or "") != "zfs":
             yield InventoryFinding(
                 (*here, "guest"), f"{job.guest} lies on no storage of type zfs; expected one that can be replicated"
@@ -229,12 +233,12 @@ def _simulated_affinities(simulator: Simulator, nodes: list[str], guests: list[s
     under_ha = [guest for guest in all_guests if guest not in without_ha]
     for index, played in enumerate(simulator.guests):
         where = ("simulator", "guests", index, "group")
-        yield from _known(where, played.group, list(simulator.groups), "group", "simulator.groups")
+        yield from _if_unknown(where, played.group, list(simulator.groups), "group", "simulator.groups")
     for name, rule in simulator.rules.items():
         for index, guest in enumerate(rule.guests):
-            yield from _known(("simulator", "rules", name, "guests", index), guest, under_ha, "guest", "HA guests")
+            yield from _if_unknown(("simulator", "rules", name, "guests", index), guest, under_ha, "guest", "HA guests")
         for node in rule.nodes:
-            yield from _known(("simulator", "rules", name, "nodes", node), node, nodes, "node", "nodes")
+            yield from _if_unknown(("simulator", "rules", name, "nodes", node), node, nodes, "node", "nodes")
         if (rule.affinity == "node") != bool(rule.nodes):
             text = "names nodes" if rule.nodes else "names no nodes"
             yield InventoryFinding(
@@ -242,10 +246,11 @@ def _simulated_affinities(simulator: Simulator, nodes: list[str], guests: list[s
             )
     for name, group in simulator.groups.items():
         for node in group.nodes:
-            yield from _known(("simulator", "groups", name, "nodes", node), node, nodes, "node", "nodes")
+            yield from _if_unknown(("simulator", "groups", name, "nodes", node), node, nodes, "node", "nodes")
 
 
-def _known(where: Where, name: str | None, known: list[str], kind: str, block: str) -> Iterator[InventoryFinding]:
+def _if_unknown(where: Where, name: str | None, known: list[str], kind: str, block: str) -> Iterator[InventoryFinding]:
+    """Yield a finding, with a suggestion, if the name is given and isn't in ``known``."""
     if name is not None and name not in known:
         hint = meant(name, known)
         listed = ", ".join(known[:8]) + (", …" if len(known) > 8 else "") if known else "none yet"
@@ -264,7 +269,7 @@ def services_can_fail_over(inventory: Inventory) -> Iterator[InventoryFinding]:
     for name, service in inventory.services.items():
         where: Where = ("services", name)
         for index, member in enumerate(service.members):
-            yield from _known((*where, "members", index), member, guests, "guest", "guests")
+            yield from _if_unknown((*where, "members", index), member, guests, "guest", "guests")
             if member in service.members[:index]:
                 yield InventoryFinding((*where, "members", index), f"{member} is listed twice; expected each only once")
         if service.needed == len(service.members):
@@ -349,7 +354,9 @@ def alerts_can_be_read(inventory: Inventory) -> Iterator[InventoryFinding]:
     known = [*inventory.nodes, *guests, *inventory.storages, *named_switches(inventory)]
     for name in block.names:
         if not _may_be_found(inventory, name):
-            yield from _known(("alerts", "names", name), name, known, "name", "nodes, guests, storages or switches")
+            yield from _if_unknown(
+                ("alerts", "names", name), name, known, "name", "nodes, guests, storages or switches"
+            )
     if inventory.simulator is not None:  # it plays the monitoring, whatever the source
         return
     if (block.alertmanager is None) == (block.command is None):
@@ -415,9 +422,11 @@ def standby_is_only_that(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield InventoryFinding(("backup", "restore", *where), "doesn't apply to a standby; remove it")
     for sid in restore.guests:
         where = ("backup", "restore", "guests", sid)
-        yield from _known(where, sid, list(inventory.standby.guests), "guest", "standby.guests")
+        yield from _if_unknown(where, sid, list(inventory.standby.guests), "guest", "standby.guests")
     for index, sid in enumerate(inventory.standby.order):
-        yield from _known(("standby", "order", index), sid, list(inventory.standby.guests), "guest", "standby.guests")
+        yield from _if_unknown(
+            ("standby", "order", index), sid, list(inventory.standby.guests), "guest", "standby.guests"
+        )
         if sid in inventory.standby.order[:index]:
             yield InventoryFinding(("standby", "order", index), f"lists {sid} twice; remove one of them")
 
@@ -428,7 +437,7 @@ def standby_has_objectives(inventory: Inventory) -> Iterator[InventoryFinding]:
         return
     tiers = list(inventory.objectives.tiers)
     for sid, guest in inventory.standby.guests.items():
-        yield from _known(("standby", "guests", sid, "tier"), guest.tier, tiers, "tier", "objectives.tiers")
+        yield from _if_unknown(("standby", "guests", sid, "tier"), guest.tier, tiers, "tier", "objectives.tiers")
     for tier in inventory.standby.tiers:
         if tier in tiers and not inventory.objectives.tier(tier, SCENARIO).rpo:
             what = "has no rpo; expected the greatest age of a backup on the standby, like rpo: 48 h"
@@ -509,9 +518,9 @@ def consent_holds_together(inventory: Inventory) -> Iterator[InventoryFinding]:
             )
         elif target != "all" and not is_guest_id(target):  # a guest may have been retired since
             known = [*nodes, *guests, *inventory.storages]
-            yield from _known(("consent", "targets", index), target, known, "target", "nodes, guests or storages")
+            yield from _if_unknown(("consent", "targets", index), target, known, "target", "nodes, guests or storages")
     for index, name in enumerate(consent.never_touch.nodes):
-        yield from _known(("consent", "never_touch", "nodes", index), name, nodes, "node", "nodes")
+        yield from _if_unknown(("consent", "never_touch", "nodes", index), name, nodes, "node", "nodes")
 
 
 def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
@@ -592,12 +601,12 @@ def numbers_make_sense(inventory: Inventory) -> Iterator[InventoryFinding]:
                     ("backup", "restore", "ids"), f"includes guest {guest.id}; expected numbers that no guest has"
                 )
     if inventory.replication:
-        yield from _twice(
+        yield from _duplicates(
             (("replication", "steps", index, "name"), step.name, f"step {step.name} is listed twice")
             for index, step in enumerate(inventory.replication.steps)
         )
     if inventory.simulator:
-        yield from _twice(
+        yield from _duplicates(
             (
                 ("simulator", "guests", index, "id"),
                 GuestId.of(guest.id).number,
@@ -605,22 +614,22 @@ def numbers_make_sense(inventory: Inventory) -> Iterator[InventoryFinding]:
             )
             for index, guest in enumerate(inventory.simulator.guests)
         )
-        kinds = {GuestId.of(guest.id).number: guest.id for guest in inventory.guests}
+        id_by_number = {GuestId.of(guest.id).number: guest.id for guest in inventory.guests}
         for index, played in enumerate(inventory.simulator.guests):
-            declared = kinds.get(GuestId.of(played.id).number, played.id)
+            declared = id_by_number.get(GuestId.of(played.id).number, played.id)
             if declared != played.id:
                 yield InventoryFinding(
                     ("simulator", "guests", index, "id"), f"{played.id} is {declared} in guests; expected the same kind"
                 )
-        yield from _twice(
+        yield from _duplicates(
             (("simulator", "bmcs", index), bmc.node or "", f"{bmc.node or 'every other node'} is listed twice")
             for index, bmc in enumerate(inventory.simulator.bmcs)
         )
-        yield from _twice(
+        yield from _duplicates(
             (("simulator", "defects", index), name, f"{name} is listed twice")
             for index, name in enumerate(inventory.simulator.defects)
         )
-        yield from _twice(
+        yield from _duplicates(
             (("simulator", "nodes", index, "name"), node.name, f"{node.name} is listed twice")
             for index, node in enumerate(inventory.simulator.nodes)
         )
@@ -642,14 +651,16 @@ def own_guests_fit(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield InventoryFinding(("test_guests", "bridge"), 'needs addresses; expected addresses: ["192.0.2.50/24", …]')
     if not block.bridge and (block.addresses or block.vlan or block.gateway):
         yield InventoryFinding(("test_guests",), "has network settings and no bridge; expected one, like bridge: vmbr0")
-    taken = {node.address: f"node {name}" for name, node in inventory.nodes.items()} | {block.gateway: "the gateway"}
+    address_owners = {node.address: f"node {name}" for name, node in inventory.nodes.items()} | {
+        block.gateway: "the gateway"
+    }
     for guest in inventory.guests:
-        taken |= {target.host: guest.id for probe in guest.probes if (target := probe.tcp or probe.icmp)}
+        address_owners |= {target.host: guest.id for probe in guest.probes if (target := probe.tcp or probe.icmp)}
     for index, address in enumerate(block.addresses):
-        if (host := address.partition("/")[0]) in taken:
-            what = f"{host} belongs to {taken[host]}; expected an unused address"
+        if (host := address.partition("/")[0]) in address_owners:
+            what = f"{host} belongs to {address_owners[host]}; expected an unused address"
             yield InventoryFinding(("test_guests", "addresses", index), what)
-        taken[host] = "another test guest"
+        address_owners[host] = "another test guest"
     if block.gateway and not all(_is_beside(block.gateway, address) for address in block.addresses):
         what = f"{block.gateway} is not in the network of all addresses; expected their router's IP address"
         yield InventoryFinding(("test_guests", "gateway"), what)

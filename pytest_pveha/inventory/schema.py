@@ -34,6 +34,7 @@ def json_schema() -> dict[str, Any]:
 
     for model in top_models:
         _describe(model, definition(model))
+    # the other blocks are defined under their classes' names
     for model in _subclasses(Block):
         if model not in top_models and model.__name__ in definitions:
             _describe(model, definitions[model.__name__])
@@ -109,8 +110,13 @@ def _of_any_driver(kind: type[Driver], schemas: Mapping[str, dict[str, Any]]) ->
     required = [set(schema.get("required", ())) - {"driver"} for schema in schemas.values()]
     choices = []
     for name, schema in schemas.items():
-        own = schema["properties"]
-        differs = {key: own.get(key, False) for key in ordered if key != "driver" and own.get(key) != ordered[key]}
+        drivers_keys = schema["properties"]
+        # False is the schema that forbids a key
+        differs = {
+            key: drivers_keys.get(key, False)
+            for key in ordered
+            if key != "driver" and drivers_keys.get(key) != ordered[key]
+        }
         chosen = {"properties": {"driver": {"const": name}}, "required": [] if name == kind.default else ["driver"]}
         then = {"properties": differs, "required": sorted(set(schema.get("required", ())) - {"driver"})}
         choices.append({"if": chosen, "then": then})

@@ -38,7 +38,10 @@ def selected(entries: Iterable[str], found: Found) -> tuple[str, ...]:
 
 
 def listed(written: Inventory, found: Found) -> list[Guest]:
-    """Return the entries of ``guests``, without those whose ``found_as`` no longer holds."""
+    """Return the entries of ``guests`` that still apply.
+
+    An entry with ``found_as`` lapses if its guest has another name now, or has left HA. A service's members stay.
+    """
     members = _members(written)
     entries = []
     for entry in written.guests:

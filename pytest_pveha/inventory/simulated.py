@@ -405,11 +405,11 @@ def _guests_spec(inventory: Inventory, simulator: Simulator) -> list[dict[str, A
     A guest runs where the simulator block says, else on its preferred node, else on the nodes in turn.
     """
     nodes = tuple(inventory.nodes)
-    played = {guest.id: guest for guest in simulator.guests}
+    simulated_by_id = {guest.id: guest for guest in simulator.guests}
     declared = {guest.id: guest for guest in inventory.guests}
     guests = []
-    for index, sid in enumerate(dict.fromkeys([*declared, *played])):
-        play, guest = played.get(sid) or SimulatedGuest(id=sid), declared.get(sid)
+    for index, sid in enumerate(dict.fromkeys([*declared, *simulated_by_id])):
+        simulated, guest = simulated_by_id.get(sid) or SimulatedGuest(id=sid), declared.get(sid)
         kind, number = sid.split(":")
         served = served_probes(guest.probes if guest else ())
         preferred = guest.preferred_node if guest else None
@@ -417,17 +417,18 @@ def _guests_spec(inventory: Inventory, simulator: Simulator) -> list[dict[str, A
             {
                 "vmid": int(number),
                 "kind": kind,
-                "name": (guest and guest.name) or play.name or (guest and guest.found_as) or f"{kind}{number}",
-                "node": play.node or preferred or nodes[index % len(nodes)],
-                "ha": play.ha and not play.template and (guest is None or guest.ha),
-                "onboot": play.onboot and not play.template,
-                "template": play.template,
-                "tags": ";".join(play.tags),
-                "pool": play.pool or "",
-                "boot_seconds": play.boot_seconds or simulator.guest_boot_seconds,
-                "memory_bytes": play.memory or simulator.guest_memory,
-                "used_bytes": play.memory_used,
-                **_guest_behaviour(play),
+                "name": (guest and guest.name) or simulated.name or (guest and guest.found_as) or f"{kind}{number}",
+                "node": simulated.node or preferred or nodes[index % len(nodes)],
+                "ha": simulated.ha and not simulated.template and (guest is None or guest.ha),
+                "onboot": simulated.onboot and not simulated.template,
+                "template": simulated.template,
+                "tags": ";".join(simulated.tags),
+                "pool": simulated.pool or "",
+                "boot_seconds": simulated.boot_seconds or simulator.guest_boot_seconds,
+                "memory_bytes": simulated.memory or simulator.guest_memory,
+                "used_bytes": simulated.memory_used,
+                **_guest_behaviour(simulated),
+                # the number of its open ports; ``tls`` has the indexes of those that speak TLS
                 "probes": 0 if guest and _only_agent(guest.probes) else max(1, len(served)),
                 "tls": [at for at, probe in enumerate(served) if speaks_tls(inventory, probe)],
                 **_texts(served),

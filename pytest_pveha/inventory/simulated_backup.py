@@ -46,7 +46,7 @@ class SimulatedBackup(Block):
 
 
 def backup_spec(inventory: Inventory, play: SimulatedBackup, synced: list[dict[str, Any]]) -> dict[str, Any] | None:
-    """The backup server as the simulator is told it; None where none is in scope."""
+    """Return the backup server for the simulator; None without backups. ``synced`` are another site's guests."""
     if inventory.backup is None:
         return None
     return {

@@ -70,7 +70,7 @@ def located(host: str, otherwise: str) -> tuple[str, str]:
 
 
 def storages_spec(storages: Mapping[StorageId, SimulatedStorage]) -> list[dict[str, Any]]:
-    """The storages as the simulator is told them."""
+    """Return the storages for the simulator. A server that is given by name gets a made-up address."""
     hosts = {name: one.server or "10.99.8.8" for name, one in storages.items() if one.type in ("nfs", "iscsi")}
     servers = {host: located(host, f"10.99.8.{number}") for number, host in enumerate(hosts.values(), 10)}
     return [

@@ -94,10 +94,11 @@ class Window(Block):
         if WEEKDAYS[day.weekday()] not in self.days or (self.weeks and occurrence not in self.weeks):
             return None
         last_day = day if self.closes > self.opens else day + _DAY
-        begin, end = max(self._readings(day, self.opens)), min(self._readings(last_day, self.closes))
+        # if a time is ambiguous, the shorter window counts
+        begin, end = max(self._utc_moments(day, self.opens)), min(self._utc_moments(last_day, self.closes))
         return begin, max(begin, end)
 
-    def _readings(self, day: date, clock: str) -> list[datetime]:
+    def _utc_moments(self, day: date, clock: str) -> list[datetime]:
         """Return what a local time can mean in UTC: two moments on a night when the clocks change."""
         hours, minutes = map(int, clock.split(":"))
         local = datetime.combine(day, time(), ZoneInfo(self.zone)) + timedelta(hours=hours, minutes=minutes)

@@ -1270,6 +1270,7 @@ class PathLine(LineData):
     @property
     def seconds(self) -> tuple[float, float]:
         """The least time by the peer's clock, and the greatest by ours."""
+        # nanoseconds to seconds, rounded up to a microsecond
         most = -((self.before - self.after) // 1000) / 1_000_000
         return min(self.least, most), most
 

@@ -87,6 +87,7 @@ def awaited_node(changes: Sequence[ChangeLine]) -> str:
     Such changes are moves of its guests to other nodes, its maintenance mode, and settings that keep HA from moving
     guests back.
     """
+    # the node that each change is about: a moved guest's home, or the node that a mode or setting protects
     nodes = set()
     for change in changes:
         params = change.params or {}

@@ -85,7 +85,7 @@ class OperatorInbox:
             UsageError: the step's name is invalid.
             EvidenceError: the question can't be written.
         """
-        question = Question(self.run, _named(step), text, who, os.getpid())
+        question = Question(self.run, _checked_step(step), text, who, os.getpid())
         self._write(question, anew=True)
         return question
 
@@ -113,12 +113,12 @@ class OperatorInbox:
             UsageError: the step's name is invalid.
             EvidenceError: the answer can't be written.
         """
-        path = self._answer(_named(step))
+        path = self._answer(_checked_step(step))
         draft = path.with_name(f"{path.name}.{os.getpid()}")
         try:
-            _draft(draft, {"word": word, "user": user})
+            _write_new(draft, {"word": word, "user": user})
             with contextlib.suppress(FileExistsError):
-                os.link(draft, path)  # unlike a rename it fails where there is one
+                os.link(draft, path)  # unlike a rename, this fails if there is an answer already
             draft.unlink()
         except OSError as error:
             raise EvidenceError(
@@ -133,7 +133,7 @@ class OperatorInbox:
             UsageError: the step's name is invalid.
             EvidenceError: one of the two can't be written.
         """
-        self._write(Question(self.run, _named(step), text, who, os.getpid(), settled), anew=True)
+        self._write(Question(self.run, _checked_step(step), text, who, os.getpid(), settled), anew=True)
         if said is not None:
             self.say(step, said.word, said.user)
 
@@ -164,7 +164,7 @@ class OperatorInbox:
             private_directory(self._folder)
             if anew:
                 self._answer(question.step).unlink(missing_ok=True)
-            _draft(draft, asdict(question))
+            _write_new(draft, asdict(question))
             draft.replace(path)
         except OSError as error:
             raise EvidenceError(
@@ -185,13 +185,13 @@ def is_step(text: str) -> bool:
     return _STEP.fullmatch(text) is not None
 
 
-def _named(step: str) -> str:
+def _checked_step(step: str) -> str:
     if not is_step(step):
         raise UsageError(f"{step!r} cannot be a step's name; use lower-case letters, digits and hyphens")
     return step
 
 
-def _draft(path: Path, content: Mapping[str, Any]) -> None:
+def _write_new(path: Path, content: Mapping[str, Any]) -> None:
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:

@@ -19,10 +19,10 @@ def private_directory(path: Path) -> Path:
         UsageError: it exists and others may write to it, so they could add or remove a run's entry.
     """
     missing = []
-    here = path
-    while not here.exists():
-        missing.append(here)
-        here = here.parent
+    ancestor = path
+    while not ancestor.exists():
+        missing.append(ancestor)
+        ancestor = ancestor.parent
     for directory in reversed(missing):  # `mkdir(parents=True, mode=…)` gives the mode to the last one only
         with contextlib.suppress(FileExistsError):
             directory.mkdir(mode=0o700)

@@ -25,9 +25,9 @@ class AnswerTimes:
 
     def __init__(self, write: Write) -> None:
         self._write = write
-        self._took: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
+        self._present_times: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
         self._since = 0
-        self._before: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
+        self._baseline_times: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
         self.broken_at: int | None = None
         """When the test's first fault was about to be injected (mono ns)."""
         self._lock = threading.Lock()
@@ -42,9 +42,9 @@ class AnswerTimes:
         """Count the line's response times for the present period, and for the baseline if they precede the fault."""
         with self._lock:
             if line.since >= self._since:
-                self._took[line.subject, line.probe].update(dict(line.took))
+                self._present_times[line.subject, line.probe].update(dict(line.took))
             if self.broken_at is None or line.until <= self.broken_at + NEAR:
-                self._before[line.subject, line.probe].update(dict(line.took))
+                self._baseline_times[line.subject, line.probe].update(dict(line.took))
 
     def slowdowns(self, sid: str) -> list[Measured]:
         """Return the guest's slowdown for each probe: its median since ``afresh``, divided by that before any fault.
@@ -53,9 +53,9 @@ class AnswerTimes:
         """
         with self._lock:
             ratios = []
-            for (subject, probe), before in self._before.items():
+            for (subject, probe), before in self._baseline_times.items():
                 if subject == sid:
-                    now = self._took[subject, probe]
+                    now = self._present_times[subject, probe]
                     if before.total() >= FEW and now:
                         ratios.append(answer_ratio(median_of(before), median_of(now)))
             return ratios
@@ -63,16 +63,18 @@ class AnswerTimes:
     def afresh(self, since: int) -> None:
         """Count only stretches of answers that begin from then on (mono ns)."""
         with self._lock:
-            self._took.clear()
+            self._present_times.clear()
             self._since = since
 
     def scarce(self, guests: Collection[str]) -> bool:
         """Return whether one of these guests responds, but hasn't done so often enough for the judge."""
         with self._lock:
-            return any(0 < took.total() < ENOUGH for (sid, _), took in self._took.items() if sid in guests)
+            return any(0 < took.total() < ENOUGH for (sid, _), took in self._present_times.items() if sid in guests)
 
     def vary(self, guests: Collection[str]) -> bool:
         """Return whether more answers of one of these guests are needed to know its median."""
         with self._lock:
-            spreads = [took for (sid, _), took in self._took.items() if sid in guests and FEW <= took.total() < PLENTY]
+            spreads = [
+                took for (sid, _), took in self._present_times.items() if sid in guests and FEW <= took.total() < PLENTY
+            ]
             return any(high > WIDE * max(QUICK, low) for low, _, high in map(median_of, spreads))

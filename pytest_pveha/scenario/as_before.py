@@ -46,6 +46,7 @@ class Baseline:
         others = [sid for sid in running if GuestId.of(sid).is_vm and sid not in inventory_guests.sids]
         self._guests = Guests([*inventory_guests, *(Guest(sid, "", None, ()) for sid in others)])
         self._since = observer.site.clock.now().utc / SECOND
+        # marks are what identifies a guest from outside, such as its host name and its pages
         self._marks = same_guest.read_marks(observer, self._guests)
         comparable = [sid for sid, marks in self._marks.items() if marks.pages or marks.name is not None]
         self._identities = identities(guest_systems(observer.site, comparable))
@@ -114,6 +115,7 @@ class Baseline:
             return unless([finding for findings in differing.values() for finding in findings], yes("they are"))
 
         if compare(self._observer).verdict != "yes":
+            # these guests haven't answered at all; without a probe, nobody has waited for their boot yet
             silent = [guests[sid] for sid, findings in differing.items() if not any(map(_was_seen, findings))]
             within = STARTS if all(guest.probes for guest in silent) else BOOTS
             with suppress(NotMet, CantTell):

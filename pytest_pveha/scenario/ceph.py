@@ -50,12 +50,12 @@ def read_osd_map(observer: Observer) -> OsdMap:
 def osds_on(observer: Observer, node: Node) -> tuple[OsdDaemon, ...]:
     """The OSDs that stand on that node, up and in."""
     deadline = observer.site.clock.deadline
-    known = read_osd_map(observer).osds
+    states = read_osd_map(observer).osds
     places = ask_any_node(observer, lambda asked: shell.places(asked, deadline(ASK)))
     return tuple(
-        OsdDaemon(osd, node.name, known[osd].up_from)
+        OsdDaemon(osd, node.name, states[osd].up_from)
         for osd, place in sorted(places.items())
-        if place.host == node.name and osd in known and known[osd].up and known[osd].in_
+        if place.host == node.name and osd in states and states[osd].up and states[osd].in_
     )
 
 
@@ -144,10 +144,10 @@ class Outlook:
 def progress(seconds: float) -> Condition:
     """Ceph is clean, or it has rebuilt for that many seconds and lacks fewer copies than before."""
     begin: int | None = None
-    most = 0
+    peak = 0
 
     def ask(observer: Observer) -> Answer:
-        nonlocal begin, most
+        nonlocal begin, peak
         observer.look()
         status = ceph_map.status(observer)
         now = observer.site.clock.now().mono
@@ -156,12 +156,12 @@ def progress(seconds: float) -> Condition:
         lacking = status.degraded + status.misplaced
         if begin is None:
             begin = now
-        most = max(most, lacking)  # the count grows while groups still peer
-        if now - begin < seconds * SECOND or lacking >= most:
-            return no(f"{lacking} copies lacking, {most} at most")
-        rate = (most - lacking) / ((now - begin) / SECOND)
+        peak = max(peak, lacking)  # the count grows while groups still peer
+        if now - begin < seconds * SECOND or lacking >= peak:
+            return no(f"{lacking} copies lacking, {peak} at most")
+        rate = (peak - lacking) / ((now - begin) / SECOND)
         return yes(
-            f"{most - lacking} copies made in {(now - begin) / SECOND:.0f} s, {rate:.1f} a second; {lacking} to go"
+            f"{peak - lacking} copies made in {(now - begin) / SECOND:.0f} s, {rate:.1f} a second; {lacking} to go"
         )
 
     return Condition(f"it is rebuilt for {length(seconds)}", ask, limit=seconds + SLACK)

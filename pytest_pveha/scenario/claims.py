@@ -69,7 +69,7 @@ class Claims:
 
     def _write(self, measure: Measure, op: str, objective: Objective | float, *, in_test: bool) -> None:
         """Write a claim for each guest of the measure, with its tier's objective; a single one if it has no guest."""
-        defined = origin(measure.measure)
+        measures_origin = origin(measure.measure)
         for guest in measure.guests or (None,):
             value: Objective | float | None = objective
             if isinstance(objective, Objective) and guest:
@@ -87,8 +87,8 @@ class Claims:
                 unit=measure.unit,
                 default=isinstance(value, Default),
                 reported=isinstance(value, Unset),
-                package=defined.get("package", ""),
-                module=defined.get("module", ""),
+                package=measures_origin.get("package", ""),
+                module=measures_origin.get("module", ""),
                 limit_in_test=in_test,
             ).write_to(self._observer.write)
 
@@ -106,6 +106,7 @@ class Claims:
         if not MEASURES[measure.measure].without_proxmox:
             yield replace(measure, params={**measure.params, **unwatched}), op, objective
             return
+        # this measure counts failed audits, so split off the audits that need Proxmox VE
         if measure.measure == "violations":
             need_proxmox = {audit.name for audit in CLUSTER if audit.of_proxmox}
             audits = measure.params["audits"]

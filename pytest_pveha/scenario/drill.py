@@ -132,7 +132,8 @@ class Drill:
 
         A guest that fails doesn't stop the others. Each guest's turn goes into the journal at the end.
         """
-        capacity_checks = self._calculated_room()
+        # asked now, before any copy takes memory or space
+        capacity_checks = self._capacity_checks()
         possible = []
         for turn in self._turns:
             if turn.step.hindrance is None:
@@ -144,7 +145,7 @@ class Drill:
         alone = [turn for turn in possible if turn.line.alone]
         for turn in alone:
             with ExitStack() as copies:
-                self._take(turn, copies)
+                self._take_turn(turn, copies)
             self._judge_command(turn)
             if not turn.step.has_memory:
                 self._report(CROWDED(turn.step.sid, node=turn.step.node))
@@ -169,7 +170,7 @@ class Drill:
             turns.append(_Turn(step, Guest(step.sid, step.tier, None, ()), line))
         return turns
 
-    def _calculated_room(self) -> list[Check]:
+    def _capacity_checks(self) -> list[Check]:
         """Return the checks of memory and space, with the answers from before the first copy."""
         checks, hindered = [], [turn.step.sid for turn in self._turns if turn.step.hindrance]
         for tier in self._takeover.block.tiers:
@@ -185,8 +186,8 @@ class Drill:
         guests = {turn.step.sid: turn.step.settings for turn in turns}
         with closed_network(Faults(self._run), node, guests) as self._network, ExitStack() as copies:
             for turn in turns:
-                self._take(turn, copies)
-                self._end_if_open()
+                self._take_turn(turn, copies)
+                self._require_closed_network()
             for turn in turns:
                 if turn.copy is not None:
                     self._check_again(turn, replace(turn.copy, network=self._with_copies()))
@@ -206,7 +207,7 @@ class Drill:
             return None
         return replace(self._network, copies=frozenset([*(copy.sid for copy in self._running), *more]))
 
-    def _end_if_open(self) -> None:
+    def _require_closed_network(self) -> None:
         """Raise PreflightRefused if something else has joined the closed network, so that the copies are removed."""
         network = self._with_copies()
         if network is not None and (reasons := leaks(self._run.site.nodes[network.node], network)):
@@ -221,7 +222,7 @@ class Drill:
             nonlocal due
             if due.expired():
                 due = self._clock.deadline(INSPECTS)
-                self._end_if_open()
+                self._require_closed_network()
             return condition.ask(observer)
 
         return replace(condition, ask=ask_both)
@@ -235,6 +236,7 @@ class Drill:
             if runs(copy).ask(self._observer).verdict != "yes":
                 turn.line = replace(turn.line, back=None)
                 self._report(STOPPED(turn.step.sid))
+            # the last copy has already run its command beside all others
             elif turn.command is not None and turn.command.verdict != "yes" and copy.sid != self._running[-1].sid:
                 self._run_command(turn, copy)
                 if turn.line.back is not None:
@@ -242,12 +244,12 @@ class Drill:
 
     # --- one guest
 
-    def _take(self, turn: _Turn, copies: ExitStack) -> None:
+    def _take_turn(self, turn: _Turn, copies: ExitStack) -> None:
         """Try the guest's turn, and repeat it while other work is in the way. Errors become findings.
 
         The copy stays until ``copies`` is closed. A guest without room beside the others is marked to run alone.
         """
-        self._observer.advanced = self._now()  # the dead-men of the earlier copies begin anew
+        self._observer.advanced = self._now()  # this counts as progress, so the earlier copies' undo timers restart
         with self._only_about(turn):
             for tries_left in reversed(range(TRIES)):
                 try:
@@ -298,7 +300,7 @@ class Drill:
         run = self._run
         run.expect(self._inspecting(restored(copy)))
         run.expect(unlocked(copy))
-        self._end_if_open()
+        self._require_closed_network()
         run.expect(started(copy, run.start(copy)))
         turn.line = replace(turn.line, started=self._now())
         self._confirm_isolation(copy)
@@ -308,6 +310,7 @@ class Drill:
         run.expect(comes_up(copy))
         boot = await_boot(self._observer, copy)
         turn.line = replace(turn.line, checked=[boot.checked or "responds"])
+        # if the site has a command for the guest, that decides instead of a boot whose end we didn't see
         if boot.finding is not None and not (copy.command and boot.finding.code == END_UNSEEN.name):
             self._report(boot.finding)
             if boot.finding.counts:
@@ -326,6 +329,7 @@ class Drill:
         self._run.expect(isolated, within="5 s")
 
     def _run_command(self, turn: _Turn, copy: RestoredCopy) -> None:
+        """Run the site's check command in the copy, and keep the answer. Only a success is reported at once."""
         check = command_check(copy)
         turn.command = ask(check.ask, self._observer)
         if turn.command.verdict == "yes":

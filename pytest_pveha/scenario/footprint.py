@@ -204,6 +204,7 @@ def footprint_of(
         targets=targets,
         storage_loss=_storage_loss(faults, of_one_node=target_needs.disks_of_one_node in needs),
         losses=losses,
+        # a test whose marker names no faults may inject any, so it counts as the crash of a node
         on_nodes=_effects(node_faults, resets=resets) if faults else frozenset({Effect.CRASH}),
         on_guests=_effects([fault for fault in harmful if fault.hits == "sid"], resets=resets),
         tours=target_needs.other_nodes in needs,

@@ -97,7 +97,7 @@ class Homes:
                 if answer.verdict != "yes":
                     return answer
                 saw.append(answer.saw + remark(guest, answer.saw))
-            return _parted(observer, [bundle for bundle in kept_together if bundle & {*guests.sids}]) or yes(
+            return _unless_together(observer, [bundle for bundle in kept_together if bundle & {*guests.sids}]) or yes(
                 "; ".join(saw)
             )
 
@@ -109,7 +109,7 @@ class Homes:
         return f" (no HA rule brings it back to {guest.preferred_node}, which the inventory prefers)"
 
 
-def _parted(observer: Observer, bundles: list[frozenset[str]]) -> Answer | None:
+def _unless_together(observer: Observer, bundles: list[frozenset[str]]) -> Answer | None:
     """Return a "no" if the guests of a bundle are on different nodes; None if each bundle is together."""
     view = observer.look()
     if (manager := view.manager) is None:

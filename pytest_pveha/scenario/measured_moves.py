@@ -52,6 +52,7 @@ class MeasuredMoves:
         The limits are only defaults, so a long downtime warns, and doesn't fail.
         """
         watch, observer, moved = self._watch, self._observer, self._evacuation.moves
+        # forgets all earlier readings, so that the journal gets each value anew
         observer.afresh("")
         try:
             watch.add(Guests(self._probed), observer.site.nodes)
@@ -68,6 +69,7 @@ class MeasuredMoves:
                 observer.look()
             AuditLine(self.name, "yes", counted(len(self._evacuation.guests), "guest"), ()).write_to(observer.write)
             claims = Claims(observer)
+            # this object stands for the audit of that name, which a lost node fails
             claims.claim(violations([self]), none=True)
             for guest in self._probed:
                 if guest.sid in moved and guest.sid not in observer.left_to_others:
@@ -85,8 +87,10 @@ class MeasuredMoves:
 
 def note_lost_nodes(observer: Observer, boot_ids: Mapping[str, str]) -> None:
     """Record each of these nodes that has left the cluster or booted again, because its guests went down with it."""
-    now = observer.site.nodes.named(boot_ids).answering(observer.boot_id)
-    rebooted = {name for name, boot_id in now.items() if boot_id != boot_ids[name]}
-    gone = {name for name in boot_ids.keys() - now.keys() if observer.last(f"membership/{name}") == "offline"}
+    present_boot_ids = observer.site.nodes.named(boot_ids).answering(observer.boot_id)
+    rebooted = {name for name, boot_id in present_boot_ids.items() if boot_id != boot_ids[name]}
+    gone = {
+        name for name in boot_ids.keys() - present_boot_ids.keys() if observer.last(f"membership/{name}") == "offline"
+    }
     if lost := [NODE_LOST(name) for name in sorted(rebooted | gone)]:
         AuditLine(AUDIT, "no", in_words(lost), lost).write_to(observer.write)

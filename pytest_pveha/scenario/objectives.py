@@ -109,7 +109,10 @@ class Objectives:
 
 
 def tier_of_test_guest(tiers: Mapping[str, Mapping[str, float]], *, replicated: bool) -> str:
-    """Return the strictest tier that fits a test guest. ``tiers`` are those of ``as_json``."""
+    """Return the tier with the shortest RTO, preferring those that have an RPO exactly if the guest is replicated.
+
+    ``tiers`` are those of ``as_json``.
+    """
     fitting = [name for name in tiers if bool(tiers[name]["rpo"]) == replicated]
     return min(fitting or tiers, key=lambda name: tiers[name]["rto"])
 

@@ -96,6 +96,7 @@ def policy_of(
     of_power_off = {Handling.MIGRATED: moved, Handling.FROZEN: frozen, Handling.RECOVERED: recovered}
     of_reboot = of_power_off | {Handling.RECOVERED: recovered_unless_back}
     on_reboot, on_power_off = of_reboot[POLICIES[name].on_reboot], of_power_off[POLICIES[name].on_power_off]
+    # a guest that goes down with its node fails the test only if it had to migrate; otherwise it warns
     if must_migrate or name == MIGRATE:
         return Policy(name, on_reboot, on_power_off, moved, not_moved(guests, victim, name))
     return Policy(name, on_reboot, on_power_off, on_reboot, stopped_by_policy(guests, victim, name))

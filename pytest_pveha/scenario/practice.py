@@ -50,8 +50,8 @@ class Practice:
             steps.append(Step(f"start-{GuestId.of(sid).number}", text, STEP))
         team = inventory.model.organisation
         self.procedure = Procedure(team.runbook.name if team else "the runbook", tuple(steps), ())
-        has_its_own = _SCENARIO in inventory.model.objectives.scenarios
-        self.objectives = Objectives(inventory, _SCENARIO if has_its_own else "dr_procedure")
+        has_own_objectives = _SCENARIO in inventory.model.objectives.scenarios
+        self.objectives = Objectives(inventory, _SCENARIO if has_own_objectives else "dr_procedure")
         """By default those of the real failover by hand."""
 
     @contextmanager

@@ -140,7 +140,7 @@ def cast(
         return None
     if place == 1:
         best = next(_best_first(others, fit))
-        # if only the master may be hit, its lack is the reason to give
+        # if the test may hit only the master, return that node, so that the skip names what it lacks
         return master if fit(best) is Fit.BARRED and master in nodes and fit(master) is Fit.LACKING else best
     # nodes that this test has already hit come last, and each such hit has used up one place
     already_hit = [name for name in others if hits.here.get(name)]
@@ -246,6 +246,7 @@ def leaders(
     Args:
         busy: how many HA services each node runs; empty if a room need not run any.
     """
+    # the tiebreaker's room is neither of the two, so its node must not stay master
     if role == "room-with-master":
         tiebreaker = rooms.get(third_room(rooms), ())
         return tuple(name for name in nodes if name not in tiebreaker) if master in tiebreaker else ()

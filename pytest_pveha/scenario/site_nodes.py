@@ -177,8 +177,8 @@ def idle(site: Site, minority: Nodes) -> Nodes:
     manager = site.cluster.manager()
     if busy := [name for name in minority.names if manager.at_work(name)]:
         pytest.skip(f"not applicable: HA guests run on {', '.join(busy)}")
-    with_stopped = {service.node for service in manager.services.values()}
+    with_services = {service.node for service in manager.services.values()}
     guarding = [name for name in minority.names if name in manager.lrms and manager.lrms[name].guarded]
-    if held := [name for name in guarding if name in with_stopped]:  # its LRM never releases the lock
+    if held := [name for name in guarding if name in with_services]:  # an LRM with only stopped services stays active
         pytest.skip(f"not applicable: HA guards {', '.join(held)} for guests that are stopped there")
     return minority

@@ -35,29 +35,30 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
     """
     observer = scene.observer
     try:
-        places = scene.restarted()
+        node_by_guest = scene.restarted()
     except SiteError as error:  # the audit runs_once can't tell then
         note_unobserved(observer, "speed of the guests that moved or restarted", str(error))
         return yes("no guest was timed")
-    guests = [guest for guest in observer.site.guests if guest.sid in places]
-    timeable = {guest.sid: places[guest.sid] for guest in guests if guest.probes or guest.canary}
+    guests = [guest for guest in observer.site.guests if guest.sid in node_by_guest]
+    timeable = {guest.sid: node_by_guest[guest.sid] for guest in guests if guest.probes or guest.canary}
     deadline = observer.site.clock.deadline(WARMS_UP)
     first_timings = list(watch.slowdowns(timeable, GLANCE)) if timeable else []
     timed = {sid for sid, _, _ in first_timings}
     for sid in (guest.sid for guest in guests if guest.sid not in timed):
         why = "it responded or wrote too seldom" if sid in timeable else "it has neither a `tcp` probe nor a `canary`"
         note_unobserved(observer, f"speed of {sid} after its move or restart", why)
+    # the first timing is short, so it only makes a guest a suspect
     slower = {
-        sid: _unsure(sid, places[sid], "it seemed slower, and couldn't be timed again")
+        sid: _unsure(sid, node_by_guest[sid], "it seemed slower, and couldn't be timed again")
         for sid, _, ratio in first_timings
         if max(ratio.low, ratio.value or 0) > objective
     }
     while slower and not deadline.expired():
         observer.tell("guests are as fast as before", in_words(slower.values()))
-        _time_again(watch, slower, places, objective)
+        _time_again(watch, slower, node_by_guest, objective)
     if slower and (work := work_under_way(observer)):
         for sid, finding in slower.items():
-            slower[sid] = _unsure(sid, places[sid], f"{finding.details}; that may be because of {work}")
+            slower[sid] = _unsure(sid, node_by_guest[sid], f"{finding.details}; that may be because of {work}")
     findings = list(slower.values())
     if isinstance(objective, Default):
         findings = [finding.at("warning") for finding in findings]

@@ -57,7 +57,7 @@ def takeover_steps(takeover: Takeover, objectives: Objectives) -> list[TakeoverS
     """
     block = takeover.block
     ranks = block.ranks(objectives)
-    capacity = _Room(takeover)
+    capacity = _Capacity(takeover)
     possible, hindered = [], []
     for sid in sorted(takeover.in_start_order(block.guests), key=ranks.__getitem__):
         step = TakeoverStep(sid, block.guests[sid].tier, hindrance=takeover.obstacle(sid))
@@ -70,6 +70,7 @@ def takeover_steps(takeover: Takeover, objectives: Objectives) -> list[TakeoverS
             hindered.append(step)
     closed_network_node = capacity.best_node(possible)
     steps = [capacity.place(step, closed_network_node) for step in possible]
+    # a hindered guest whose backup we could read still gets a node for the runbook, outside the closed network
     return steps + [capacity.place(step, "") if step.settings else step for step in hindered]
 
 
@@ -94,7 +95,7 @@ def _not_allowed(takeover: Takeover, step: TakeoverStep) -> Finding | None:
     return None
 
 
-class _Room:
+class _Capacity:
     """The memory and space that the nodes have left, while one guest after the other is taken over."""
 
     def __init__(self, takeover: Takeover) -> None:
@@ -105,8 +106,8 @@ class _Room:
         for guest in takeover.site.cluster.guests().values():
             if guest.status == "running":
                 self._promised[guest.node] += max(0, guest.memory - guest.used)
-        self._taken = Counter[str]()
-        self._written = Counter[str]()
+        self._reserved_memory = Counter[str]()
+        self._reserved_space = Counter[str]()
 
     def too_large(self, step: TakeoverStep) -> Finding | None:
         """Return why the guest fits on no node, even alone."""
@@ -138,20 +139,20 @@ class _Room:
         takeover = self._takeover
         nodes = self._fitting_alone(step) or takeover.nodes_for(step.sid)
         if not takeover.storage(takeover.terms.storage).shared:
-            nodes = [node for node in nodes if self._written[node] + step.size < self._space(node)] or nodes
-        is_together = hub in nodes and step.memory <= self._memory(hub) - self._promised[hub]
-        node = hub if is_together else max(nodes, key=self._memory)
-        has_memory = step.memory <= self._memory(node)
-        self._taken[node] += step.memory
-        self._written[node] += step.size
+            nodes = [node for node in nodes if self._reserved_space[node] + step.size < self._space(node)] or nodes
+        is_together = hub in nodes and step.memory <= self._memory_left(hub) - self._promised[hub]
+        node = hub if is_together else max(nodes, key=self._memory_left)
+        has_memory = step.memory <= self._memory_left(node)
+        self._reserved_memory[node] += step.memory
+        self._reserved_space[node] += step.size
         return replace(step, node=node, has_memory=has_memory, is_together=is_together)
 
     def _fitting_alone(self, step: TakeoverStep) -> list[str]:
         nodes = self._takeover.nodes_for(step.sid)
         return [node for node in nodes if step.memory <= self._free[node] and step.size < self._space(node)]
 
-    def _memory(self, node: str) -> int:
-        return self._free[node] - self._taken[node]
+    def _memory_left(self, node: str) -> int:
+        return self._free[node] - self._reserved_memory[node]
 
     def _space(self, node: str) -> int:
         usage = self._takeover.usage(node)

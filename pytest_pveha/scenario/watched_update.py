@@ -103,6 +103,7 @@ class Update:
             lines: returns the journal so far.
         """
         watch, clock = self._watch, self._site.clock
+        # forgets all earlier readings, so that the journal gets each value anew
         self._observer.afresh("")
         try:
             watch.add(self._probed, self._site.nodes)
@@ -164,7 +165,7 @@ class Update:
     def check_again(self) -> None:
         """Write whether the readiness checks pass that passed before. Each gets its time for that."""
         with suppress(SiteError):  # the checks say what doesn't respond
-            take(self._observer)  # the boot ids
+            take(self._observer)  # the snapshot records the nodes' present boot ids
         self._audit("ready", _AS_READY, NOT_AS_READY, self._checks.after_test())
 
     def not_checked(self) -> None:

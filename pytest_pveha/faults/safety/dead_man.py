@@ -263,7 +263,7 @@ class DeadMen:
             for node, error in self._arm_in_parallel(fault, batch, seconds):
                 if error is None:
                     armed.append(node)
-                elif isinstance(error, _LacksAgent):
+                elif isinstance(error, _LacksAgent):  # no failure, so don't require more nodes than have the agent
                     capable_count -= 1
                     needed = min(needed, capable_count)
                 else:

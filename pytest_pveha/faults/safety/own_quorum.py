@@ -77,6 +77,7 @@ class QuorumGuard:
         self._was_quorate = True
 
     def _is_due(self) -> bool:
+        """Whether to ask the node now. If the test polls it too, ask only once it has lost and regained quorum."""
         if self._is_witnessed:
             seen = self._observer.last(seen_name("quorate", node=self._node.name))
             self._has_lost_quorum |= seen == "no"

@@ -137,6 +137,7 @@ class RingGuard:
             max(0, now.tokens_lost - before.tokens_lost),
             max(0, now.retransmits - before.retransmits),
         )
+        # the bounds of the round trip in ms, the peer's name and the link's number, for each link to another known node
         used = [
             (bounds, self._names[peer], link_number)
             for peer, link_number in now.used_since(before)

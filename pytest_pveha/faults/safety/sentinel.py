@@ -270,12 +270,13 @@ class Sentinel:
         return needs_device and now - self._unquorate_since < DECIDES
 
     def _check_services(self, view: View) -> None:
+        """Raise HarmSeen if HA has given up a guest of the inventory that wasn't in error before the fault."""
         if view.manager is None:
             return
         given_up = sorted(sid for sid, row in view.manager.services.items() if row.state == "error")
-        ours = [sid for sid in given_up if sid in self.site.guests.sids and sid not in self._in_error]
-        if ours:
-            raise harm_seen(*map(GIVEN_UP, ours))
+        newly_given_up = [sid for sid in given_up if sid in self.site.guests.sids and sid not in self._in_error]
+        if newly_given_up:
+            raise harm_seen(*map(GIVEN_UP, newly_given_up))
 
     def _check_other_guests(self) -> None:
         """Raise HarmSeen if a guest went down that no fault was meant to take, and that nobody stopped on purpose.
@@ -294,7 +295,7 @@ class Sentinel:
             self._check_processes(protected)
             return
         self.site.clock.sleep(A_READ)
-        self._recovered(guests)
+        self._note_recovered_guests(guests)
         state_unknown = {}
         for sid, before in sorted(protected.items()):
             row = guests.get(sid)
@@ -304,6 +305,7 @@ class Sentinel:
                 raise harm_seen(GUEST_DOWN(sid, "the cluster no longer lists it", node=before.node))
             if row.status == "unknown":
                 state_unknown[sid] = before
+            # a locked guest may be stopped for a task, such as a backup
             elif row.status == "stopped" and not row.lock:
                 if (down := self._is_down(sid, row.node)) is None:
                     state_unknown[sid] = before
@@ -334,7 +336,7 @@ class Sentinel:
             saw = "no remaining node has its process"
             raise harm_seen(*(GUEST_DOWN(sid, saw, node=guests[sid].node) for sid in gone))
 
-    def _recovered(self, guests: Mapping[str, GuestRow]) -> None:
+    def _note_recovered_guests(self, guests: Mapping[str, GuestRow]) -> None:
         """Watch a healed fault's guests again once their nodes show their processes. The API's list may be old."""
         for fault in self._standing:
             if fault.away or not fault.fallen:

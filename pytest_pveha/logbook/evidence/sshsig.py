@@ -165,12 +165,12 @@ def owner(key_path: Path) -> str:
     Raises:
         EvidenceError: as for sign.
     """
-    key = base64.b64encode(public_key(key_path)).decode()
+    key_base64 = base64.b64encode(public_key(key_path)).decode()
     for path in (Path(f"{key_path}.pub"), key_path):
         with suppress(OSError):
-            if (line := _BARE.match(allowed_text(path.read_bytes()))) and line["key"] == key:
-                return _owner(key, line["comment"])
-    return _owner(key, "")
+            if (line := _BARE.match(allowed_text(path.read_bytes()))) and line["key"] == key_base64:
+                return _owner(key_base64, line["comment"])
+    return _owner(key_base64, "")
 
 
 def with_owners(allowed: str, identity: str | None = None) -> str:
@@ -346,9 +346,9 @@ def _private(raw: bytes) -> _Key:
     for _ in ("kdf", "its options"):
         _, end = _string_at(content, end)
     blob, _ = _string_at(content, end + 4)  # four bytes have the number of keys
-    locked = "it is protected by a passphrase" if cipher != b"none" else None
-    token = "it is in a hardware token" if _strings(blob)[0].startswith(b"sk-") else None
-    return _Key(b"\n".join((match[1], body, match[3], b"")), blob, locked or token)
+    passphrase_reason = "it is protected by a passphrase" if cipher != b"none" else None
+    token_reason = "it is in a hardware token" if _strings(blob)[0].startswith(b"sk-") else None
+    return _Key(b"\n".join((match[1], body, match[3], b"")), blob, passphrase_reason or token_reason)
 
 
 def _from_pem(raw: bytes) -> bytes:
@@ -397,6 +397,7 @@ def parse(armored: str) -> Signature:
         kind, *numbers = _strings(key_blob)
         _, end = _string_at(signature, 0)
         value, _ = _string_at(signature, end)
+        # ssh-keygen pads an RSA signature to the length of the key's modulus, which is the key's second number
         if reserved or (kind == b"ssh-rsa" and len(value) != (_bits(numbers[1]) + 7) // 8):
             raise ValueError("it has a field with a value that ssh-keygen does not write")
         if kind.startswith(b"ecdsa-") and any(part != _shortest(part) for part in _strings(value)):

@@ -225,12 +225,12 @@ def _openssl(*words: str) -> subprocess.CompletedProcess[bytes]:
 def _complaint(errors: bytes) -> str:
     """Return the reason in the last error that openssl printed."""
     text = errors.decode("utf-8", "replace")
-    found = list(_ERROR.finditer(text))
-    if not found:
+    error_lines = list(_ERROR.finditer(text))
+    if not error_lines:
         return text.strip().rpartition("\n")[2] or "openssl gives no reason"
-    reason, more = found[-1]["reason"], found[-1]["more"].removeprefix("Verify error:").strip()
+    reason, detail = error_lines[-1]["reason"], error_lines[-1]["more"].removeprefix("Verify error:").strip()
     meaning = _MEANINGS.get(reason, reason)
-    return f"{meaning} ({more})" if more else meaning
+    return f"{meaning} ({detail})" if detail else meaning
 
 
 def _post(url: str, body: bytes) -> bytes:

@@ -219,6 +219,7 @@ def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
     """
     if not is_plain_file(record / SOURCES):
         return [], []
+    # a record is in SITE/acceptance/NAME, and lists the digest of each source's manifest
     site_folder = record.resolve().parent.parent
     sources = {name: sealed for sealed, name in _SOURCE.findall((record / SOURCES).read_text("utf-8", "replace"))}
     absent = [name for name in sources if not (site_folder / name).is_dir()]

@@ -108,7 +108,7 @@ class CephSurvey(FaultSurvey):
         )
 
     def _steady_maps(self, reach: Reach, osds: tuple[int, ...]) -> CephMap | None:
-        """Read the maps. If placement groups still peer after our own fault, wait a while for them."""
+        """Read Ceph's maps; None if that fails. If placement groups still peer after our own fault, wait a while."""
         deadline = self.site.clock.deadline(STATUS_TIMEOUT)
         maps = self._maps(reach)
         while reach.ceph.degraded and maps and _is_changing(maps, osds) and not deadline.expired():

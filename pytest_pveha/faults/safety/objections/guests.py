@@ -193,11 +193,13 @@ def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
     for sid, outcome in sorted(outcomes.items()):
         if sid in unknown_rules and outcome.fate != "not-recovered":
             yield RULE_UNKNOWN(sid, unknown_rules[sid])
+        # a node that is emptied, or whose shutdown migrates its guests, would wait for this guest for ever
         elif sid in without_node and (outcome.home not in reach.nodes or _shutdown_waits_for_guests(survey, reach)):
             yield RULED_OUT(why=f"{outcome.home} can't be emptied, because HA's rules leave {sid} no other node")
         elif sid in without_node and sid not in survey.stay_down:
             suggested = sorted(survey.stay_down | without_node | survey.without_failover())
             yield NO_NODE(sid, node=outcome.home, stay_down=suggested)
+        # ``safe`` has the only nodes on which the guest is known to work; a guest without an entry works on all
         elif unsafe := sorted({*outcome.options} - survey.safe.get(sid, {*outcome.options})):
             yield RULED_OUT(why=f"{sid} is only built for one failure, and may not work on {', '.join(unsafe)}")
         elif outcome.fate == "no-memory":
@@ -234,7 +236,7 @@ NO_REPLICA = objection(
 
 
 def replicas(survey: GuestSurvey, reach: Reach) -> Objections:
-    """A guest whose configuration is on a node without its disks can only be moved away by an operator."""
+    """Object if HA may start a replicated guest on a node without its replica. Only an operator could move it back."""
     for sid, outcome in sorted(survey.outcomes(reach).items()):
         if (
             outcome.fate == "cannot-start"
@@ -245,7 +247,7 @@ def replicas(survey: GuestSurvey, reach: Reach) -> Objections:
 
 
 def _lacking_replica(survey: GuestSurvey, outcome: GuestOutcome) -> list[str]:
-    """Return the nodes without a replica on which HA may start a replicated guest."""
+    """Return the nodes without a replica on which HA may start the guest; none if it isn't replicated."""
     return [node for node in outcome.options if node not in survey.replicas.get(outcome.sid, outcome.options)]
 
 
@@ -285,8 +287,11 @@ HIDDEN = objection(
 
 
 def unseen(survey: GuestSurvey, reach: Reach) -> Objections:
-    """A guest that the API does not show to our token could go down unnoticed. A role on the guest's own path, or on
-    its pool's, replaces the role that the token has on /vms."""
+    """Object to each guest that the fault could reach, and that runs although the API doesn't show it to our token.
+
+    A role on the guest's own path, or on its pool's, replaces the role that the token has on /vms. Hanging writes may
+    reach guests on every node.
+    """
     for node in sorted(survey.online if reach.guests.hung else reach.nodes):
         yield from (HIDDEN(sid, node=node) for sid in sorted(survey.running.get(node, ())) if sid not in survey.guests)
 

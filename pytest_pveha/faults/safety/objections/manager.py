@@ -116,6 +116,7 @@ WATCHDOG_UNKNOWN = objection(
 
 
 def watchdog(survey: ManagerSurvey, reach: Reach) -> Objections:
+    """Object to touching watchdog-mux while it may have clients, unless the fault is meant to reset that node."""
     for node, unit in sorted(reach.act.units):
         if node in reach.act.resets & reach.nodes:
             continue

@@ -59,13 +59,14 @@ class OwnSurvey(FaultSurvey):
             return None
         # guests of a node that is lost already were compared before it was
         on_members = {sid: guest for sid, guest in self.guests.items() if guest.node in self.online}
+        # a mark is a MAC address or a UUID, which both a guest's configuration and this machine show
         identities = self.site.cluster.guest_identities(self.deadline, on_members)
         our_marks = own_marks()
         return next((sid for mark, sid in sorted(identities.items()) if mark in our_marks), None)
 
     @cached_property
     def api_answered(self) -> frozenset[str]:
-        """Nodes whose own API answers: one outside of each side that may be lost is enough."""
+        """Nodes whose own API responds: the one that we use, and one outside each set of nodes that may be lost."""
         sides = self.reach.sides or (self.reach.nodes,)
         return frozenset({self.membership.local}).union(*(self._api_outside(side) for side in sides))
 
@@ -81,6 +82,7 @@ class OwnSurvey(FaultSurvey):
     @cached_property
     def addresses(self) -> Mapping[str, frozenset[str]]:
         """Node → its own addresses, without loopback, which every machine has."""
+        # the node's interfaces, and the address at which our SSH connection arrives there
         listed, connections = self.readings(ADDRESSES), self.readings(WAY)
         with_loopback = {
             node.name: listed.get(node.name, frozenset())
@@ -178,9 +180,9 @@ def privileges(survey: OwnSurvey, reach: Reach) -> Objections:
 
 def needs(guests: Mapping[str, GuestRow], reach: Reach) -> frozenset[tuple[str, str]]:
     """Return the (path, privilege) pairs that our API token needs to watch, to inject the fault, and to heal."""
-    falling = {f"/vms/{GuestId.of(guest.sid).number}" for guest in hit(guests, reach)}
+    paths_of_hit_guests = {f"/vms/{GuestId.of(guest.sid).number}" for guest in hit(guests, reach)}
     always = {("/", "Sys.Audit"), ("/vms", "VM.Audit"), ("/", "Sys.Console")}
-    return reach.act.privileges | always | {(path, "VM.PowerMgmt") for path in falling}
+    return reach.act.privileges | always | {(path, "VM.PowerMgmt") for path in paths_of_hit_guests}
 
 
 def lacking(held: Mapping[str, Mapping[str, bool]], needed: frozenset[tuple[str, str]]) -> str:

@@ -135,6 +135,7 @@ SPLIT_BRAIN = objection(
 
 
 def two_halves(survey: VoteSurvey, reach: Reach) -> Objections:
+    """Object to two-node mode if it is left on in a larger cluster, or if the fault splits the two nodes."""
     if len(survey.votes) > 2 and any(TWO_NODE in votes.flags for votes in survey.counted.values()):
         yield TWO_NODE_LEFT_ON(count=len(survey.votes))
     elif _two_node(survey) and reach.quorum.splits:
@@ -154,6 +155,7 @@ OVERRIDDEN = objection(
 
 
 def override(survey: VoteSurvey, reach: Reach) -> Objections:
+    """Object if a node expects other votes than are configured: by ``pvecm expected``, or for an unknown device."""
     configured = _configured(survey)
     wrong = {node: votes.expected for node, votes in sorted(survey.counted.items()) if votes.expected != configured}
     if wrong and _undescribed_device(survey):
