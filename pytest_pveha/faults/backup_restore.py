@@ -659,13 +659,11 @@ def _contents(observer: Observer, backups: Backups, backup: Backup, copy_sid: st
 
 def _usable_recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
     """Return a node on which HA would recover the guest, if one sees the backup and has room for the copy."""
-    # a plan asks this for each guest, so one reading and one failover for each node must serve them all
-    state = once_per_pass((site.cluster, ClusterState), lambda: ClusterState(site))
+    state = ClusterState.of_pass(site)
     sid, backup_storage = backup.sid, backup.volume.partition(":")[0]
     if sid not in state.running or sid not in state.guests:
         return None
-    loss = LostParts(frozenset({state.running[sid]}))
-    outcomes = once_per_pass((state, loss), lambda: state.failover(loss))
+    outcomes = state.failover(LostParts(frozenset({state.running[sid]})))
     free = free_memory(once_per_pass((site.cluster, free_memory), site.memory))
     for node in outcomes[sid].nodes:
         if node not in site.nodes.names or free.get(node, 0) < state.guests[sid].memory:

@@ -21,7 +21,7 @@ from pytest_pveha.observe.failover.model import FailoverState, GuestOutcome, Los
 from pytest_pveha.observe.failover.placement import HaState
 from pytest_pveha.observe.failover.scheduler import BASIC, STATIC, Load, Size
 from pytest_pveha.observe.site_facts.guest_needs import Needs
-from pytest_pveha.passes import in_parallel
+from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.property_strings import options_of
 from pytest_pveha.terms.tasks import REMOVALS, STARTS
@@ -75,6 +75,12 @@ class ClusterState:
         self._unread: set[str] = set()
         self._replicas: dict[str, Mapping[str, Status] | None] = {}
         self._reserves: dict[str, tuple[int, int] | None] = {}
+        self._failovers: dict[LostParts, dict[str, GuestOutcome]] = {}
+
+    @classmethod
+    def of_pass(cls, site: Site) -> ClusterState:
+        """Return the reading that all callers in the open pass share. So a plan predicts each node's loss only once."""
+        return once_per_pass((cls, site.nodes, site.kept_out), lambda: cls(site))
 
     def optional(self, read: Callable[[], T], without: str) -> T | None:
         """Return what is read. If that fails, return None and note the sentence ``without``."""
@@ -109,10 +115,12 @@ class ClusterState:
             self._lacks, cache(self.site.versions),
         )  # fmt: skip
 
-    def failover(self, loss: LostParts) -> dict[str, GuestOutcome]:
+    def failover(self, loss: LostParts) -> Mapping[str, GuestOutcome]:
         """Return what becomes of the guests of these nodes."""
-        self.read_hardware(self.ha.recovered_from(loss.nodes))
-        return failover(self.state, loss)
+        if loss not in self._failovers:
+            self.read_hardware(self.ha.recovered_from(loss.nodes))
+            self._failovers[loss] = failover(self.state, loss)
+        return self._failovers[loss]
 
     @cached_property
     def running(self) -> dict[str, str]:

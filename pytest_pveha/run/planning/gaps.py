@@ -100,7 +100,7 @@ def foreseen_gaps(
         return dict(_not_taken_over(observer, known.inventory, tests, obstacles))
     gaps = dict(_classic_tests(tests, obstacles))
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
-    cluster = ClusterState(observer.site)
+    cluster = ClusterState.of_pass(observer.site)
     if not asked.staging.guests:  # test guests have such a rule
         gaps = dict(_without_failback(cluster, document, obstacles)) | gaps
     untimed_vms = dict(_vms(cluster, known, tests, obstacles))

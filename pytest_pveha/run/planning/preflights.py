@@ -26,6 +26,7 @@ from pytest_pveha.inventory.power import means_of
 from pytest_pveha.judge.endings import REFUSED
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import once_per_plan
 from pytest_pveha.run.planning.equipment import Equipment
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.ruled_out import reason_of
@@ -232,11 +233,8 @@ class Preflights:
 
     def _dry_run(self, make: Make, target: str, variant: object) -> Iterator[Finding]:
         """Build the faults without injecting them, and yield their refusals. Also notes a backup's boot settings."""
-        dry = _DryRun(self._observer)
         try:
-            with make(Faults(dry), target, variant):
-                pass
-            for fault in dry.faults:
+            for fault in self._faults(make, target, variant):
                 if isinstance(fault, GuestRestored):
                     self._hardware_in_backups[target] = dict(fault.boot_settings)
                 # only the fault knows the backup, its size and its storage, or the guests that hang with a storage
@@ -249,3 +247,19 @@ class Preflights:
             yield from carried_by(refusal) or [REFUSED(message=str(refusal))]
         except (SiteError, NotMet, pytest.skip.Exception):  # the readiness checks, or the test, say why
             return
+
+    def _faults(self, make: Make, target: str, variant: object) -> list[Fault]:
+        """Return the faults that the test would inject.
+
+        A plan asks about each restore twice: when it selects, and when it decides. Only the test guests differ then,
+        and a restore doesn't depend on them.
+        """
+
+        def build() -> list[Fault]:
+            dry = _DryRun(self._observer)
+            with make(Faults(dry), target, variant):
+                return dry.faults
+
+        if make is MAKERS[GuestRestored.kind].make:
+            return once_per_plan((make, target, variant), build)
+        return build()

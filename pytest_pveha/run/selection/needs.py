@@ -147,7 +147,8 @@ def unprovable(item: pytest.Item, inventory: InventoryFile) -> str | None:
     """
     if _needs(item).get("losses") == 1 and (why := _loses_quorum(inventory, 1)):
         return f"{why}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
-    may_have_ha_guests = inventory.lacks_guests or inventory.model.test_guests or inventory.tested
+    has_ha_guests = inventory.own or any(guest.ha for guest in inventory.model.guests)
+    may_have_ha_guests = inventory.lacks_guests or inventory.model.test_guests or has_ha_guests
     if inventory.model.cluster.proxmox and not may_have_ha_guests and _is_about_ha(item):
         return "HA is idle without a guest; add an HA guest (`ha-manager add`), also to the inventory"
     return None
