@@ -235,7 +235,7 @@ class ApiServer:
             data = route.function(call, **parts)
         except ApiError as error:
             return _refusal(error, world.spec.version)
-        if request.method != "GET" and not request.path.endswith("/agent/ping"):
+        if request.method != "GET" and not request.path.endswith(("/agent/ping", "/agent/exec")):
             self._log(world, request)
         if isinstance(data, Listing):
             return Reply.of({"data": data.data, "total": data.total})
@@ -244,7 +244,7 @@ class ApiServer:
     def _log(self, world: World, request: HttpRequest) -> None:
         """Write the request to this node's access log (pve-http-server, AnyEvent.pm, log_request).
 
-        Requests that only read are left out, and so are pings of an agent: each new line copies the whole log.
+        Requests that only read are left out, and so are the polls of agents: each new line copies the whole log.
         """
         node, files = world.nodes[self.node_name], world.files[self.node_name]
         moment = datetime.fromtimestamp(world.utc_of(world.timeline.now, node), UTC)

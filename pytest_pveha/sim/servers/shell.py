@@ -10,7 +10,7 @@ import re
 import socket
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import lru_cache, partial
 from itertools import dropwhile
 
 from pytest_pveha.clock import SECOND
@@ -37,6 +37,8 @@ _DEVICES = (NOWHERE, "/dev/zero")
 _NETWORK = ("/dev/tcp/", "/dev/udp/")
 """Bash opens a connection for these (bash(1), REDIRECTION)."""
 STDIN = "/dev/stdin"
+_POLLS = frozenset({"cat", "corosync-quorumtool", "echo", "ps"})
+"""The commands with which a run polls its nodes. They change nothing, whatever their arguments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,6 +329,28 @@ class Process:
             result = result.then()
 
 
+@lru_cache(1024)
+def only_polls(line: str) -> bool:
+    """Return whether the line certainly leaves the world as it is. The site then needn't compare all its ports."""
+    try:
+        return all(_is_poll(command) for pipeline in parse(line) for command in pipeline.commands)
+    except SyntaxFailure:
+        return False
+
+
+def _is_poll(command: Simple) -> bool:
+    if command.redirections:
+        return False
+    match command.words:
+        case ["timeout", "-s", "KILL", _, "lxc-attach", "-n", _, "--keep-env", "--", "true"]:
+            return True
+        case ["timeout", seconds, name, *_] if seconds.isdecimal():
+            return name in _POLLS
+        case [name, *_]:
+            return name in _POLLS
+    return False
+
+
 class Shell:
     """Runs command lines on one node for one requester.
 
@@ -352,7 +376,8 @@ class Shell:
 
     def begin(self, line: str) -> Result | Callable[[], Result]:
         """Begin the line; return its result, or a function that waits for it. Raises Silence if the node died."""
-        with self._gate.acting(self._sock) as world:
+        reads = only_polls(line)
+        with self._gate.acting(self._sock, reads=reads) as world:
             self._boot = self._alive(world)
             node = world.nodes[self._node_name]
             steps = Process(world, node, self._commands, Stdin(None), _login(world, node), world.spec.umask).line(line)
@@ -361,9 +386,9 @@ class Shell:
             need = self._next(steps, None)
         if need is _LAST_ACT:
             raise Silence
-        return need if isinstance(need, Result) else partial(self._go_on, steps, need)
+        return need if isinstance(need, Result) else partial(self._go_on, steps, need, reads=reads)
 
-    def _go_on(self, steps: Steps, need: Callable[[], None] | Result | None) -> Result:
+    def _go_on(self, steps: Steps, need: Callable[[], None] | Result | None, *, reads: bool) -> Result:
         while not isinstance(need, Result):
             answer = None
             if need is not None:
@@ -371,7 +396,7 @@ class Shell:
             else:
                 while (answer := self._read()) is None:
                     self._wait(partial(self._gate.park, _FOREVER))
-            with self._gate.acting(self._sock) as world:
+            with self._gate.acting(self._sock, reads=reads) as world:
                 self._still(world)
                 need = self._next(steps, answer)
         if need is _LAST_ACT:
@@ -399,7 +424,7 @@ class Shell:
             with self._gate.acting() as world:
                 self._still(world)
             raise
-        with self._gate.acting(self._sock) as world:
+        with self._gate.acting(self._sock, reads=True) as world:
             self._still(world)
 
     def _alone(self, steps: Steps, due: int) -> None:

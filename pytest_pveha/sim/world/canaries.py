@@ -20,7 +20,7 @@ from pytest_pveha.sim.world.model import Guest, GuestProcess
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.storages import Storages
+    from pytest_pveha.sim.world.storages import Stall, Storages
 
 MARK: Final = "# pveha-ledger 1"
 """The program's first line."""
@@ -208,31 +208,31 @@ class Canaries:
         if disk is None:
             return
         now = self._world.timeline.now
+        stalls = (*self._storages.stalls(guest), *self._storages.refusals(guest))
         while True:
-            ready = [
-                (at, n) for n, writer in enumerate(disk.writers) if (at := self._due(guest, writer, now)) is not None
-            ]
+            moments = [self._due(guest, writer, now, stalls) for writer in disk.writers]
+            ready = [(at, index) for index, at in enumerate(moments) if at is not None]
             if not ready:
                 break
             _, index = min(ready)
-            self._write(guest, disk, disk.writers[index])
+            self._write(guest, disk, disk.writers[index], stalls)
         for writer in disk.writers:
             if writer.ended is None and now >= writer.until:
                 del self._disks[guest.vmid]  # its lease is over, so the program ended and removed its files
                 return
         self._lose(guest, disk)
 
-    def _due(self, guest: Guest, writer: CanaryWriter, now: int) -> int | None:
+    def _due(self, guest: Guest, writer: CanaryWriter, now: int, stalls: Sequence[Stall]) -> int | None:
         """Return when the next line begins; None if that isn't before now."""
         if writer.hanging is not None:
-            done = self._done(guest, writer, writer.hanging.begun)
+            done = self._done(guest, writer, writer.hanging.begun, stalls)
             if done is None or done > now:
                 return None
             self._acknowledge(writer, done)
         end = min(now, writer.until, now if writer.ended is None else writer.ended)
         return writer.next if writer.next < end else None
 
-    def _write(self, guest: Guest, disk: CanaryFolder, writer: CanaryWriter) -> None:
+    def _write(self, guest: Guest, disk: CanaryFolder, writer: CanaryWriter, stalls: Sequence[Stall]) -> None:
         process, begun = writer.process, writer.next
         wall = int(self._world.spec.epoch_utc + begun // SECOND)
         writer.number += 1
@@ -242,7 +242,7 @@ class Canaries:
         writer.begin, writer.count = "", writer.count + 1
         disk.rows.append(row)
         writer.hanging = row
-        done = self._done(guest, writer, begun)
+        done = self._done(guest, writer, begun, stalls)
         if done is not None and done <= self._world.timeline.now:
             self._acknowledge(writer, done)
 
@@ -254,18 +254,18 @@ class Canaries:
         writer.acknowledged = self._uptime(writer.process, done)
         writer.next = done + writer.pause
 
-    def _done(self, guest: Guest, writer: CanaryWriter, begun: int) -> int | None:
+    def _done(self, guest: Guest, writer: CanaryWriter, begun: int, stalls: Sequence[Stall]) -> int | None:
         """Return when a write that began then is acknowledged; None while it hangs."""
         if self._world.points.ask("guest_disk_error", "", guest):
             return None
         takes = TAKES[writer.count % len(TAKES)]
         takes = round(takes * self._world.points.ask("write_slowdown", 1.0, guest, writer.process))
         takes += round(self._storages.dragged(guest, begun) * SECOND)
-        hung = [*self._storages.stalls(guest), *self._storages.refusals(guest)]
-        hung = self._world.points.ask("write_stalls", hung, guest, writer.process)
+        hung = self._world.points.ask("write_stalls", [*stalls], guest, writer.process)
+        not_over = [(since, until) for since, until in hung if until is None or until > begun]
         done = begun + takes
-        for since, until in sorted(hung, key=itemgetter(0)):
-            if since > done or (until is not None and until <= begun):
+        for since, until in sorted(not_over, key=itemgetter(0)):
+            if since > done:
                 continue
             if until is None or until > self._world.timeline.now:
                 return None
