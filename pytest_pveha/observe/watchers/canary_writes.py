@@ -39,6 +39,8 @@ CANARY_TIMEOUT: Final = 5.0
 """Seconds for each answer from inside a guest."""
 MOST: Final = 64 * 1024 * 1024
 """Most bytes of a ledger that is read as a whole."""
+LISTED: Final = 1
+"""Seconds for which one list of the cluster's guests says where all canaries run."""
 LAST: Final = 60
 """Seconds to wait at the end of a test for a canary that does not answer."""
 FRESH: Final = 5
@@ -69,14 +71,27 @@ class CanaryWrites:
 
     def start(self, guests: Iterable[Guest]) -> bool:
         """Write into the canaries among these guests, and read them back, until ``stop``. Return whether any is new."""
-        known = len(self._readers)
-        for guest in guests:
-            if not guest.canary or guest.sid in self._readers:
-                continue
-            reader = self._readers[guest.sid] = Reader(self._observer, guest, self._run, self._pace)
+        new = {guest.sid: guest for guest in guests if guest.canary and guest.sid not in self._readers}
+        for sid, node in self._located(new):
+            reader = self._readers[sid] = Reader(self._observer, new[sid], self._run, self._pace, node)
             reader.look()
-            self._tasks.append(self._observer.site.clock.spawn(f"ledger-{guest.sid.replace(':', '-')}", reader.loop))
-        return len(self._readers) > known
+            self._tasks.append(self._observer.site.clock.spawn(f"ledger-{sid.replace(':', '-')}", reader.loop))
+        return bool(new)
+
+    def _located(self, sids: Iterable[str]) -> Iterator[tuple[str, str]]:
+        """Yield each guest with its present node. Each reader would otherwise fetch the list of all guests.
+
+        The node is empty if the cluster doesn't tell it. The reader then asks itself, and says why it can't.
+        """
+        site = self._observer.site
+        nodes: dict[str, str] = {}
+        outdated: Deadline | None = None
+        for sid in sids:
+            if outdated is None or (nodes and outdated.expired()):
+                nodes, outdated = {}, site.clock.deadline(LISTED)
+                with suppress(SiteError):
+                    nodes = {listed: row.node for listed, row in site.cluster.guests().items()}
+            yield sid, nodes.get(sid, "")
 
     def closely(self, on: Iterable[str] = ()) -> None:
         """Read canaries every second, because of a fault.
@@ -115,8 +130,8 @@ class CanaryWrites:
             task.wake()
             task.join()
         self._tasks.clear()
-        for reader in self._readers.values():
-            reader.last_look(LAST)
+        for sid, node in self._located(self._readers):
+            self._readers[sid].last_look(LAST, node)
 
     def write_again(self) -> Answer:
         """Say whether a new write reaches the disk of every canary that runs."""
@@ -168,7 +183,10 @@ class CanaryWrites:
 
     def clear(self) -> dict[str, str]:
         """Remove our program and its files from all canaries. Return the guests where that failed, with the reason."""
-        left = {sid: trouble for sid, reader in self._readers.items() if (trouble := reader.clear())}
+        left = {}
+        for sid, node in self._located(self._readers):
+            if trouble := self._readers[sid].clear(node):
+                left[sid] = trouble
         self._readers.clear()
         self._pace = ReadRate()
         return left
@@ -204,16 +222,16 @@ class ReadRate:
 
 
 class Reader:
-    """Reads one canary."""
+    """Reads one canary. Without a ``node``, it asks the cluster where the guest runs."""
 
-    def __init__(self, observer: Observer, guest: Guest, run: str, pace: ReadRate) -> None:
+    def __init__(self, observer: Observer, guest: Guest, run: str, pace: ReadRate, node: str = "") -> None:
         self._observer = observer
         self._site = observer.site
         self._clock = observer.site.clock
         self._guest = guest
         self._run = run
         self._pace = pace
-        self._node = ""
+        self._node = node
         self._writes = DurableWrites()
         self._incarnation = ""
         self._silent = self._stalled = self._is_close = False
@@ -256,13 +274,13 @@ class Reader:
             return CALM
         return BUSY
 
-    def last_look(self, patience: float) -> None:
+    def last_look(self, patience: float, node: str = "") -> None:
         """Read the canary a last time, and verify all durable writes. Give a silent agent ``patience`` seconds.
 
         Waits for the end of a stall, whose length would otherwise be unknown.
         """
         silence_limit, stall_limit = self._clock.deadline(patience), self._clock.deadline(RECOVERS)
-        self._node = ""  # the guest may have moved since the last reading
+        self._node = node  # the guest may have moved since the last reading
         self.look(finally_=True)
         with self._observer.waiting():
             while (self._silent or self._stalled) and not (silence_limit if self._silent else stall_limit).expired():
@@ -356,10 +374,10 @@ class Reader:
             raise ProtocolError(f"{copy}: there is no ledger of {self._guest.sid} in it")
         self._write_about("copy", state, replace(self._writes.left_in(in_copy), copy=copy))
 
-    def clear(self) -> str:
+    def clear(self, node: str = "") -> str:
         """Remove our program and its files. Return why that failed; empty if it did not."""
         until = self._clock.deadline(GIVE_UP)
-        self._node = ""
+        self._node = node
         while True:
             try:
                 self._canary().stop(self._deadline())
