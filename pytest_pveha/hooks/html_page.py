@@ -72,7 +72,7 @@ class HtmlPage:
         run = self._config.stash.get(OPEN_RUN, None)
         if run is None or report.when != "call":
             return
-        if seconds := seconds_of(report.nodeid, run.journal.lines):
+        if seconds := seconds_of(report.nodeid, run.journal.lines_of(report.nodeid)):
             _set_duration(cells, seconds)
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import shutil
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +16,9 @@ from pytest_pveha.judge.verdict import Verdict, judge, judge_one_test
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen
 from pytest_pveha.terms.sealed import sealed_around
+
+_OF_THE_RUN = (RunOpen.KIND, ProductionLine.KIND, ChangeLine.KIND)
+"""The kinds of lines that the verdict on any test depends on."""
 
 
 class RunJournal:
@@ -48,6 +53,8 @@ class RunJournal:
         self.unrecorded = ""
         """Why no more lines are written; empty while they are."""
         self._lines: list[Line] = []
+        self._of_the_run: list[Line] = []
+        self._by_test: defaultdict[str | None, list[Line]] = defaultdict(list)
         self._early: list[tuple[str, dict[str, Any]]] | None = []
 
     def open(self, opening: RunOpen) -> None:
@@ -75,10 +82,14 @@ class RunJournal:
                 raise Unrecorded(self.unrecorded)
             return
         try:
-            self._lines.append(self._journal.write(kind, data, test))
+            line = self._journal.write(kind, data, test)
         except Unrecorded as error:
             self.unrecorded = str(error)
             raise
+        self._lines.append(line)
+        self._by_test[test].append(line)
+        if kind in _OF_THE_RUN:
+            self._of_the_run.append(line)
 
     def name_event(self, event: str) -> None:
         """Write that the test under way judges this event."""
@@ -89,12 +100,14 @@ class RunJournal:
         """The lines written so far."""
         return self._lines
 
+    def lines_of(self, test: str) -> list[Line]:
+        """Return the lines of that test, and those of its event, in their order."""
+        parts = {test, *(judges.event for _, judges in of_kind(self._by_test[test], EventLine))}
+        return _in_order(*(self._by_test[part] for part in parts))
+
     def verdict_of(self, test: str) -> dict[str, Any] | None:
         """Judge that test by its own lines, and those of its event."""
-        parts = {test, *(judges.event for line, judges in of_kind(self._lines, EventLine) if line.test == test)}
-        of_the_run = (RunOpen.KIND, ProductionLine.KIND, ChangeLine.KIND)
-        lines = [line for line in self._lines if line.kind in of_the_run or line.test in parts]
-        verdict = judge_one_test(lines, test)
+        verdict = judge_one_test(_in_order(self._of_the_run, self.lines_of(test)), test)
         return None if verdict is None else verdict.to_json()
 
     def judged(self) -> Verdict:
@@ -124,6 +137,12 @@ def writing_for(journal: RunJournal, test: str | None) -> Iterator[None]:
         yield
     finally:
         journal.test = previous
+
+
+def _in_order(*parts: Sequence[Line]) -> list[Line]:
+    """Return the lines of these parts of one journal, each once."""
+    by_number = {line.seq: line for line in chain(*parts)}
+    return [by_number[seq] for seq in sorted(by_number)]
 
 
 def _remove(folder: Path) -> None:

@@ -70,3 +70,14 @@ def test_a_folder_that_cannot_be_made_is_an_error_with_its_name(tmp_path: Path) 
     with pytest.raises(Unrecorded, match="cannot make the run folder"):
         RunJournal(tmp_path / "prod", "0a1b2c3d", LiveClock())
     assert (tmp_path / "prod").read_text() == "a file"
+
+
+def test_a_test_has_its_own_lines_and_those_of_its_event(journal: RunJournal) -> None:
+    journal.open(RunOpen("0a1b2c3d"))
+    journal.write_for("loss", "note", {"text": "before"})
+    journal.write_for("test_b", "note", {"text": "about another one"})
+    journal.test = "test_a"
+    journal.name_event("loss")
+    journal.write_for("loss", "note", {"text": "after"})
+    assert [line.seq for line in journal.lines_of("test_a")] == [1, 3, 4]
+    assert journal.lines_of("test_c") == []
