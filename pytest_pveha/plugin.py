@@ -36,6 +36,8 @@ _TAKE_PATHS = (
 """Options of plugins that take a path. pytest-html is always there."""
 _OURS = re.compile(r"""^\s*pveha\s*=\s*["']?(true|yes|on|1)\b""", re.IGNORECASE | re.MULTILINE)
 """The ini key that says that a configuration is for our suites."""
+_NEW_OBJECTS = 50_000
+"""How many objects are made between two searches for garbage. Most of those of a plan or a journal stay to the end."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -194,6 +196,7 @@ def _loading_modules() -> Iterator[None]:
         yield
     finally:
         gc.freeze()
+        gc.set_threshold(_NEW_OBJECTS)
         gc.enable()
 
 
