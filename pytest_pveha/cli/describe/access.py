@@ -115,19 +115,19 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
         node: (access.known_addresses.get(node, address), address) for node, address in addresses.items()
     }
     with one_pass(clock):
-        found = in_parallel(usual_addresses, lambda node: search.find(node, usual_addresses[node]))
+        reached = in_parallel(usual_addresses, lambda node: search.find(node, usual_addresses[node]))
     endpoints, fingerprints, trusts_ca = [], {}, bool(access.ca_file)
     for node in sorted(addresses, key=lambda node: (node_ids.get(node, 0), node)):
-        address = found[node]
+        address = reached[node]
         draft.addresses[node] = address.host
-        place = _by_name(access, node) or address.api
+        place = _endpoint_by_name(access, node) or address.api
         # the CA may not vouch for an unusual address, and then all certificates are pinned
         if place and trusts_ca and address.responds and address.host != addresses[node]:
             trusts_ca = _is_verified(access, place, clock)
         if place and (access.ca_file or fingerprint_by_node.get(node)):
             endpoints.append(joined(*place))
             fingerprints[endpoints[-1]] = fingerprint_by_node.get(node, "")
-        error = _shell(access, node, address.host, draft, clock)
+        error = _put_ssh(access, node, address.host, draft, clock)
         if isinstance(error, ProtocolError):
             draft.unread["nodes", node, "ssh"] += f". {_OTHER_ALGORITHMS}"
         elif error and members.online.get(node):
@@ -145,7 +145,7 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
     return draft
 
 
-def _by_name(access: Access, node: str) -> Place | None:
+def _endpoint_by_name(access: Access, node: str) -> Place | None:
     """Return the given endpoint with the node's host name, if a CA is trusted: an ACME certificate has no address."""
     named = (place for place in access.endpoints if place[0].partition(".")[0].lower() == node.lower())
     return next(named, None) if access.ca_file else None
@@ -184,7 +184,7 @@ def _host_key(access: Access, host: str, port: int, clock: Clock) -> str:
         raise UsageError(str(error)) from None
 
 
-def _shell(access: Access, node: str, address: str, draft: Draft, clock: Clock) -> SiteError | None:
+def _put_ssh(access: Access, node: str, address: str, draft: Draft, clock: Clock) -> SiteError | None:
     """Put a node's address, SSH settings and host key into the draft. Return the error if we can't fetch the key."""
     host, port = access.forwards.to(address, access.ssh_port) or (address, access.ssh_port)
     draft.put("nodes", node, "address", value=host)
