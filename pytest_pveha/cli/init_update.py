@@ -32,7 +32,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
     inventory_data, old_record = by_id(data_of(path)), recorded(path)
     forwards = options.forwards or (Path(old_record["forwards"]) if old_record and "forwards" in old_record else None)
     way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else inventory_data)
-    description = describe(way_in, lambda draft: None, lambda what: None, any_size=True)
+    description = describe(way_in, trusted=lambda draft: None, say=lambda what: None, any_size=True)
     if old_record is None:
         say(f"{record_of(path)} is missing, so the site is compared with the inventory itself")
         old_inventory, old_simulator = _common(inventory_data, description.draft.data), description.simulator

@@ -195,7 +195,8 @@ def _unless_outage(site: Site, cluster: str, access: Access, assess: Callable[[]
         result = assess()
         if result.verdict in ("ok", "warning") or (outage := read_outage(site, cluster)) is None:
             return _with_ways_out(site, result)
-    described, asked_node = situation(outage), outage.view.local or site.nodes.names[0]
+    described = situation(outage)
+    asked_node = outage.view.local or site.nodes.names[0]
     # the outage is the only finding, under the code of the quorum check
     cause = replace(quorate.code("", " ".join(described.lines)), headline=described.headline)
     steps = (
@@ -206,7 +207,15 @@ def _unless_outage(site: Site, cluster: str, access: Access, assess: Callable[[]
         SuggestedCommand(f"pveha incident root@{quote(asked_node)}", "tells afterwards what happened"),
     )
     result = Assessment(
-        cluster, _now(site), site.clock.simulated, access, Checked([cause]), None, {}, steps, "", described
+        cluster,
+        _now(site),
+        site.clock.simulated,
+        access,
+        Checked([cause]),
+        forecast=None,
+        commands={},
+        steps=steps,
+        situation=described,
     )
     if not described.quorate:  # HA's status is stale, and nothing can be changed
         return result

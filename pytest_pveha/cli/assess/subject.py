@@ -111,4 +111,11 @@ def self_described(way: WayIn) -> Iterator[AssessedSite]:
         }
         inventory = described(as_inventory(draft.data))
         observer = observer_of(site_over(inventory, way.api, bare.nodes, way.clock))
-        yield AssessedSite(observer, inventory, False, logins if way.has_shells else {}, way.denials, unread)
+        yield AssessedSite(
+            observer,
+            inventory,
+            declared=False,
+            logins=logins if way.has_shells else {},
+            denials=way.denials,
+            unread=unread,
+        )

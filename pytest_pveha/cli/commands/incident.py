@@ -140,7 +140,8 @@ def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
     from pytest_pveha.handles.guests.guest import Nodes
     from pytest_pveha.handles.node import Node
 
-    clock, options.target = LiveClock(), next(iter(options.sources), None)
+    clock = LiveClock()
+    options.target = next(iter(options.sources), None)  # ``as_root_at`` logs in there
     with progress(clock, silent=False) as tell, as_root_at(options, clock, tell, "incident") as way:
         tell("searching the journals")
         nodes = Nodes(Node(name, shell, None, clock, ()) for name, shell in way.shells.items())

@@ -347,7 +347,8 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     if person is not None:
         prose("The rest can't be read from the cluster. Press Enter for the value in brackets, or type - to skip.")
     site.ask_bmc_login(description.draft)  # the record has it too, or --update would take it for a change
-    draft, now = deepcopy(description.draft), LiveClock().utc().astimezone()
+    draft = deepcopy(description.draft)  # the record gets the original, without the answers
+    now = LiveClock().utc().astimezone()
     del draft.data["site"]["version"]  # the next update would outdate it
     ha_guests = 0
     if description.propose_standby(draft, person):  # the site is a standby, and the draft is now one for it

@@ -117,7 +117,8 @@ def bmcs(source: Source, draft: Draft) -> None:
     subnets: set[str] = set()
     for name, node in source.nodes.items():
         with draft.reading("nodes", name, "bmc"):
-            has_bmc, has_tool, default_channel, trouble = True, True, "", ""
+            has_bmc, has_tool = True, True
+            default_channel, trouble = "", ""
             try:
                 default_channel = node.command(source.deadline(), "ipmitool", "lan", "print")
             except ProtocolError as error:

@@ -86,11 +86,13 @@ class GuestLogs:
         # until then we have all nodes' journals, so a start can't have been missed
         seen_until = max(died, min(self._members.journals.reach(member).high for member in self._members.nodes))
         if not attempt:
-            return Restart(sid, node, ran, stopped, around(seen_until, inf).since(stopped), lines=shown)
+            return Restart(sid, node, ran, stopped, after=around(seen_until, inf).since(stopped), lines=shown)
         first = attempt[0]
         stayed = first.node == node and not failures  # after a failure, HA may have tried a node that we don't see
         started = around(first.at if stayed else min(first.at, seen_until), attempt[-1].at)
-        return Restart(sid, node, ran, stopped, started.since(stopped), first.node, started, shown)
+        return Restart(
+            sid, node, ran, stopped, after=started.since(stopped), target=first.node, started=started, lines=shown
+        )
 
     def failed_starts(self, sid: str, until: float) -> list[LogEvent]:
         """Return the failures in the minutes before that moment, since the guest last ran."""
@@ -123,8 +125,8 @@ class GuestLogs:
         until_start = started.since(stopped if loss.kind in CLEAN and stop_lines else loss.began)
         shown = [*decisions[:1], *decisions[-1:], *failures[:1]]
         if started.high == inf:
-            return Restart(sid, loss.node, ran, stopped, until_start, target, None, shown)
-        return Restart(sid, loss.node, ran, stopped, until_start, target, started, shown + attempt[-1:])
+            return Restart(sid, loss.node, ran, stopped, until_start, target, started=None, lines=shown)
+        return Restart(sid, loss.node, ran, stopped, until_start, target, started, lines=shown + attempt[-1:])
 
     def _bounds(
         self, loss: NodeLoss, stopped: Bounds, decisions: list[LogEvent], attempt: list[LogEvent]

@@ -43,7 +43,8 @@ def of_cluster(cluster: Cluster, nodes: Nodes, clock: Clock, since: float) -> In
     if len(missing) == len(boots_by_node):
         raise SiteError(f"no journal can be read: {'; '.join(missing.values())}")
     boots = joined(chain.from_iterable(own for own in boots_by_node.values() if isinstance(own, list)))
-    journals, names = NodeLogs(boots, missing=missing, read_at=now), {}
+    journals = NodeLogs(boots, missing=missing, read_at=now)
+    names = {}
     with suppress(SiteError):  # the journals suffice
         journals.ids = {str(number): node for node, number in cluster.node_ids().items()}
         names = {sid: row.name for sid, row in cluster.guests().items() if row.name != sid}

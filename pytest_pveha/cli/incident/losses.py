@@ -157,7 +157,7 @@ def _absent(members: Members, absences: Sequence[Absence]) -> NodeLoss:
         kind = "unknown"
     if boots and began.high < boots[0].first < back and boots[0].of("kernel", "journal"):  # only the new boot is kept
         booted = boots[0].first
-        return NodeLoss(node, kind, began, around(began.low, booted), booted=booted, back=back)
+        return NodeLoss(node, kind, began, stopped=around(began.low, booted), booted=booted, back=back)
     return NodeLoss(node, kind, began, boot=boot, back=back)
 
 
@@ -204,7 +204,7 @@ def _loss_at_end(members: Members, boot: Boot, next_boot: Boot | None) -> NodeLo
         cause = causes.of_shutdown(boot, began.high)
     elif kind not in ("self-fenced", "ha-daemon", "booted-again"):  # they name their cause, or may have been planned
         cause = causes.of_stop(boot, next_boot)
-    return NodeLoss(boot.node, kind, began, stopped, boot, booted, min(back_at, default=inf), cause=cause)
+    return NodeLoss(boot.node, kind, began, stopped, boot, booted, back=min(back_at, default=inf), cause=cause)
 
 
 def _shows_shutdowns(members: Members, boot: Boot, next_boot: Boot | None, absences: Sequence[Absence]) -> bool:

@@ -112,7 +112,8 @@ def examine(journals: NodeLogs, since: float, now: float) -> Incident:
     clocks.align(journals)
     members = Members(journals)
     guests = GuestLogs(members)
-    result, node_losses = Incident(journals, since, now, [], []), losses(members)
+    result = Incident(journals, since, now, outages=[], brief=[])
+    node_losses = losses(members)
     outage_groups = []
     for group in _groups(loss for loss in node_losses if (loss.back if loss.back < inf else loss.booted) >= since):
         if all(loss.brief for loss in group):

@@ -224,7 +224,8 @@ def _why_late(test: JudgedTest, names: GuestNames) -> str:
 
 def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer | None:
     """Return the answer about the slowest of these guests; None unless each is calculated to miss its RTO."""
-    forecasts, earliest_return = {forecast.sid: forecast for forecast in site.forecasts}, {}
+    forecasts = {forecast.sid: forecast for forecast in site.forecasts}
+    earliest_return = {}
     for guest in failed:
         forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
         if forecast is None or forecast.boot is None or forecast.expected is None:

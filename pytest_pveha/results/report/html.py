@@ -199,7 +199,8 @@ class _Page:
 
     def _untested(self, tests: Sequence[JudgedTest], ran: Sequence[JudgedTest]) -> list[dict[str, Any]]:
         """Return the table's rows for the tests that didn't run and the missing results, one row for each reason."""
-        ran_ids, listed_ids = {test.id for test in ran}, {RUN, *(test.id for test in tests)}
+        ran_ids = {test.id for test in ran}
+        listed_ids = {RUN, *(test.id for test in tests)}
         by_reason: dict[_Untested, list[str]] = {}
         for test in tests:
             if test.id not in ran_ids:

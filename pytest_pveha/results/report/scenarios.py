@@ -135,25 +135,25 @@ def table(
         scenarios.append(_scenario(group, runs))
     verdicts = {shown.css: shown for shown in map(of_test, tests)}
     return ScenarioTable(
-        tuple(scenarios),
-        tuple(Option(f"v-{css}", shown.text) for css, shown in verdicts.items()),
-        tuple(Option(css_classes[node], node) for node in nodes),
-        tuple(Option(css_classes[guest], names.get(guest, guest)) for guest in guests),
-        more_guests,
+        scenarios=tuple(scenarios),
+        verdicts=tuple(Option(f"v-{css}", shown.text) for css, shown in verdicts.items()),
+        nodes=tuple(Option(css_classes[node], node) for node in nodes),
+        guests=tuple(Option(css_classes[guest], names.get(guest, guest)) for guest in guests),
+        more_guests=more_guests,
     )
 
 
 def _scenario(tests: Sequence[JudgedTest], runs: tuple[TestRow, ...]) -> ScenarioRows:
     """Return the rows of one test function. ``runs`` are those of its worst tests, the worst first."""
     return ScenarioRows(
-        runs[0].title,
-        _some(dict.fromkeys(run.what for run in runs)),
-        _some(sorted({run.where for run in runs}, key=_natural)),
-        worst(run.verdict for run in runs),
-        runs[0].margin,
-        results.counted(of_test(test).text for test in tests),
-        runs,
-        len(tests) - len(runs),
+        title=runs[0].title,
+        what=_some(dict.fromkeys(run.what for run in runs)),
+        where=_some(sorted({run.where for run in runs}, key=_natural)),
+        verdict=worst(run.verdict for run in runs),
+        margin=runs[0].margin,
+        counts=results.counted(of_test(test).text for test in tests),
+        runs=runs,
+        hidden=len(tests) - len(runs),
     )
 
 
@@ -175,17 +175,17 @@ def _run(
     concerned = dict.fromkeys((*_nodes(broken), *(claim.subject for claim in test.claims), *_hit(broken)))
     css = [f"v-{verdict.css}", *(classes[name] for name in concerned if name in classes)]
     return TestRow(
-        test.id,
-        test.heading,
-        anchors.get(test.id, ""),
-        _some(dict.fromkeys(each.fault.replace("-", " ") for each in broken)) or "nothing",
-        _where(broken, names),
-        results.target(test.id),
-        verdict,
-        _margin(_shown_claim(test), names),
-        " ".join(css),
-        words.capital(words.scenario(test.id)),
-        _note(test),
+        id=test.id,
+        title=test.heading,
+        anchor=anchors.get(test.id, ""),
+        what=_some(dict.fromkeys(each.fault.replace("-", " ") for each in broken)) or "nothing",
+        where=_where(broken, names),
+        role=results.target(test.id),
+        verdict=verdict,
+        margin=_margin(_shown_claim(test), names),
+        css=" ".join(css),
+        name=words.capital(words.scenario(test.id)),
+        note=_note(test),
     )
 
 

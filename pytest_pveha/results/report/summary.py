@@ -149,7 +149,8 @@ def summarise(run: StoredRun) -> Summary:
     reasons = _causes(verdict, names)
     kind = "Watched update" if verdict.is_watched else "High availability test"
     covered = scope.facts(test_words, len(ran), scope.requirements(run), run.forecasts)
-    owners_answer, progress = _answer(run, names), run.completeness
+    owners_answer = _answer(run, names)
+    progress = run.completeness
     lacks_proofs = progress is not None and not progress.is_complete
     return Summary(
         subject=f"{kind} of {verdict.site or 'an unknown site'}",
