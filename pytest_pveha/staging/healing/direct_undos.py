@@ -58,7 +58,7 @@ def open_undos(lines: Iterable[Line]) -> list[DirectUndo]:
 
 
 def undo_all(observer: Observer, undos: Sequence[DirectUndo]) -> None:
-    """Carry out each undo until that is seen: those of power first, then the others from the newest on.
+    """Repeat each undo until the site shows its effect: those of power first, then the others from the newest on.
 
     Raises:
         HealFailed: some weren't seen done. The others were tried all the same.
@@ -97,10 +97,10 @@ def _try(undo: DirectUndo, observer: Observer) -> Answer:
             request(observer, target, undo.before)
         else:
             site.cluster.set_failback(target, undo.before, site.clock.deadline(READ))
-        present = as_it_is(observer, undo.what, target, undo.unit)
+        state_now = as_it_is(observer, undo.what, target, undo.unit)
     except SiteError as error:
         return cant_tell(str(error))
-    return (yes if present == undo else no)(f"it is {present.before}")
+    return (yes if state_now == undo else no)(f"it is {state_now.before}")
 
 
 def as_it_is(observer: Observer, what: str, target: str, unit: str = "") -> DirectUndo:

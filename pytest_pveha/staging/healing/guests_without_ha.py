@@ -46,11 +46,11 @@ class GuestsWithoutHa:
         self.repairs = Repairs(observer)
         self._next_request: dict[str, Deadline] = {}
         self._requests = Counter[str]()
-        self._delays: dict[str, Deadline] = {}
+        self._onboot_deadlines: dict[str, Deadline] = {}
         """Node that boots → by when its ``startall`` must have begun."""
-        self._returns = {node: observer.change(f"membership/{node}") for node in observer.site.nodes.names}
+        self._handled_returns = {node: observer.change(f"membership/{node}") for node in observer.site.nodes.names}
         """Node → its last return that needs nothing more."""
-        self._due: dict[str, Deadline] = {}
+        self._next_look: dict[str, Deadline] = {}
         self.follow_people()
 
     def follow_people(self) -> None:
@@ -62,27 +62,27 @@ class GuestsWithoutHa:
         self.nodes = sorted({was.node for was in self._guests.values()})
 
     def after_return(self, view: View) -> None:
-        """Restore the guests of each node that has rejoined. This runs at each poll, so they needn't await the end."""
+        """Restore the guests of each node that has rejoined. Every poll calls this, so they return during the test."""
         if view.membership is None or not view.membership.quorate:
             return
         for node in self.nodes:
-            rejoined = self._observer.change(f"membership/{node}")
-            if rejoined is None or rejoined == self._returns[node] or not view.membership.online.get(node):
+            rejoined = self._observer.change(f"membership/{node}")  # the earliest and latest moment of its return
+            if rejoined is None or rejoined == self._handled_returns[node] or not view.membership.online.get(node):
                 continue
             _, seen_back = rejoined
             is_too_early = self._clock.now().mono - seen_back < SOON * SECOND
-            if is_too_early or (node in self._due and not self._due[node].expired()):
+            if is_too_early or (node in self._next_look and not self._next_look[node].expired()):
                 continue
             try:
                 # if nothing differs any more, this return is dealt with
-                if not self.restore(node, held=self._measured()):
-                    self._returns[node] = rejoined
+                if not self.restore(node, held=self._not_to_start_yet()):
+                    self._handled_returns[node] = rejoined
             except SiteError:
-                self._due[node] = self._clock.deadline(AFTER_ERROR)
+                self._next_look[node] = self._clock.deadline(AFTER_ERROR)
             else:
-                self._due[node] = self._clock.deadline(SOON)
+                self._next_look[node] = self._clock.deadline(SOON)
 
-    def _measured(self) -> frozenset[str]:
+    def _not_to_start_yet(self) -> frozenset[str]:
         """Return the guests that we must not start yet, because the test would then measure our repair.
 
         Those are the members of services, and all guests while a service or a guest of the inventory is still down.
@@ -137,10 +137,10 @@ class GuestsWithoutHa:
         """Return whether the node is up and has ended the start of its ``onboot`` guests, or will never begin it."""
         node = self._observer.site.nodes[name]
         if (state := system.state(node)) != system.STARTING:
-            self._delays.pop(name, None)
+            self._onboot_deadlines.pop(name, None)
             return state != system.STOPPING
         if (progress := start_all.state(node)) == "not begun":
-            return self._delays.setdefault(name, self._clock.deadline(ONBOOT_DELAY)).expired()
+            return self._onboot_deadlines.setdefault(name, self._clock.deadline(ONBOOT_DELAY)).expired()
         return progress == "ended"
 
     def _differing(self, node: str, now: dict[str, Placement]) -> Iterator[tuple[str, Placement]]:
@@ -164,11 +164,11 @@ class GuestsWithoutHa:
         """
         found = self._found
         # ask who would be to blame for a site on which only this guest is stopped
-        stopped = replace(found, guests=found.guests | {sid: str(Placement("stopped", node))})
-        meant = as_people_left_it(self._observer, found, stopped)
-        if sid in meant.unclear:
-            raise SiteError(meant.why_unclear)
-        if meant.site.guests[sid] != found.guests[sid]:
+        if_stopped = replace(found, guests=found.guests | {sid: str(Placement("stopped", node))})
+        heal_target = as_people_left_it(self._observer, found, if_stopped)
+        if sid in heal_target.unclear:
+            raise SiteError(heal_target.why_unclear)
+        if heal_target.site.guests[sid] != found.guests[sid]:  # a person has stopped it
             return False
         self._ask(sid, starting(sid, node))
         self._observer.site.cluster.start(sid, node, self._clock.deadline(READ))

@@ -177,7 +177,7 @@ def _heal(
     declared: InventoryFile,
     site: Site,
     runs: OpenRuns,
-    left: list[Path],
+    run_dirs: list[Path],
     change_log: ChangeLog,
     *,
     by: str,
@@ -187,7 +187,7 @@ def _heal(
     release: bool = False,
     dead: Path | None = None,
 ) -> int:
-    """Heal the runs whose folders are in ``left``, and release the cluster's lease. Return how many runs left anything.
+    """Heal the runs in ``run_dirs``, and release the cluster's lease. Return how many runs had left anything.
 
     Args:
         elsewhere: also heal the runs that only the nodes know, such as those of other machines.
@@ -195,14 +195,14 @@ def _heal(
     """
     harmless_runs = 0
     if elsewhere:
-        for on_nodes in _known_only_to_nodes(site, left):
+        for on_nodes in _known_only_to_nodes(site, run_dirs):
             if path := _take_over(declared, site, runs, on_nodes, change_log, by=by, tell=tell):
-                left.append(path)
+                run_dirs.append(path)
             else:
                 harmless_runs += 1
-    for index, path in enumerate(left):
+    for index, path in enumerate(run_dirs):
         if copies := _copies_of_deleted_run(site, path):
-            left[index] = rebuilt = _rebuild_folder(declared, site, copies, by)
+            run_dirs[index] = rebuilt = _rebuild_folder(declared, site, copies, by)
             tell(f"{path} has been deleted, so we heal from the nodes' copies: {rebuilt}")
             runs.add(rebuilt)
             if rebuilt.resolve() != path:
@@ -210,7 +210,7 @@ def _heal(
             change_log.write_to(changes_of_heals(rebuilt))
             _recall_questions(copies, tell)
     failed: list[PvehaError] = []
-    for path in left:
+    for path in run_dirs:
         try:
             _heal_run(declared, site, runs, path, by=by, tell=tell, accept=accept, release=release)
         except (HealFailed, EvidenceError) as error:  # the other runs are healed all the same
@@ -219,10 +219,10 @@ def _heal(
         raise HealFailed("; ".join(map(str, failed)))
     if failed:
         raise failed[0]
-    healed = len(left) + harmless_runs
+    healed = len(run_dirs) + harmless_runs
     if healed:
         _sweep(site, tell)
-    ended = {_id_of(path) for path in left}
+    ended = {_id_of(path) for path in run_dirs}
     if dead:
         ended.add(_id_of(dead))
     released = _release(site, ended, tell, others=elsewhere)
@@ -296,9 +296,9 @@ def _release(site: Site, ended: set[str], tell: Tell, *, others: bool) -> bool:
     if holder is None or not (others or holder.run in ended):
         return False
     if holder.run not in ended:
-        if left := may_live(site, holder):
+        if seconds := may_live(site, holder):
             tell(
-                f"{holder} has this cluster for {left} s more and may still be running, so no other run can "
+                f"{holder} has this cluster for {seconds} s more and may still be running, so no other run can "
                 f"begin: wait until it has ended, end it with `pveha stop`, or, if that machine is dead, "
                 "`pveha lease INVENTORY --break`"
             )
@@ -319,7 +319,7 @@ def _heal_run(
 
 
 def _recall_questions(copies: RunOnNodes, tell: Tell) -> None:
-    """Copy the run's questions to its operators to this machine, and report those that aren't settled."""
+    """Copy the questions that the run put to operators into this machine's inbox, and print the unsettled ones."""
     inbox = OperatorInbox(copies.run)
     for step, asked in sorted(copies.asked.items()):
         inbox.recall(step, asked.text, asked.who, asked.settled, asked.said)
@@ -334,7 +334,7 @@ def _recall_questions(copies: RunOnNodes, tell: Tell) -> None:
 
 
 def _sweep(site: Site, tell: Tell) -> None:
-    """End the nodes' timed reads, and remove the runs' ledgers from all canaries. Both also end by themselves."""
+    """End the nodes' timed storage reads, and remove our files from all canaries. Both also end by themselves."""
     if site.served:
         site.nodes.tried(lambda node: timed_reads.stop(node, site.clock.deadline(SWEEP)))
     for guest in site.guests.canaries:
@@ -376,7 +376,8 @@ def may_live(site: Site, holder: LeaseHolder) -> int:
         return left
     if not _lives(holder.pid):
         return 0
-    renewed_ago = RUNS_FOR - left  # seconds ago, by that process: a younger process has only got the same number
+    renewed_ago = RUNS_FOR - left
+    # a process that began after the last renewal isn't the holder, but has only got the same pid
     if not site.simulated and _age(holder.pid) < renewed_ago - CLOCKS_DIFFER:
         return 0
     return left

@@ -62,19 +62,20 @@ def heal(
     """
     if not (accept or release):
         _refuse_while_unproven(read_with_heals(run_dir))
-    with _record(run_dir, site, by) as write_line:
+    with _journal_writer(run_dir, site, by) as write_line:
         lines = read_with_heals(run_dir)
         if release:  # close those changes, so that nothing keeps production off their nodes
             for change in left_in(lines):
                 if isinstance(change, Unproven):
                     write_line(ChangeLine.KIND, ChangeLine(name_of(change), ChangeLine.THEIRS).to_json(), None)
             lines = read_with_heals(run_dir)
+        # the heal's lines belong to this test
         test = next((fault.test for fault in reversed(open_faults(lines)) if fault.test), None)
         dead_men = DeadMen(site, run_id(run_dir, lines))
         observer = Observer(
             site,
             lambda kind, data: write_line(kind, data, test),
-            _once(tell),
+            _without_repeats(tell),
             contact=Contact(OperatorInbox(dead_men.run), keep=dead_men.asked),
             requested=requested_of_ha(lines),
         )
@@ -111,7 +112,9 @@ def _refuse_while_unproven(lines: list[Line]) -> None:
 
 
 @contextmanager
-def _record(run_dir: Path, site: Site, by: str) -> Iterator[Callable[[str, dict[str, Any], str | None], object]]:
+def _journal_writer(
+    run_dir: Path, site: Site, by: str
+) -> Iterator[Callable[[str, dict[str, Any], str | None], object]]:
     """Yield the function that writes the heal's journal lines.
 
     If the journal can't be opened, each call of that function raises the error, so that the heal still takes place.
@@ -144,7 +147,7 @@ def _heal_all(
 
     A failed undo doesn't stop the other undos. It raises HealFailed afterwards, instead of that wait.
     """
-    _refuse_another(run_dir, observer, lines)
+    _refuse_another_cluster(run_dir, observer, lines)
     failed: list[Exception] = []
     for fault in by_danger(open_faults(lines)):
         tell(f"healing {fault.fault} ({described(fault)}), which was {fault.state}")
@@ -193,7 +196,7 @@ def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, acc
         return
     observer.tell("bringing production guests home, and removing the test guests", "")
     changes.timers.keep_waiting()
-    if any(of_kind(lines, StageLine)):  # from now on the journal tells of each change by itself
+    if any(of_kind(lines, StageLine)):  # version 0.2 kept all changes in one line; give each its own
         for line in (*changes.lines, StageLine()):
             line.write_to(observer.write)
     restore_production(
@@ -218,7 +221,7 @@ def _named(error: Exception) -> str:
     return str(error) if isinstance(error, PvehaError) else f"{type(error).__name__}: {error}"
 
 
-def _refuse_another(run_dir: Path, observer: Observer, lines: list[Line]) -> None:
+def _refuse_another_cluster(run_dir: Path, observer: Observer, lines: list[Line]) -> None:
     """Raise HealFailed if this isn't the run's cluster. A cluster that doesn't answer is healed all the same."""
     name = next((snapshot.site.get("cluster") for _, snapshot in of_kind(lines, SnapshotLine)), None)
     try:
@@ -246,7 +249,7 @@ def by_danger(faults: list[OpenFault]) -> list[OpenFault]:
     return sorted(reversed(faults), key=lambda fault: danger[fault.type])
 
 
-def _once(tell: Callable[[str], None]) -> Callable[[str, str], None]:
+def _without_repeats(tell: Callable[[str], None]) -> Callable[[str, str], None]:
     """Return a function that tells what we wait for and see, without repeating itself."""
     last = ""
 

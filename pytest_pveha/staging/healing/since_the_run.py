@@ -18,7 +18,7 @@ from pytest_pveha.observe.state.healed_run import HealedRun
 def recall(observer: Observer, lines: Sequence[Line]) -> None:
     """Tell the observer what the run found and when, and what other people have done to guests."""
     observer.healed_run = _times(lines)
-    if not any(of_kind(lines, NodeUpdate)):
+    if not any(of_kind(lines, NodeUpdate)):  # after an update, the versions at the opening excuse no migration
         for _, opening in of_kind(lines, RunOpen):
             observer.found_software = software_at_opening(opening)
     for _, note in of_kind(lines, Note):
@@ -42,6 +42,7 @@ def _times(lines: Sequence[Line]) -> HealedRun | None:
     found_at = found.site.get("configured_at") or _moment(line)
     of_tests = [line for line in lines if line.test]
     faults = [line for line, _ in of_kind(of_tests, FaultPlan)]
+    # HA may still have had a migration queued that somebody requested just before the first fault
     began = min((_moment(line) - QUEUED for line in faults if line.test == faults[-1].test), default=found_at)
     requested: dict[str, float] = {}
     for line, note in of_kind(of_tests, Note):

@@ -76,7 +76,7 @@ PAUSE, TWENTIETH, SELDOM = 5.0, 20, 30.0
 may take an hour, and no measurement depends on these looks."""
 
 
-class _Asked(NamedTuple):
+class _LastRequest(NamedTuple):
     """Our last request about a guest or an LRM."""
 
     at: int
@@ -110,8 +110,8 @@ def heal_site(
         HealFailed: the site still differs after that time; the message says how.
     """
     clock = observer.site.clock
-    requests: dict[str, _Asked] = {}
-    search, repairs = _Search(observer, found), Repairs(observer)
+    requests: dict[str, _LastRequest] = {}
+    search, repairs = _LeftoverSearch(observer, found), Repairs(observer)
     unmanaged = without_ha or GuestsWithoutHa(observer, found)
 
     def ask(observer: Observer) -> Answer:
@@ -122,13 +122,13 @@ def heal_site(
         repairs.look(now)
         if diffs and meant.why_unclear:
             diffs.append(meant.why_unclear)
-        diffs += [row for row in _restore(unmanaged, now) if row not in diffs]
+        diffs += [row for row in _restore_without_ha(unmanaged, now) if row not in diffs]
         if not diffs and found.settings:
             diffs = _compare_settings(observer, found, search)
         if not diffs:
             return yes("as found")
         if _is_whole(observer, now):
-            diffs += _request(observer, meant, now, requests, repairs, may_relocate=may_relocate)
+            diffs += _request_repairs(observer, meant, now, requests, repairs, may_relocate=may_relocate)
             _free_lrms(observer, found, now, requests, repairs)
         return no("; ".join(diffs))
 
@@ -163,18 +163,18 @@ def _compare(observer: Observer, found: Snapshot, *, keeps_migrations: bool) -> 
     return meant, now, diffs
 
 
-def _compare_settings(observer: Observer, found: Snapshot, search: _Search) -> list[str]:
+def _compare_settings(observer: Observer, found: Snapshot, search: _LeftoverSearch) -> list[str]:
     """Describe the settings and our leftovers on the nodes that differ; if none does, the lost storages.
 
     Searching the nodes also removes those leftovers. While other settings differ, we search only once a minute.
     """
     cluster = of_the_cluster(observer)
     meant = settings_as_left(observer, found, cluster)
-    rows = changed(meant, {**ours_in(found.settings), **cluster}, observer.requested)
-    if not rows or search.is_due:
-        rows = changed(meant, {**search.anew(), **cluster}, observer.requested)
-    if rows:
-        return rows
+    diffs = changed(meant, {**ours_in(found.settings), **cluster}, observer.requested)
+    if not diffs or search.is_due:
+        diffs = changed(meant, {**search.anew(), **cluster}, observer.requested)
+    if diffs:
+        return diffs
     active = at_hand(observer, found.storages)
     return lost_storages(without_unused(observer.site, found.storages, active), active)
 
@@ -196,13 +196,13 @@ def _is_whole(observer: Observer, now: Snapshot) -> bool:
     return now.quorate and all(state == "online" or (node, state) == ours for node, state in now.nodes.items())
 
 
-def _restore(others: GuestsWithoutHa, now: Snapshot) -> list[str]:
+def _restore_without_ha(without_ha: GuestsWithoutHa, now: Snapshot) -> list[str]:
     """Restore the guests without HA on each node that is back, and return what isn't as found yet."""
-    rows = others.shown_running(now)
-    for node in others.nodes:
+    rows = without_ha.shown_running(now)
+    for node in without_ha.nodes:
         if now.quorate and now.nodes.get(node, "offline") != "offline":
             try:
-                rows += others.restore(node)
+                rows += without_ha.restore(node)
             except SiteError as error:
                 rows.append(str(error))
     return list(dict.fromkeys(rows))
@@ -246,16 +246,18 @@ def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapsh
             now = with_settings(observer, take_with_retries(observer))
         except (NotMet, CantTell, SiteError) as error:
             raise HealFailed(f"the site is DIRTY, and cannot be accepted as it is: {error}") from error
-    theirs = {name: text for name, text in now.settings.items() if name not in ours_in(now.settings)}
-    meant = replace(now, quorate=found.quorate, stuck=found.stuck, settings={**theirs, **ours_in(found.settings)})
+    site_settings = {name: text for name, text in now.settings.items() if name not in ours_in(now.settings)}
+    meant = replace(
+        now, quorate=found.quorate, stuck=found.stuck, settings={**site_settings, **ours_in(found.settings)}
+    )
     return meant, differences(found, meant, observer.requested)
 
 
-def _request(
+def _request_repairs(
     observer: Observer,
     meant: HealTarget,
     now: Snapshot,
-    last_requests: dict[str, _Asked],
+    last_requests: dict[str, _LastRequest],
     repairs: Repairs,
     *,
     may_relocate: bool,
@@ -273,7 +275,7 @@ def _request(
         was = Placement.of(found.guests[sid])
         guest = Placement.of(now.guests.get(sid, "absent"))
         if sid in last_requests and guest.node == was.node:  # its migration has worked, so it needs no relocation
-            last_requests[sid] = _Asked(last_requests[sid].at)
+            last_requests[sid] = _LastRequest(last_requests[sid].at)
         if not _is_due(last_requests.get(sid), mono):
             continue
         moves_so_far = last_requests[sid].moves_home if sid in last_requests else 0
@@ -286,31 +288,33 @@ def _request(
                 reasons.add(why)
                 continue
             move = site.cluster.relocate if may_relocate and moves_so_far == ALIVE else site.cluster.migrate
-            last_requests[sid] = _Asked(mono, moves_so_far)
+            last_requests[sid] = _LastRequest(mono, moves_so_far)
             repairs.ask(_moving(sid, guest.node, was.node))
             move(sid, was.node, site.clock.deadline(READ))
             # it counts only now, because a lost request doesn't show that the VM can't migrate live
-            last_requests[sid] = _Asked(mono, moves_so_far + 1)
+            last_requests[sid] = _LastRequest(mono, moves_so_far + 1)
         elif service == "error" and Placement.of(found.services[sid]).state == "started":
-            last_requests[sid] = _Asked(mono, moves_so_far)  # disabled first, then started like any stopped service
+            last_requests[sid] = _LastRequest(
+                mono, moves_so_far
+            )  # disabled first, then started like any stopped service
             repairs.ask(_disabling(sid))
             request(observer, sid, "disabled")
         elif was.state == "running" and guest.state == "stopped" and service == "stopped":
-            last_requests[sid] = _Asked(mono, moves_so_far)
+            last_requests[sid] = _LastRequest(mono, moves_so_far)
             repairs.ask(starting(sid, guest.node))
             site.cluster.start(sid, guest.node, site.clock.deadline(READ))
     return sorted(reasons)
 
 
 def _ours_under_ha(observer: Observer, meant: HealTarget, now: Snapshot) -> list[str]:
-    """Return the guests that HA managed, without those that other people have changed or may have."""
+    """Return the guests that HA managed, without those that other people have changed, or may have changed."""
     found = meant.site
     theirs = {change.subject for change in by_others(found, now, observer.requested)}.union(meant.unclear)
     managed = [sid for sid in found.guests if Placement.of(found.services.get(sid, "ignored")).state not in UNMANAGED]
     return [sid for sid in managed if sid not in theirs]
 
 
-def _is_due(last: _Asked | None, now: int) -> bool:
+def _is_due(last: _LastRequest | None, now: int) -> bool:
     return last is None or now - last.at > AGAIN * SECOND
 
 
@@ -384,7 +388,9 @@ def _freeing(node: str) -> Repair:
     )
 
 
-def _free_lrms(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, _Asked], repairs: Repairs) -> None:
+def _free_lrms(
+    observer: Observer, found: Snapshot, now: Snapshot, last_requests: dict[str, _LastRequest], repairs: Repairs
+) -> None:
     """Restart LRMs that are stuck in maintenance, once no service is moving.
 
     That touches no guest: HA freezes the node's services until the new LRM is there (pve-ha-manager 5.2, LRM.pm, work;
@@ -394,15 +400,15 @@ def _free_lrms(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[s
         return
     clock = observer.site.clock
     for name in now.stuck:
-        if name in found.stuck or not _is_due(asked.get(f"LRM {name}"), clock.now().mono):
+        if name in found.stuck or not _is_due(last_requests.get(f"LRM {name}"), clock.now().mono):
             continue
         node = observer.site.nodes[name]
-        asked[f"LRM {name}"] = _Asked(clock.now().mono)
+        last_requests[f"LRM {name}"] = _LastRequest(clock.now().mono)
         repairs.ask(_freeing(name))
         node.units.restart(LRM, clock.deadline(RESTART))
 
 
-class _Search:
+class _LeftoverSearch:
     """Finds and removes leftovers of ours on the nodes that weren't there before."""
 
     def __init__(self, observer: Observer, found: Snapshot) -> None:
@@ -433,7 +439,7 @@ class _Search:
                 if is_ours_on(node.name, setting):
                     old_items.update(self._before.get(setting, "").split(BETWEEN))
                     items.update(text.split(BETWEEN))
-            if UNKNOWN not in items:
+            if UNKNOWN not in items:  # a node that couldn't be read confirms no removal
                 self._note_removals(node.name, items)
             for item in leftovers.in_order(frozenset(items - old_items - {NOTHING, UNKNOWN})):
                 self._removed.setdefault(node.name, []).append(item)

@@ -168,7 +168,7 @@ def line_of(change: Change, why: str = "") -> ChangeLine:
 
 
 def left_in(lines: Iterable[Line]) -> list[Change]:
-    """Return the changes that this journal's run hasn't undone.
+    """Return the changes that this journal's run hasn't undone, by replaying the lines that open and close them.
 
     Raises:
         EvidenceError: their record can't be used.

@@ -37,7 +37,7 @@ def interrupted_on_purpose(
     """
     if node not in site.nodes or node not in site.cluster.online_nodes():
         return False
-    if (row := site.cluster.guests().get(sid)) is None or row.lock == "backup":
+    if (row := site.cluster.guests().get(sid)) is None or row.lock == "backup":  # removed, or being backed up
         return True
     tasks = site.cluster.guest_tasks(sid, node, since)
     if any(task.type not in but and not task.error and task_type(task.type).does & how for task in tasks):
@@ -52,6 +52,7 @@ def placed_by_others(site: Site, move: Moved, row: GuestRow) -> bool:
     """Return whether somebody has moved the guest on, or has given its number to a new guest. Raises SiteError."""
     if row.node == move.target:
         return was_replaced(site, move.sid, move.since, [move.target])
+    # only HA moves a guest by itself, so without HA a person has
     return not row.ha_state or interrupted_on_purpose(site, move.sid, move.target, move.since, how=ChangeKind.DOWN)
 
 
@@ -64,9 +65,10 @@ def has_failed_back(site: Site, move: Moved, row: GuestRow, held: Iterable[Held]
     for setting in held:
         if setting.moves_guests and move.sid in (setting.sid, *setting.members.split()):
             failback.append(setting)
-    if all(is_held(site, setting) for setting in failback):
+    if all(is_held(site, setting) for setting in failback):  # failback is still off
         return False
     preferred = rightful(site.cluster.ha_rules(), site.nodes.names).get(move.sid, ())
+    # a failback leads from a node that the rule doesn't prefer to one that it does
     if move.target in preferred or move.home not in preferred or row.node not in preferred:
         return False
     return _has_moved_by_itself(site, move)

@@ -62,7 +62,7 @@ def depart(
     if evacuation.elsewhere:
         require(_make_room(guarded_moves, evacuation, may_go))
     moves = _prepare_running(guarded_moves, evacuation, dict(evacuation.moves))
-    # a restart proves nothing if we can't see the VM respond
+    # some VMs restart to time their boot, which proves nothing if no probe sees them respond
     restarts = [move for move in moves if move.sid in evacuation.restarts and move.liveness.ways]
     require(guarded_moves.move_all([move for move in moves if move not in restarts], leaving=True, may_go=may_go))
     for move in sorted(restarts, key=_start_position):
@@ -123,7 +123,7 @@ def who_brought(observer: Observer, sids: Iterable[str]) -> str:
 
 
 def _likely_requester(users: Sequence[str]) -> str:
-    """Return the last of these users. HA and a migration's target work as root, so another one just before counts."""
+    """Return who asked last. HA and a migration's target act as root, so prefer another user among the last three."""
     for user in reversed(users[-3:]):
         if user != "root@pam":
             return user

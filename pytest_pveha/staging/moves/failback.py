@@ -39,7 +39,7 @@ def with_versions(observer: Observer, settings: Sequence[Held], home: str, other
 
 
 def keep_ha_away(changes: OpenChanges, node: str, *, protects: bool) -> None:
-    """Mark the settings that keep HA from moving guests to the node as protecting, so no timer restores them.
+    """Mark the node's failback settings as protecting, so that no timer restores them and HA moves no guest there.
 
     Without ``protects``, remove that mark, but only if the node's software is as new as that of its guests' nodes.
     """
@@ -47,6 +47,7 @@ def keep_ha_away(changes: OpenChanges, node: str, *, protects: bool) -> None:
     if protects:
         changes.open(*(replace(setting, protects=True) for setting in held if not setting.protects))
         return
+    # ``until_alike`` waits for the update's end
     protecting = [setting for setting in held if setting.protects and not setting.until_alike]
     if not protecting:
         return

@@ -103,7 +103,10 @@ class GuardedMoves:
         return planned_moves.prepare(self._observer, row, target, self._rtos.get(row.sid, math.inf), group)
 
     def try_routes(self, node: str, others: Iterable[str], may_go: Callable[[], None] = lambda: None) -> MoveTrouble:
-        """Migrate a test guest from the node to each of the others and back, until that fails. Raises SiteError."""
+        """Migrate a test guest from the node to each of the others and back, and stop at the first trouble.
+
+        HA ignores the guest meanwhile. Raises SiteError.
+        """
         tours: dict[str, list[str]] = {}
         for other in self._two_way_targets(node, set(others)):
             if sid := self._test_guest_for(node, other):
@@ -134,7 +137,7 @@ class GuardedMoves:
                 if row is None or row.node == target or trouble.has_occurred:
                     continue
                 watch = self._start_watch(self.prepare(row, target), SETTLES)
-                self._travel([watch], [], trouble)
+                self._move_and_watch([watch], [], trouble)
                 if watch.works:
                     good_legs.append((row.node, target))
         if trouble.has_occurred:
@@ -166,11 +169,12 @@ class GuardedMoves:
             if not batch:
                 continue
             heed_interrupt(self._site.clock)  # the checks above may have taken long
-            self._announce(batch, leaving=leaving)
+            self._record_undos(batch, leaving=leaving)
             is_first = planned_moves.is_first(batch[0], arrived)
             batch_watches = [self._start_watch(move, FIRST_SETTLES if is_first else SETTLES) for move in batch]
+            # one at a time is slow, so on a tried route the next guest leaves while this one still settles
             another_waits = at_once == 1 and bool(waiting)
-            self._travel(batch_watches, watches, trouble, settle_later=another_waits and not is_first)
+            self._move_and_watch(batch_watches, watches, trouble, settle_later=another_waits and not is_first)
             watches += batch_watches
         self._await_settling(watches, trouble)
         return trouble
@@ -194,16 +198,16 @@ class GuardedMoves:
     def _await_settling(self, watches: Sequence[MoveWatch], trouble: MoveTrouble) -> None:
         """Unless a guest was harmed, watch those that respond until each has done so for long enough."""
         if not trouble.harm and any(watch.is_settling for watch in watches):
-            self._travel([], [watch for watch in watches if watch.responds], trouble)
+            self._move_and_watch([], [watch for watch in watches if watch.responds], trouble)
 
     def confirm_starts(self) -> MoveTrouble:
         """Wait until the guests that we shut down and started again respond as before. Return any trouble."""
         ours = [sid for sid in self.shut_down if sid not in self._observer.left_to_others]
         started = [sid for sid in ours if not self.changes.of(Stopped, sid)]
-        watches = [self._start_watch(self.shut_down[sid], 0.0) for sid in started]
+        watches = [self._start_watch(self.shut_down[sid], 0.0) for sid in started]  # one response is enough
         trouble = MoveTrouble()
         if watches:
-            self._travel([], watches, trouble)
+            self._move_and_watch([], watches, trouble)
         for sid in started:  # after an error they must be asked again
             del self.shut_down[sid]
         return trouble
@@ -211,11 +215,12 @@ class GuardedMoves:
     def record_late(self, harm: LateHarm) -> None:
         """Record harm that showed after a guest's move, and open the change that must undo its crash or silence."""
         self._record(harm.finding)
-        move = replace(harm.move, source=harm.node, target=harm.node)
+        move = replace(harm.move, source=harm.node, target=harm.node)  # equal nodes mean a start in place
         with self.changes.undoing():
             if harm.finding.code == CRASHED.name:
                 self.changes.open(Stopped(move.sid, harm.node, harm.since, move.startup))
                 row = self._site.cluster.guests().get(move.sid)
+                # so that ``confirm_starts`` checks it once it is started again
                 self.shut_down[move.sid] = replace(move, source=row.node, target=row.node) if row else move
             else:
                 self.changes.open(Silent(move.sid, harm.node, harm.since, move.liveness.by_network))
@@ -243,7 +248,7 @@ class GuardedMoves:
         def undecided() -> list[str]:
             if orders_shown.expired():
                 return []
-            mover.goals[held.sid] = Goal()
+            mover.goals[held.sid] = Goal()  # an empty goal only waits until no task works on the guest
             return [f"HA may still move {held.sid}"]
 
         mover.reach(f"{held.sid} is at rest", watch=undecided)
@@ -291,7 +296,7 @@ class GuardedMoves:
         """Return whether the guest still runs on its node. Somebody may have stopped or moved it while it waited."""
         return self._site.cluster.guests_on(move.source).get(move.sid) == "running"
 
-    def _announce(self, batch: Sequence[PlannedMove], *, leaving: bool) -> None:
+    def _record_undos(self, batch: Sequence[PlannedMove], *, leaving: bool) -> None:
         """Record the undos of the batch's moves and restarts, and which of its guests we can't see into."""
         now = self._site.clock.now().utc / SECOND
         moves = [Moved(move.sid, move.source, move.target, now, move.group) for move in batch if leaving]
@@ -314,7 +319,7 @@ class GuardedMoves:
         """Return how long a guest may be silent if we can't tell whether it is still booting."""
         return self._boot_limit(sid) if self._rtos.get(sid) else BOOTS
 
-    def _travel(
+    def _move_and_watch(
         self,
         going: Sequence[MoveWatch],
         earlier: Sequence[MoveWatch],
@@ -332,7 +337,9 @@ class GuardedMoves:
         watches = {watch.move.sid: watch for watch in (*earlier, *going)}
         journey = _Journey(mover, watches, trouble, settle_later)
         name = ", ".join(f"{watch.move.sid} works on {watch.move.target}" for watch in going or earlier)
-        mover.reach(name, self._patience(watches), lambda: self._undecided(journey, going), journey.is_worth_waiting)
+        mover.reach(
+            name, self._patience(watches), lambda: self._still_awaited(journey, going), journey.is_worth_waiting
+        )
         self._note_outcome(journey)
 
     def _patience(self, watches: Mapping[str, MoveWatch]) -> float:
@@ -343,9 +350,9 @@ class GuardedMoves:
             return 2 * longest_boot + SILENCE
         return longest_boot + SILENCE
 
-    def _undecided(self, journey: _Journey, going: Sequence[MoveWatch]) -> list[str]:
+    def _still_awaited(self, journey: _Journey, going: Sequence[MoveWatch]) -> list[str]:
         """Look at the guests, and return a sentence about each one that we must still wait for."""
-        self._watch(journey)
+        self._check_guests(journey)
         for watch in going:
             if journey.may_settle_later(watch) and watch.is_on_target:
                 journey.mover.goals.pop(watch.move.sid, None)  # HA needs up to two more rounds to note its arrival
@@ -356,7 +363,7 @@ class GuardedMoves:
         return waiting
 
     def _note_outcome(self, journey: _Journey) -> None:
-        """Record which guests have failed to move, which work, and which we couldn't see."""
+        """Put the guests that didn't arrive or can't be seen into the journey's trouble, and conclude the others."""
         mover, trouble = journey.mover, journey.trouble
         trouble.failed |= mover.failed
         for sid in sorted(mover.unanswered & mover.failed.keys()):
@@ -383,11 +390,12 @@ class GuardedMoves:
             ended_silences = [silence for silence in silences if move.liveness.show_life(by_network=silence.by_network)]
         changes.close(*changes.of(Stopped, move.sid), *ended_silences)
         is_well = watch.works and ended_silences == silences
+        # a guest that we have started again after its harm already has its finding, so we watch it no longer
         is_recovering = move.source == move.target and any(harm.subject == move.sid for harm in self.harm)
         if is_well and not is_recovering and not changes.of(Created, move.sid):
             self.moved.add(watch, self._longest_boot(move.sid))
 
-    def _watch(self, journey: _Journey) -> None:
+    def _check_guests(self, journey: _Journey) -> None:
         """Check each guest once. Record new harm, and send a harmed production guest back with its group."""
         mover, trouble = journey.mover, journey.trouble
         rows = self._site.cluster.guests()
@@ -418,6 +426,7 @@ class GuardedMoves:
         return self._start_watch(replace(move, source=present_node, target=move.source), SETTLES, down=has_crashed)
 
     def _open_outage(self, watch: MoveWatch) -> None:
+        """Record that the harmed guest is down, and silent if it had probes, so that the undo brings it back."""
         move, since = watch.move, watch.last_good
         with self.changes.undoing():
             self.changes.open(Stopped(move.sid, move.source, since, move.startup))

@@ -92,7 +92,7 @@ def to_hold(site: Site, evacuation: Evacuation) -> tuple[Held, ...]:
     """Return the settings to change while the node is empty: failback, HA state, onboot and rebalancing. Only reads."""
     node, rules = evacuation.node, site.cluster.ha_rules()
     settings = []
-    for path, key, during in dict.fromkeys(_wanted(site, rules, evacuation)):
+    for path, key, during in dict.fromkeys(_values_while_empty(site, rules, evacuation)):
         before = site.cluster.setting(path, key)
         is_off_by_default = key == "onboot" and not before
         if before != during and not is_off_by_default:
@@ -131,7 +131,7 @@ def ignored_by_ha(site: Site, sid: str, node: str) -> Held | None:
     return Held(_RESOURCE + sid, "state", site.cluster.setting(_RESOURCE + sid, "state"), "ignored", node)
 
 
-def _wanted(site: Site, rules: Rules, evacuation: Evacuation) -> Iterator[tuple[str, str, str]]:
+def _values_while_empty(site: Site, rules: Rules, evacuation: Evacuation) -> Iterator[tuple[str, str, str]]:
     """Yield (path, key, value) to switch failback off for the guests that leave, and HA and onboot for the others."""
     with_preferred_node = rightful(rules, site.nodes.names).keys() & evacuation.moves.keys()
     affinity_groups = [bundle for bundle in together(rules) if bundle & with_preferred_node]
@@ -162,7 +162,7 @@ def _present_forms(site: Site, setting: Held) -> list[Held]:
     rules, name = site.cluster.ha_rules(), setting.path.rpartition("/")[2]
     if name in {*rules.resources, *(rules.groups or ())}:
         return [setting]
-    if not setting.path.startswith(_GROUP) or rules.groups is not None:
+    if not setting.path.startswith(_GROUP) or rules.groups is not None:  # it was deleted, not turned into a rule
         return []
     # The rule also has the resources that joined the group while we held it (pve-ha-manager 5.2.0, Groups.pm).
     in_rule = (rules.rules or {}).get(f"ha-group-{name}", {}).get("resources", "").split(",")
@@ -191,12 +191,12 @@ def release(site: Site, setting: Held) -> None:
     Raises:
         SiteError: that failed, or the guest's node is offline. HA would then recover the guest without its disks.
     """
-    if setting.node and not setting.moves_guests:
+    if setting.node and not setting.moves_guests:  # the HA state or ``onboot`` of a guest that stayed
         if (row := site.cluster.guests().get(setting.sid)) is None:
             return
         if row.node not in site.cluster.online_nodes():
             raise SiteError(f"{row.node} is offline")
-        if setting.path.startswith(_NODES):
+        if setting.path.startswith(_NODES):  # the path names the guest's node, which may have changed
             setting = replace(setting, path=_config(setting.sid, row.node), node=row.node)
     for form in _present_forms(site, setting):
         if not _has_our_value(site, form):

@@ -41,7 +41,7 @@ class _State(Enum):
     UNKNOWN = auto()
 
 
-class _Sight(NamedTuple):
+class _Observation(NamedTuple):
     state: _State
     details: str = ""
     runs_anew: bool = False
@@ -140,24 +140,25 @@ class LaterWatch:
     def _now(self) -> float:
         return self._site.clock.now().utc / SECOND
 
-    def _look(self, sids: list[str], emptied: str) -> dict[str, _Sight]:
+    def _look(self, sids: list[str], emptied: str) -> dict[str, _Observation]:
+        """Observe these guests in parallel. If the cluster doesn't list its guests, the state of each is unknown."""
         with one_pass(self._site.clock):
             try:
                 rows = self._site.cluster.guests()
             except SiteError as error:
-                return dict.fromkeys(sids, _Sight(_State.UNKNOWN, str(error)))
-            return in_parallel(sids, lambda sid: self._sight(self._guests[sid], rows.get(sid), emptied))
+                return dict.fromkeys(sids, _Observation(_State.UNKNOWN, str(error)))
+            return in_parallel(sids, lambda sid: self._observe(self._guests[sid], rows.get(sid), emptied))
 
-    def _sight(self, guest: _Guest, row: GuestRow | None, emptied: str) -> _Sight:
+    def _observe(self, guest: _Guest, row: GuestRow | None, emptied: str) -> _Observation:
         """Return the guest's state, by its node, its process and its probes. If the probes fail, look for new ones."""
         if row is None:
-            return _Sight(_State.GONE)
+            return _Observation(_State.GONE)
         if row.node != guest.node:
-            return _Sight(_State.ENDED, f"HA took it to {row.node}")
+            return _Observation(_State.ENDED, f"HA took it to {row.node}")
         try:
             sight = self._by_process(guest, row)
         except SiteError as error:
-            return _Sight(_State.UNKNOWN, str(error))
+            return _Observation(_State.UNKNOWN, str(error))
         if sight.state is not _State.WELL:
             return sight
         sight = self._by_probes(guest)
@@ -167,23 +168,23 @@ class LaterWatch:
         liveness = learn(self._observer, row.sid, row.node, emptied)
         if liveness.show_life(by_network=guest.move.liveness.by_network):
             guest.move = replace(guest.move, liveness=liveness)
-            return _Sight(_State.WELL)
+            return _Observation(_State.WELL)
         return sight
 
-    def _by_process(self, guest: _Guest, row: GuestRow) -> _Sight:
+    def _by_process(self, guest: _Guest, row: GuestRow) -> _Observation:
         """Return the state of the process that we moved: well, paused or ended. Raises SiteError."""
         seconds_there = self._now - guest.arrived
         state = self._site.cluster.guest_state(row.sid, row.node)
         guest.pid = guest.pid or state.pid
         if GuestId.of(row.sid).is_vm:
             is_new_process = state.pid != guest.pid
-        else:
+        else:  # a container's pid and uptime also change when it reboots from inside
             is_new_process = state.uptime < seconds_there - SLACK and self._was_started_again(guest)
         if state.status == "stopped" or is_new_process:
-            return _Sight(_State.ENDED, f"its process ended on {row.node}", runs_anew=state.status != "stopped")
+            return _Observation(_State.ENDED, f"its process ended on {row.node}", runs_anew=state.status != "stopped")
         if state.status != "running":
-            return _Sight(_State.PAUSED, f"it is {state.status}")
-        return _Sight(_State.WELL)
+            return _Observation(_State.PAUSED, f"it is {state.status}")
+        return _Observation(_State.WELL)
 
     def _was_started_again(self, guest: _Guest) -> bool:
         """Return whether a task has started the container since its arrival. A reboot from inside leaves no task.
@@ -195,14 +196,14 @@ class LaterWatch:
         guest.last_good = min([guest.last_good, *starts])
         return bool(starts)
 
-    def _by_probes(self, guest: _Guest) -> _Sight:
+    def _by_probes(self, guest: _Guest) -> _Observation:
         try:
             missing = guest.move.liveness.missing()
         except SiteError as error:
-            return _Sight(_State.UNKNOWN, str(error))
-        return _Sight(_State.SILENT, f"{missing} doesn't respond") if missing else _Sight(_State.WELL)
+            return _Observation(_State.UNKNOWN, str(error))
+        return _Observation(_State.SILENT, f"{missing} doesn't respond") if missing else _Observation(_State.WELL)
 
-    def _is_decided(self, guest: _Guest, sight: _Sight, waited: float, result: Round, *, excused: bool) -> bool:
+    def _is_decided(self, guest: _Guest, sight: _Observation, waited: float, result: Round, *, excused: bool) -> bool:
         """Decide on one observation of a guest. Return False if it must be asked again.
 
         Harm and guests that we can't see go into ``result``. We stop watching a guest that is harmed, gone, excused,
@@ -222,9 +223,9 @@ class LaterWatch:
                 return False
             result.unseen.append(f"we can't tell whether {sid} still works on {guest.node}: {sight.details}")
         elif self._is_on_purpose(guest, sight):
-            if sight.state is _State.ENDED and not self._is_being_backed_up(sid):
+            if sight.state is _State.ENDED and not self._is_being_backed_up(sid):  # a colleague has stopped or moved it
                 self.forget(sid)
-        elif sight.state is not _State.ENDED and waited < guest.boot_limit:
+        elif sight.state is not _State.ENDED and waited < guest.boot_limit:  # it may be rebooting
             return False
         elif sight.state is _State.SILENT and guest.disks.is_at_work:
             result.unseen.append(f"we can't tell why {sid} is silent on {guest.node}: {AT_WORK}")
@@ -238,8 +239,8 @@ class LaterWatch:
         row = self._site.cluster.guests().get(sid)
         return row is not None and row.lock == "backup"
 
-    def _is_on_purpose(self, guest: _Guest, sight: _Sight) -> bool:
-        """Return whether a colleague's task explains the sight.
+    def _is_on_purpose(self, guest: _Guest, sight: _Observation) -> bool:
+        """Return whether a colleague's task explains what we observed.
 
         A stop or a pause lasts, so an old task explains it. A snapshot only explains a silence, and not for long.
         """
@@ -256,7 +257,7 @@ class LaterWatch:
             return True
         return by_task(ChangeKind.INTERRUPTED, self._now - EXPLAINS)
 
-    def _harm(self, guest: _Guest, sight: _Sight) -> LateHarm:
+    def _harm(self, guest: _Guest, sight: _Observation) -> LateHarm:
         """Return the finding for a guest that has crashed or fallen silent after its move or start."""
         move = guest.move
         code = CRASHED if sight.state is _State.ENDED else SILENCED

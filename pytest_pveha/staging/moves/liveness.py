@@ -89,8 +89,8 @@ def learn(observer: Observer, sid: str, node: str, target: str = "") -> Liveness
     if GuestId.of(sid).is_vm:
         with suppress(SiteError):  # this only lets a freeze end; the probe decides
             despite_freeze(observer.site, sid, node, observer.site.inside(sid, node).ping)
-    for _ in range(2):
-        if _works(observer, agent, f"we don't watch {sid} by its agent"):
+    for _ in range(2):  # an agent that misses one ping would stay unwatched for the whole run
+        if _responds_in_two_tries(observer, agent, f"we don't watch {sid} by its agent"):
             return LivenessProbes({"its agent": agent})
     return LivenessProbes({})
 
@@ -115,8 +115,8 @@ def unseen(observer: Observer, evacuations: Iterable[Evacuation]) -> Iterator[st
         yield "this machine lacks ping, which might reach them; install the package iputils-ping"
 
 
-def _works(observer: Observer, responds: LivenessProbe, otherwise: str) -> bool:
-    """Return whether the guest responds in that way. One lost call must not leave it unwatched for the whole run."""
+def _responds_in_two_tries(observer: Observer, responds: LivenessProbe, otherwise: str) -> bool:
+    """Return the probe's answer, and repeat a call that fails. After two errors, record ``otherwise`` and say no."""
     return bool(with_second_try(responds, observer.tolerate, otherwise))
 
 
@@ -140,7 +140,7 @@ def _probes(observer: Observer, sid: str) -> Iterator[tuple[str, LivenessProbe]]
             outside = replace(guest, agent=False, process=False, slow_ports=(*guest.probes, *guest.slow_ports))
             for probe in slow_probes(observer, outside):
                 responds = partial(_responds, probe)
-                if _works(observer, responds, f"we don't watch {sid} by its probe {probe.name}"):
+                if _responds_in_two_tries(observer, responds, f"we don't watch {sid} by its probe {probe.name}"):
                     yield f"its probe {probe.name}", responds
 
 
@@ -164,7 +164,9 @@ def _pings(observer: Observer, sid: str, node: str, target: str) -> Iterator[tup
     known = _addresses(observer, sid)
     for address in known[:ADDRESSES]:
         for ping in pings:
-            if _works(observer, partial(ping, address), f"we may not watch {sid} by its address {address}"):
+            if _responds_in_two_tries(
+                observer, partial(ping, address), f"we may not watch {sid} by its address {address}"
+            ):
                 yield f"its address {address}", partial(_echoes, observer, sid, address, known, ping)
                 break
 
@@ -179,20 +181,20 @@ def _echoes(observer: Observer, sid: str, address: str, known: Collection[str], 
 
 def _addresses(observer: Observer, sid: str) -> list[str]:
     """Return the addresses of the guest's NICs, as configured and as the guest reports them. IPv6 only without IPv4."""
-    site, found = observer.site, set[str]()
+    site, own_addresses = observer.site, set[str]()
 
     def read() -> bool:
         if (row := site.cluster.guests().get(sid)) is None:
             return False
         node = row.node
         configured = site.cluster.guest_addresses(sid, node)
-        found.update(address for address in configured if not is_mac(address))
+        own_addresses.update(address for address in configured if not is_mac(address))
         for (_, mac), addresses in site.cluster.cards(sid, node).items():
             if mac in configured:
-                found.update(str(address.ip) for address in addresses if not address.ip.is_link_local)
+                own_addresses.update(str(address.ip) for address in addresses if not address.ip.is_link_local)
         return True
 
     # without an agent it ends half-way, and the configured addresses are all that we know
-    _works(observer, read, f"we may not know all addresses of {sid}")
-    ipv4 = [address for address in found if ":" not in address]
-    return sorted(ipv4 or found)
+    _responds_in_two_tries(observer, read, f"we may not know all addresses of {sid}")
+    ipv4 = [address for address in own_addresses if ":" not in address]
+    return sorted(ipv4 or own_addresses)

@@ -45,8 +45,8 @@ def enter(changes: OpenChanges, node: str) -> None:
         SiteError: that failed, or HA has a guest at work there, which it would migrate.
     """
     observer = changes.observer
-    if there := _at_work(observer.site.cluster.manager(), node):
-        raise SiteError(f"HA would migrate {', '.join(there)} away from {node}")
+    if active_guests := _at_work(observer.site.cluster.manager(), node):
+        raise SiteError(f"HA would migrate {', '.join(active_guests)} away from {node}")
     changes.open(Maintained(node), *_ignored_guests(changes, node, protects=True))
     observer.site.kept_out = node
     # HA ignores the request while it still shows the maintenance that somebody has just ended
@@ -134,13 +134,16 @@ def _at_work(manager: Manager, node: str) -> list[str]:
 
 
 def _ignored_guests(changes: OpenChanges, node: str, *, protects: bool) -> list[Held]:
-    """Return the holds of guests that can't leave the node. In maintenance, HA would try to migrate them for ever."""
+    """Return the held HA states of the node's guests whose mark ``protects`` must change, with the new mark.
+
+    These guests can't leave the node. In maintenance, HA would try to migrate them for ever.
+    """
     holds = [held for held in changes.of(Held) if held.node == node and held.key == "state"]
     return [replace(held, protects=protects) for held in holds if held.protects != protects]
 
 
 def _every(seconds: float, clock: Clock, act: Callable[[], object], *, at_once: bool = True) -> Callable[[], None]:
-    """Return a function that acts, unless it has done so within that time."""
+    """Return a function that calls ``act`` at most once in ``seconds``. Without ``at_once``, it waits first."""
     due = clock.deadline(0.0 if at_once else seconds)
 
     def act_if_due() -> None:

@@ -50,8 +50,8 @@ class MoveWatch:
     ) -> None:
         site = observer.site
         self._observer, self._site, self._clock = observer, site, site.clock
-        self.move, self._settles, self._boots = move, settles, boots
-        self._reboots, self._has_worked = reboots, False
+        self.move, self._settle_seconds, self._boot_seconds = move, settles, boots
+        self._excused_seconds, self._has_worked = reboots, False
         self._began = site.clock.now().utc / SECOND
         self.works = False
         """Whether it was seen to work where it has stayed."""
@@ -65,14 +65,14 @@ class MoveWatch:
         self.first_good = 0.0
         """When it first responded after its move or start (epoch seconds); 0 if it hasn't."""
         self.node = move.source
-        self._there_since = site.clock.now().mono
+        self._on_node_since = site.clock.now().mono
         self._pids: dict[str, int] = {}
         self._page_faults = self._count_page_faults() if boots is None else 0
-        self._settled: Deadline | None = None
+        self._settled_at: Deadline | None = None
         """When the guest will have responded for long enough; None before its first response."""
-        self._patience: Deadline | None = None
+        self._overdue_at: Deadline | None = None
         """When its present silence needs an explanation; None while it responds."""
-        self._long_patience: Deadline | None = None
+        self._excused_until: Deadline | None = None
         """When no boot, snapshot or backup explains that silence any more."""
         self._next_look: Deadline | None = None
         self._disks = DiskActivity(observer, move.sid)
@@ -85,7 +85,7 @@ class MoveWatch:
     @property
     def is_settling(self) -> bool:
         """Whether it responds on its new node, but hasn't done so for long enough yet."""
-        return self._settled is not None and self._patience is None and not self.is_decided
+        return self._settled_at is not None and self._overdue_at is None and not self.is_decided
 
     @property
     def responds(self) -> bool:
@@ -99,9 +99,9 @@ class MoveWatch:
     @property
     def gets_more_time(self) -> bool:
         """Whether it is overdue, but may still boot or have another good reason for its silence."""
-        if self._patience is None or self._long_patience is None or self.is_decided:
+        if self._overdue_at is None or self._excused_until is None or self.is_decided:
             return False
-        return self._patience.expired() and not self._long_patience.expired()
+        return self._overdue_at.expired() and not self._excused_until.expired()
 
     @property
     def pid(self) -> int:
@@ -125,18 +125,22 @@ class MoveWatch:
             asked = self._clock.now()
             state = self._check_process(row)
             if not (self.harm or self.theirs):
-                self._check_liveness(row, asked, state, moving=moving, may_wait=others_restart and self._boots is None)
+                self._check_liveness(
+                    row, asked, state, moving=moving, may_wait=others_restart and self._boot_seconds is None
+                )
         except SiteError as error:
             if not moving and self._is_overdue():
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {error}"
 
     def _is_look_due(self) -> bool:
         """Return whether to ask now. A guest that works, or whose boot is overdue, is asked only now and then."""
-        is_asked_seldom = self.works or (self.gets_more_time and self._boots is not None)
+        is_asked_seldom = self.works or (self.gets_more_time and self._boot_seconds is not None)
         return not is_asked_seldom or self._next_look is None or self._next_look.expired()
 
     def _check_process(self, row: GuestRow) -> GuestState | None:
-        """Note a crash if the VM's process has ended since it came to this node. Return its state if it lives on.
+        """Return the VM's state if it still has the process that it got on this node; otherwise note a crash.
+
+        Also returns None for a guest that starts anew, has just migrated, or is somebody else's now.
 
         Raises:
             SiteError: its node doesn't say.
@@ -144,10 +148,10 @@ class MoveWatch:
         if row.node != self.node:
             if row.node != self.move.target and not self._has_only_migrated(row):
                 return None
-            self.node, self._there_since = row.node, self._clock.now().mono
-        if self._boots is not None:  # a guest that starts anew has a new process anyway
+            self.node, self._on_node_since = row.node, self._clock.now().mono
+        if self._boot_seconds is not None:  # a guest that starts anew has a new process anyway
             return None
-        seconds_there = (self._clock.now().mono - self._there_since) / SECOND
+        seconds_there = (self._clock.now().mono - self._on_node_since) / SECOND
         state = self._site.cluster.guest_state(row.sid, row.node)
         first_pid = self._pids.setdefault(row.node, state.pid)
         is_too_young = state.uptime < seconds_there * (1 - DRIFT) - SLACK
@@ -167,8 +171,9 @@ class MoveWatch:
         """
         online = self._site.cluster.online_nodes()
         tasks = self._tasks_during_watch(row.sid, {self.node, self.move.target}.intersection(online))
+        # HA recovers a guest from a lost node, and relocates one that fails to start
         if self.node not in online or any(task.type in STARTS and task.error for task in tasks):
-            self._note_harm(CRASHED if self._boots is None else SILENCED, f"HA took it to {row.node}", left=True)
+            self._note_harm(CRASHED if self._boot_seconds is None else SILENCED, f"HA took it to {row.node}", left=True)
         elif self._was_done_by_others(ChangeKind.INTERRUPTED, left=True):
             self.theirs = True
         elif any(task.type in MIGRATIONS and task.node == self.node and not task.error for task in tasks):
@@ -213,7 +218,7 @@ class MoveWatch:
 
         A colleague's stop or pause explains any silence. A snapshot, a backup or a reboot only explains one that ends.
         """
-        may_be_silent = self._long_patience is not None and not self._long_patience.expired()
+        may_be_silent = self._excused_until is not None and not self._excused_until.expired()
         if self._has_worked:
             self._disks.look(row.node)
         if row.lock in _SAVING:
@@ -223,6 +228,7 @@ class MoveWatch:
             self.theirs = True
         elif self._disks.is_at_work and not may_be_silent:
             self.unseen = f"we can't tell why {row.sid} is silent on {row.node}: {AT_WORK}"
+        # within its excused time, a guest that has worked may be rebooting, or a snapshot may hold it
         elif not (may_be_silent and (self._has_worked or self._was_done_by_others(ChangeKind.SILENT))):
             self._judge_unexplained(row, trouble, may_be_silent=may_be_silent)
 
@@ -232,19 +238,21 @@ class MoveWatch:
         If that time is over and it may still be booting, the finding is only "can't tell".
         """
         has_stayed = self.move.source == self.move.target
-        if may_be_silent and has_stayed and self._boots is not None:
+        if may_be_silent and has_stayed and self._boot_seconds is not None:
             return
         may_still_boot = self._may_still_boot(row)
         if may_be_silent and may_still_boot:
             return
         self._note_harm(NOT_BACK if has_stayed else SILENCED, trouble, how=_LASTING)
         if may_still_boot and self.harm is not None:
-            headline = f"we can't tell whether {row.sid} still boots on {row.node} after {length(self._reboots)}"
+            headline = (
+                f"we can't tell whether {row.sid} still boots on {row.node} after {length(self._excused_seconds)}"
+            )
             self.harm = replace(self.harm, level="unknown", verdict="inconclusive", headline=headline)
 
     def _may_still_boot(self, row: GuestRow) -> bool:
         """Return whether a restarted guest without an RTO runs, and nothing shows that its boot is over."""
-        if self._boots is None or self._boots >= self._reboots or self.first_good:
+        if self._boot_seconds is None or self._boot_seconds >= self._excused_seconds or self.first_good:
             return False
         if self._site.cluster.guest_status(row.sid, row.node) != "running":
             return False
@@ -265,12 +273,13 @@ class MoveWatch:
         """Note a response. The guest works once it has settled, unless its counters show that it has rebooted."""
         self.last_good = self._clock.now().utc / SECOND
         self.unseen = ""
-        self._patience = self._long_patience = None
+        self._overdue_at = self._excused_until = None
         self._disks = DiskActivity(self._observer, self.move.sid)
         self.first_good = self.first_good or self.last_good
-        self._settled = self._settled or self._clock.deadline(self._settles)
-        if self.works or moving or not self._settled.expired():
+        self._settled_at = self._settled_at or self._clock.deadline(self._settle_seconds)
+        if self.works or moving or not self._settled_at.expired():
             return
+        # a reboot resets this count
         if self._page_faults and not self._has_worked and 0 < self._count_page_faults() < self._page_faults:
             self._note_harm(CRASHED, "its system has booted anew")
         else:
@@ -279,9 +288,9 @@ class MoveWatch:
     def _is_overdue(self) -> bool:
         """Note that the guest wasn't seen to respond, and return whether that has lasted too long."""
         self.works = False
-        self._patience = self._patience or self._clock.deadline(self._boots or SILENCE)
-        self._long_patience = self._long_patience or self._clock.deadline(self._reboots)
-        return self._patience.expired()
+        self._overdue_at = self._overdue_at or self._clock.deadline(self._boot_seconds or SILENCE)
+        self._excused_until = self._excused_until or self._clock.deadline(self._excused_seconds)
+        return self._overdue_at.expired()
 
     def _count_page_faults(self) -> int:
         """Return what the VM's balloon driver has counted since its boot; 0 if that is unknown."""
@@ -299,7 +308,7 @@ class MoveWatch:
     def _note_harm(
         self, code: Code, details: str, *, left: bool = False, how: ChangeKind = ChangeKind.INTERRUPTED
     ) -> None:
-        """Note the harm, unless somebody has asked for it with a task that does one of these things."""
+        """Record the harm, unless a colleague's task of the kind ``how`` explains it. Then the guest is theirs."""
         move = self.move
         if self._was_done_by_others(how, left=left):
             self.theirs = True

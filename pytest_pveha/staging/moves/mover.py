@@ -86,7 +86,7 @@ class Mover:
         self._tasks: tuple[RecentTask, ...] | None = None
         """The cluster's tasks, if the present look has read them."""
         self._errors: dict[str, str] = {}
-        self._sending = progress.Replications()
+        self._replication_marks = progress.Replications()
 
     def reach(
         self,
@@ -110,6 +110,7 @@ class Mover:
             return no("; ".join(waiting)) if waiting else yes("done")
 
         def marks(observer: Observer) -> list[Hashable]:
+            # the time is always a new mark
             return [self._clock.now().mono] if is_worth_waiting() else self._marks(observer)
 
         try:
@@ -120,8 +121,8 @@ class Mover:
                 self.unanswered.update(self.goals)
 
     def _marks(self, observer: Observer) -> list[Hashable]:
-        """Return the marks of all moves, and of the replications and backups that hold our guests."""
-        marks = [*progress.migrations(observer), *self._sending(observer)]
+        """Return the progress marks of all moves and replications. A backup that locks a guest always counts as one."""
+        marks = [*progress.migrations(observer), *self._replication_marks(observer)]
         locked = {row.node for sid, row in self._cluster.guests().items() if sid in self.goals and row.lock}
         if any(task.type == BACKUP and task.node in locked for task in self._cluster.running_tasks()):
             marks.append(self._clock.now().mono)
@@ -132,6 +133,7 @@ class Mover:
         if not self.goals:
             return
         self._tasks = None
+        # the VMIDs that are being started, stopped or migrated
         busy = {task.id for task in self._cluster.running_tasks() if task_type(task.type).begun == "also by HA"}
         rows, wanted = self._cluster.guests(), self._cluster.wanted()
         for sid, goal in list(self.goals.items()):
@@ -216,7 +218,7 @@ class Mover:
         key = _Request(row.sid, step, goal)
         costs_a_restart = GuestId.of(row.sid).is_container and step in ("restarts", "is moved by HA")
         has_no_try_left = self._tries[key] == (1 if costs_a_restart else progress.TRIES)
-        if self._has_new_failure(row, step) and key in self._due:
+        if self._has_new_failure(row, step) and key in self._due:  # don't wait out a request that has failed
             self._due[key] = self._clock.deadline(0 if has_no_try_left else AFTER_FAILURE)
         if key in self._due and not self._due[key].expired():
             return step
@@ -247,7 +249,7 @@ class Mover:
         return "goes back"
 
     def _has_new_failure(self, row: GuestRow, step: str) -> bool:
-        """Return whether a task for that step has failed since we last asked this."""
+        """Return whether a task for that step of the guest has failed since the last call, and remember that task."""
         if self._tasks is None:
             self._tasks = self._cluster.recent_tasks(self._since)
         failed = set()

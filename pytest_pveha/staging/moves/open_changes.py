@@ -32,7 +32,7 @@ class OpenChanges:
         left: Sequence[Change] = (),
         supervised: Callable[[], None] = lambda: None,
     ) -> None:
-        self.observer, self.dead_men, self._supervised = observer, dead_men, supervised
+        self.observer, self.dead_men, self._require_supervisor = observer, dead_men, supervised
         self.timers = Timers(observer, dead_men, left)
         self._open = {name_of(change): change for change in left}
         self._why: dict[str, str] = {}
@@ -62,20 +62,20 @@ class OpenChanges:
         if not changes:
             return
         if not self._undoing:
-            self._supervised()
+            self._require_supervisor()
         for change in changes:
             self._open[name_of(change)] = change
             self._why.pop(name_of(change), None)
             line_of(change).write_to(self.observer.write)
         try:
-            self._tell_nodes()
+            self._copy_to_nodes()
         except PreflightRefused as error:
             if not self._undoing:
                 raise
             self.observer.tolerate("we go on undoing without the nodes' help", error)
 
     def close(self, *changes: Change, state: str = ChangeLine.UNDONE) -> None:
-        """Record that these changes need no undo any more."""
+        """Record that these changes need no undo any more. With the state ``THEIRS``, healing leaves their guests."""
         for change in changes:
             self._open.pop(name_of(change), None)
             if state == ChangeLine.THEIRS:
@@ -83,7 +83,7 @@ class OpenChanges:
             ChangeLine(name_of(change), state, guest=change.sid).write_to(self.observer.write)
         if changes:
             with self.observer.tolerating("the nodes may repeat an undo, which does no harm", PreflightRefused):
-                self._tell_nodes()
+                self._copy_to_nodes()
 
     def failed(self, change: Change, why: str) -> None:
         """Record why the change is still open."""
@@ -100,7 +100,8 @@ class OpenChanges:
         finally:
             self._undoing = before
 
-    def _tell_nodes(self) -> None:
+    def _copy_to_nodes(self) -> None:
+        """Store the open changes on the nodes, and arm their undo timers. Raises PreflightRefused if either fails."""
         try:
             self.dead_men.keep_changes([line.to_json() for line in self.lines])
         finally:

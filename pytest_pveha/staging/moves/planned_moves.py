@@ -92,15 +92,15 @@ def next_batch(waiting: Sequence[PlannedMove], arrived: Collection[PlannedMove],
 
     The least important guest tries each route alone. Only one guest at a time tries a VLAN on its target.
     """
-    ready = sorted(_in_turn(waiting), key=lambda move: move.importance)
+    ready = sorted(_next_in_start_order(waiting), key=lambda move: move.importance)
     for move in ready:
         if is_first(move, arrived):
             return _with_groups([move], waiting)
     return _with_groups(_on_different_networks(ready, arrived)[:at_once], waiting)
 
 
-def _in_turn(waiting: Sequence[PlannedMove]) -> list[PlannedMove]:
-    """Leave out the guests that restart, and that come after another such guest in the start order."""
+def _next_in_start_order(waiting: Sequence[PlannedMove]) -> list[PlannedMove]:
+    """Return the guests that migrate live, and of those that restart only the earliest in the start order."""
     earliest = min((start_order(move.startup) for move in waiting if move.restarts), default=math.inf)
     return [move for move in waiting if not move.restarts or start_order(move.startup) == earliest]
 
@@ -123,6 +123,7 @@ def _on_different_networks(ready: Sequence[PlannedMove], arrived: Collection[Pla
             proven |= needs(move)
     being_tried: set[tuple[str, str]] = set()
     batch = []
+    # only a guest that we reach over the network can prove one, so those come first
     for move in sorted(ready, key=lambda move: not move.liveness.by_network):
         if needs(move).isdisjoint(being_tried):
             batch.append(move)
@@ -159,7 +160,7 @@ def without_room(site: Site, batch: Sequence[PlannedMove]) -> dict[str, str]:
     """Return the guests whose target lacks the memory for them now, each with the reason. Raises SiteError."""
     rows = site.cluster.guests()
     free = memory.free_memory(site.memory())
-    lacking: dict[str, str] = {}
+    reasons: dict[str, str] = {}
 
     def held(sid: str) -> int:
         return guest_process.held_memory(site.nodes[rows[sid].node], sid)
@@ -169,11 +170,12 @@ def without_room(site: Site, batch: Sequence[PlannedMove]) -> dict[str, str]:
         room = free.get(target, 0)
         if sum(memory.needs(rows[sid]) for sid in sids) <= room:
             continue
+        # their full sizes don't fit, so ask their nodes how much they really hold
         needed = sum(memory.needs_to_move(rows[sid], held) for sid in sids)
         if needed > room:
             why = f"{target} now has {gib(room)} for guests, but needs {gib(needed)}"
-            lacking |= dict.fromkeys(sids, f"{why} for {', '.join(sids)}")
-    return lacking
+            reasons |= dict.fromkeys(sids, f"{why} for {', '.join(sids)}")
+    return reasons
 
 
 def at_once(site: Site, nodes: Collection[str], tolerate: Tolerate = unrecorded) -> int:

@@ -50,8 +50,8 @@ def inherit(observer: Observer) -> None:
 
 
 def keep_off(changes: OpenChanges, node: str, lines: Iterable[Line]) -> None:
-    """Before the node's software changes, keep timers and undos from switching on what we have switched off."""
+    """Before the node's update, mark our rebalancing setting so that it stays off until all versions are equal."""
     held = [setting for setting in changes.of(Held) if name_of(setting) == _CHANGE]
-    if not held and is_left_off(lines):
+    if not held and is_left_off(lines):  # an earlier node's turn has switched it off
         held = [rebalancing_off(scheduling(changes.observer.site), node)]
     changes.open(*(replace(setting, protects=True, until_alike=True) for setting in held))

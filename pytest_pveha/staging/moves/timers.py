@@ -45,7 +45,7 @@ class Timers:
         wanted, troubles = self._scripts_for(changes), []
         if wanted == self._scripts:
             return []
-        self.close()
+        self.close()  # stop the renewals while the timers change
         for node in sorted(self._scripts.keys() - wanted.keys()):
             try:
                 self._dead_men.withdraw(LASTING, node)
@@ -59,7 +59,7 @@ class Timers:
             if script == self._scripts.get(node):
                 continue
             try:
-                undo = Undo(node, (*self._waiting(), *script), outlives_reboot=True)
+                undo = Undo(node, (*self._postponing_lines(), *script), outlives_reboot=True)
                 self._dead_men.arm(LASTING, DeadMan.on_every(undo), LOST_AFTER)
                 self._scripts[node] = script
             except PreflightRefused as error:
@@ -99,12 +99,13 @@ class Timers:
     def _timer(self) -> str:
         return f"{self._dead_men.tag(LASTING)}.timer"
 
-    def _waiting(self) -> Script:
-        """Return the lines that put the script off while the node has no quorum, or a fault is still to be undone."""
+    def _postponing_lines(self) -> Script:
+        """Return shell lines that restart the timer and exit while the node lacks quorum, or a fault's timer waits."""
         postpone = quote("systemctl", "restart", self._timer), quote("exit", "0")
         quorate = piped(quote("corosync-quorumtool", "-s"), quote("grep", "-Ec", "Quorate: +Yes"))
         units = quote("systemctl", "list-units", "--all", "--no-legend", "--plain", self._dead_men.tag("*"))
         faults = piped(units, quote("grep", "-Fv", self._dead_men.tag(LASTING)), quote("grep", "-q", " waiting "))
+        # grep counts 0 without quorum
         return all_of(piped(quorate, quote("grep", "-q", "0")), *postpone), all_of(faults, *postpone)
 
     def _scripts_for(self, changes: Sequence[Change]) -> dict[str, Script]:

@@ -71,9 +71,9 @@ def restore_production(
             ask_moved()
         maybe_moved_by_others = _leave_to_others(changes)
         start_stopped(changes)
-        danger = barred or "we can't tell whether the guests that we have started respond"
+        why_none_may_move = barred or "we can't tell whether the guests that we have started respond"
         with _trying(changes, []):
-            danger = guarded_moves.confirm_starts().danger or barred
+            why_none_may_move = guarded_moves.confirm_starts().danger or barred
         barred_by_version = _hold_for_older_homes(changes)
         _end_maintenance(changes, accept=accept)
         left_away = changes.of(Moved) if accept else []
@@ -82,7 +82,7 @@ def restore_production(
             _accept(changes, [*changes.of(Moved), *changes.of(Silent), *changes.of(Unproven), *protecting])
         for home in sorted({move.home for move in changes.of(Moved)}):
             with _trying(changes, changes.of(Moved)), _protecting_after_error(changes, home):
-                _move_home(guarded_moves, home, danger, maybe_moved_by_others | barred_by_version)
+                _move_home(guarded_moves, home, why_none_may_move, maybe_moved_by_others | barred_by_version)
         start_stopped(changes)
         _give_room_back(guarded_moves, {move.target for move in (*left_away, *changes.of(Moved))})
         if accept:
@@ -115,7 +115,7 @@ def _start_in_order(changes: OpenChanges, stopped: Sequence[Stopped]) -> None:
             ours = _still_ours(changes, _on_live_nodes(changes, guests))
             if not ours:
                 continue
-            _pause(observer, "the start delay has passed", delay)
+            _pause(observer, "the start delay has passed", delay)  # that of the previous group
             mover = Mover(observer, changes.dead_men, {guest.sid: Goal(state="running") for guest in ours})
             mover.reach("the guests that we stopped run again")
             _close_unless_failed(changes, ours, mover.failed)
@@ -123,7 +123,7 @@ def _start_in_order(changes: OpenChanges, stopped: Sequence[Stopped]) -> None:
 
 
 def _give_room_back(guarded_moves: GuardedMoves, crowded: Collection[str]) -> None:
-    """Start the guests that we shut down to make room. On ``crowded`` nodes, start only those that fit again."""
+    """Start the guests that we shut down to make room. On nodes still ``crowded`` by moves, only those that fit."""
     changes = guarded_moves.changes
     waiting = [guest for guest in changes.of(Stopped) if guest.makes_room]
     if not waiting:
@@ -176,14 +176,14 @@ def require_undone(changes: OpenChanges, *, but_test_guests: bool = False) -> No
 
 
 @contextmanager
-def _trying(changes: OpenChanges, these: Sequence[Change]) -> Iterator[None]:
-    """Let no error of the block stop the other undos. Record it as the reason for those of ``these`` still open."""
+def _trying(changes: OpenChanges, affected: Sequence[Change]) -> Iterator[None]:
+    """Let no error of the block stop the other undos. Record it on each ``affected`` change that is open."""
     try:
         yield
     except Exception as error:  # the other undos are as urgent, whatever went wrong
         changes.observer.tolerate("we go on with the other undos", error)
         for change in changes:
-            if change in these:
+            if change in affected:
                 changes.failed(change, str(error))
 
 
@@ -222,7 +222,7 @@ def _await_requests(changes: OpenChanges) -> None:
 
 
 def _await_nodes(changes: OpenChanges, within: float) -> bool:
-    """Wait until the nodes respond on which something is to be undone. Return whether there are any."""
+    """Wait until each node with something to undo responds, or ``within`` ends. Return whether there is such a node."""
     nodes = {move.home for move in changes.of(Moved)}
     nodes.update(change.node for change in changes if isinstance(change, Stopped | Held | Maintained) and change.node)
 
@@ -231,7 +231,7 @@ def _await_nodes(changes: OpenChanges, within: float) -> bool:
         if not cluster.is_quorate or not nodes.issubset(cluster.online_nodes()):
             return no("a node is offline")
         for node in nodes:
-            cluster.guests_on(node)
+            cluster.guests_on(node)  # raises if the node doesn't respond
         return yes("it is")
 
     if nodes:
@@ -291,12 +291,12 @@ def _leave_to_others(changes: OpenChanges) -> dict[str, str]:
     unclear = {move.sid: "we can't tell whether somebody has moved it since" for move in changes.of(Moved)}
     for move in changes.of(Moved):
         with _trying(changes, [move]):
-            _retry(observer, f"we know what has become of {move.sid}", partial(_follow_guest, changes, move))
+            _retry(observer, f"we know what has become of {move.sid}", partial(_note_what_became_of, changes, move))
             del unclear[move.sid]
     return unclear
 
 
-def _follow_guest(changes: OpenChanges, move: Moved) -> None:
+def _note_what_became_of(changes: OpenChanges, move: Moved) -> None:
     """Record it if a colleague has moved or stopped the guest since its move, or if it has crashed."""
     site = changes.observer.site
     row = site.cluster.guests().get(move.sid)
@@ -307,8 +307,9 @@ def _follow_guest(changes: OpenChanges, move: Moved) -> None:
             changes.close(move, state=ChangeLine.THEIRS)
     elif row.node == move.target and _is_down(site, row):
         stopped = Stopped(row.sid, row.node, site.clock.now().utc / SECOND)
+        # a colleague stopped it
         if interrupted_on_purpose(site, move.sid, move.target, move.since, how=ChangeKind.DOWN):
-            changes.close(stopped, state=ChangeLine.THEIRS)
+            changes.close(stopped, state=ChangeLine.THEIRS)  # never opened; this only keeps healing from starting it
         else:
             changes.open(stopped)
 
@@ -318,6 +319,7 @@ def _is_down(site: Site, row: GuestRow) -> bool:
 
 
 def _end_maintenance(changes: OpenChanges, *, accept: bool) -> None:
+    """End each node's maintenance. An unproven node stays in it if HA can spare that node, unless we ``accept``."""
     if not accept:
         maintenance.keep_ignored(changes)
     for change in changes.of(Maintained):
@@ -328,15 +330,16 @@ def _end_maintenance(changes: OpenChanges, *, accept: bool) -> None:
 
 def _hold_for_older_homes(changes: OpenChanges) -> dict[str, str]:
     """Keep failback off where it would take guests to older software. Return those guests, each with the reason."""
-    older: dict[str, str] = {}
+    reasons: dict[str, str] = {}
     for home in sorted({move.home for move in changes.of(Moved)}):
+        # stands if the next block fails
         barred = {move.sid: f"we can't tell the versions of {home}" for move in changes.of(Moved) if move.home == home}
         with _trying(changes, []):
             barred = barred_from_home(changes, home)
         if barred:
             keep_ha_away(changes, home, protects=True)
-        older |= barred
-    return older
+        reasons |= barred
+    return reasons
 
 
 def _move_home(guarded_moves: GuardedMoves, home: str, danger: str, staying: Mapping[str, str]) -> None:
@@ -391,6 +394,7 @@ def _still_away(changes: OpenChanges, home: str) -> list[Moved]:
     """Wait for migrations that are under way. Close the moves of guests that are at home or gone; return the others."""
     observer, cluster = changes.observer, changes.observer.site.cluster
     moves = [move for move in changes.of(Moved) if move.home == home]
+    # an empty goal only waits
     mover = Mover(observer, changes.dead_men, dict.fromkeys(_under_way(observer.site, moves), Goal()))
     mover.reach("no guest of ours is on its way")
     rows = cluster.guests()
@@ -438,7 +442,7 @@ def _travel_home(guarded_moves: GuardedMoves, moves: Sequence[Moved], home: str)
 
 
 def _try_routes_home(guarded_moves: GuardedMoves, home: str, nodes: Sequence[str]) -> MoveTrouble:
-    """Let a test guest try the routes, and once more after an error. One that can't migrate at all is no danger."""
+    """Let a test guest try the routes, with one retry after an error. Return only harm and what we couldn't see."""
     earlier_harms = len(guarded_moves.harm)
     unseen = ""
     for _ in range(2):
@@ -465,7 +469,7 @@ def _recheck_silent(changes: OpenChanges) -> None:
                 changes.close(guest)
             elif not changes.of(Stopped, guest.sid) and _is_retired(site, row, guest.since):
                 changes.close(guest, state=ChangeLine.THEIRS)
-            elif row.node != guest.node:
+            elif row.node != guest.node:  # the advice for the operator names its node
                 changes.open(replace(guest, node=row.node))
 
 

@@ -101,12 +101,15 @@ class Batch:
         return self._ask(site, "cancel")
 
     def _ask(self, site: Site, verb: str, *more: str) -> BatchState:
+        """Run ``batch.pl`` with that verb on the node, and return the state that it prints. Raises SiteError."""
         words = ("perl", "-", verb, self.folder, *more)
         text = site.nodes[self.node].act(site.clock.deadline(ASKING), *words, input=programs.text("batch.pl"))
         try:
-            told = json.loads(text)
-            cut = tuple(map(tuple, told["cut"]))
-            return BatchState(told["running"], told["done"], tuple(told["command"]), cut, told["logged"], told["log"])
+            reply = json.loads(text)
+            cut = tuple(map(tuple, reply["cut"]))
+            return BatchState(
+                reply["running"], reply["done"], tuple(reply["command"]), cut, reply["logged"], reply["log"]
+            )
         except (ValueError, KeyError, TypeError):
             raise ProtocolError(f"node {self.node}: the state of {self.folder} is {text[:100]!r}") from None
 

@@ -233,14 +233,16 @@ def replicate(observer: Observer, batches: Sequence[Batch]) -> None:
     Our own run of a job may fail while the site's jobs hold the node's lock. The scheduler then runs it.
     """
     goal = "the test guests are replicated"
-    adding: dict[Batch, list[Command]] = {}
+    job_creations: dict[Batch, list[Command]] = {}
     for batch in batches:
         options = flags({"schedule": batch.guest.schedule, "comment": batch.guest.mark(batch.run_id)})
-        adding[batch] = [("pvesr", "create-local-job", job, to, *options) for job, to in batch.guest.jobs.items()]
-    run_all(observer, goal, adding)
+        job_creations[batch] = [
+            ("pvesr", "create-local-job", job, to, *options) for job, to in batch.guest.jobs.items()
+        ]
+    run_all(observer, goal, job_creations)
     runs = {batch: [("pvesr", "run", f"--id={job}") for job in batch.guest.jobs] for batch in batches}
     run_all(observer, goal, runs, may_fail=True)
-    guests, sending = [batch.guest for batch in batches], progress.Replications()
+    guests, bytes_sent = [batch.guest for batch in batches], progress.Replications()
 
     def replicated(_: Observer) -> Answer:
         for guest in guests:
@@ -252,7 +254,7 @@ def replicate(observer: Observer, batches: Sequence[Batch]) -> None:
                     return no(f"{guest.sid} has no replica on {target}")
         return yes(goal)
 
-    wait_until(Condition(goal, replicated, progress=sending), patience(guests), observer, every=2.0)
+    wait_until(Condition(goal, replicated, progress=bytes_sent), patience(guests), observer, every=2.0)
 
 
 def _starting(batch: Batch, *, by_rule: bool, fails_back: bool, by_ha: bool) -> list[Command]:
@@ -267,7 +269,7 @@ def _starting(batch: Batch, *, by_rule: bool, fails_back: bool, by_ha: bool) -> 
 
     node_entries = {node: node for node in guest.only_on}
     if fails_back:
-        node_entries[guest.node] = f"{guest.node}:1"
+        node_entries[guest.node] = f"{guest.node}:1"  # the higher priority makes HA prefer its node
     nodes = ",".join(node_entries.values())
     strict = "1" if guest.only_on else "0"
     resource = create("resources", sid=guest.sid, state="stopped" if by_ha else "started")

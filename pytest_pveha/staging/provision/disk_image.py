@@ -38,7 +38,7 @@ class NodeCapabilities:
 
 
 def means(node: Node) -> NodeCapabilities:
-    """Ask the node. That changes nothing there."""
+    """Ask the node which parts it has for building and running a test guest. That changes nothing there."""
     line = quote("perl", "-", "check")
     result = node.ssh.run(line, deadline=None, reads=True, input=programs.text(_BUILDER).encode())
     lines = good(node.name, line, result).stdout.decode(errors="replace").splitlines()

@@ -186,6 +186,7 @@ def _one_of_each_kind(
     ha_disks = Counter(disk.storage for disk in disks if disk.ha)
     all_disks = Counter(disk.storage for disk in disks)
     here = [storage for storage in usable if node in usable[storage]]
+    # the most HA disks first, then shared storages, then the most disks of any guest
     here.sort(key=lambda storage: (-ha_disks[storage.name], not storage.shared, -all_disks[storage.name], storage.name))
     any_is_used = any(all_disks[storage.name] for storage in here)
     chosen, kinds = [], set()
@@ -214,13 +215,13 @@ def numbers_for(site: Site, storages: Sequence[str], least: int = 0) -> list[int
 
 
 def _attached_alike(guest: OwnGuest, disks: Sequence[_Disk]) -> OwnGuest:
-    """Attach its disk as most HA VMs on its storage do; else as other VMs there, or elsewhere."""
-    models = [disk for disk in disks if disk.attachment]
-    if not models:
+    """Give the guest the commonest bus, controller and cache, preferring disks on its storage, and of HA VMs."""
+    examples = [disk for disk in disks if disk.attachment]
+    if not examples:
         return guest
-    models = [disk for disk in models if disk.storage == guest.storage] or models
-    models = [disk for disk in models if disk.ha] or models
-    counts = Counter(disk.attachment for disk in models if disk.attachment)
+    examples = [disk for disk in examples if disk.storage == guest.storage] or examples
+    examples = [disk for disk in examples if disk.ha] or examples
+    counts = Counter(disk.attachment for disk in examples if disk.attachment)
     bus, controller, cache = max(sorted(counts), key=counts.__getitem__)
     return replace(guest, bus=bus, controller=_BOOTABLE.get(controller, controller), cache=cache)
 
@@ -236,9 +237,10 @@ def _portable(guest: OwnGuest, facts: MoveFacts, nodes: Collection[str]) -> OwnG
         newest = machine_types.newest(common, q35="q35" in guest.inherited.get("machine", ""))
         if newest and template_hardware.machine not in common:
             settings["machine"] = newest
-    processors = {facts.features(node) & template_hardware.inherited for node in nodes if template_hardware.inherited}
-    if len(processors) > 1:
-        common = frozenset.intersection(*processors)
+    # a CPU type such as ``host`` inherits the features of its node, which must be the same on all
+    feature_sets = {facts.features(node) & template_hardware.inherited for node in nodes if template_hardware.inherited}
+    if len(feature_sets) > 1:
+        common = frozenset.intersection(*feature_sets)
         settings["cpu"] = next((level for level in reversed(LEVELS) if LEVELS[level] <= common), "kvm64")
     return replace(guest, portable=settings)
 
@@ -284,7 +286,7 @@ def require_means(guests: Sequence[OwnGuest], means: Mapping[str, disk_image.Nod
 
 
 def _connected(site: Site, block: OwnGuests, guests: Sequence[OwnGuest]) -> tuple[OwnGuest, ...]:
-    """Give each guest its NIC and address. A simulated one gets no address, because its probe would be real."""
+    """Give each guest its NIC and address. A simulated one gets no address, which a real machine might have."""
     if block.bridge is None:
         return tuple(guests)
     if len(block.addresses) < len(guests):

@@ -23,13 +23,13 @@ CONTENT_FILE: Final = "/var/pveha-content"
 
 
 def backup_changes(settings: Mapping[str, str], *, included: bool) -> dict[str, str]:
-    """Return the drives of a VM that must change so that backups include its disks, or leave them out."""
-    changed = {}
+    """Return the new setting of each VM drive that must change so that backups include it, or leave it out."""
+    new_values = {}
     for drive in hardware(settings).drives:
         if drive.backed_up != included and not drive.medium and drive.key not in ("efidisk0", "tpmstate0"):
             volume, *options = (part for part in settings[drive.key].split(",") if not part.startswith("backup="))
-            changed[drive.key] = ",".join([volume, *([] if included else ["backup=0"]), *options])
-    return changed
+            new_values[drive.key] = ",".join([volume, *([] if included else ["backup=0"]), *options])
+    return new_values
 
 
 def volumes_in(settings: Mapping[str, str]) -> dict[str, str]:

@@ -66,9 +66,9 @@ def free_numbers(site: Site, numbers: Collection[int], storages: Collection[str]
     skipped for a VMID that was found free within ``TRUSTED`` seconds. Backups count as volumes, because a job that
     backs up our guest would prune them. Backups of earlier test guests don't.
     """
-    on_ours, unread = volumes_on(site, lambda storage: storage.name in storages)
+    on_our_storages, unread = volumes_on(site, lambda storage: storage.name in storages)
     for storage in sorted(unread):
-        raise unread[storage]
+        raise unread[storage]  # the first error
     trusted = {number for number, until in site.found_free.items() if not until.expired()}
     trusted_until = site.clock.deadline(TRUSTED)
 
@@ -77,7 +77,7 @@ def free_numbers(site: Site, numbers: Collection[int], storages: Collection[str]
         return volumes_on(site, lambda storage: storage.name not in storages and _holds_volumes(storage))
 
     def owns_volume(number: int) -> bool:
-        if _owns_any(site, number, on_ours):
+        if _owns_any(site, number, on_our_storages):
             return True
         if number in trusted:
             return False

@@ -81,7 +81,7 @@ class _Step:
 
 
 @dataclass(frozen=True, slots=True)
-class _Look:
+class _ClusterView:
     """The cluster at the beginning of a round."""
 
     manager: Manager
@@ -92,7 +92,7 @@ class _Look:
     """Those that still run."""
 
     @classmethod
-    def at(cls, site: Site) -> _Look:
+    def at(cls, site: Site) -> _ClusterView:
         cluster = site.cluster
         if not (manager := cluster.manager()).quorate:
             raise SiteError("the cluster has no quorum")
@@ -104,16 +104,16 @@ class _Removal:
     def __init__(self, site: Site, guests: Sequence[OwnGuest], run_id: str) -> None:
         """Prepare the removal of that run's guests. ``advance`` does the work, one round at a time."""
         self._site, self._guests, self._run_id = site, guests, run_id
-        self._unasked = list(site.nodes.names)
+        self._nodes_to_contact = list(site.nodes.names)
         self._states: dict[Batch, BatchState] = {}
         """Every batch that has a folder on its node."""
-        self._taken = Counter[_Step]()
-        self._awaited: dict[str, RecentTask] = {}
+        self._step_counts = Counter[_Step]()
+        self._awaited_tasks: dict[str, RecentTask] = {}
         self._crm_rounds: set[float] = set()
         self._listed: dict[tuple[str, str | None], list[StoredVolume]] = {}
         """The volumes that this round has listed, by storage and node. A shared storage has no node."""
-        self._sending = progress.Replications()
-        self._doomed: set[str] = set()
+        self._replication_marks = progress.Replications()
+        self._meant_to_be_freed: set[str] = set()
         """The volumes that ``destroy`` should free. If it can't, it only warns (qemu-server 9.2.6, destroy_vm)."""
         self._deactivated: set[str] = set()
         self._kept_devices: list[str] = []
@@ -121,7 +121,7 @@ class _Removal:
     def advance(self, _: Observer) -> Answer:
         """Take the next step of each guest; return whether all are gone."""
         answers = [no(why) for why in self._follow_batches()]
-        look, self._awaited = _Look.at(self._site), {}
+        look, self._awaited_tasks = _ClusterView.at(self._site), {}
         self._listed.clear()
         for guest in self._guests:
             try:
@@ -136,20 +136,20 @@ class _Removal:
 
     def marks(self, observer: Observer) -> list[Hashable]:
         """Return how far our commands are, and the tasks and replications that we wait for."""
-        logs = [(upid, len(self._site.cluster.task_log(upid, task.node))) for upid, task in self._awaited.items()]
-        sent = self._sending(observer) if any(guest.replicas for guest in self._guests) else []
-        return [*self._states.items(), *self._taken, *logs, *sent]
+        logs = [(upid, len(self._site.cluster.task_log(upid, task.node))) for upid, task in self._awaited_tasks.items()]
+        sent = self._replication_marks(observer) if any(guest.replicas for guest in self._guests) else []
+        return [*self._states.items(), *self._step_counts, *logs, *sent]
 
     def end_stuck_tasks(self) -> bool:
         """Abort the tasks that work on a test guest alone, and have stalled. Return whether there were any."""
-        stuck = [task for task in self._awaited.values() if task.id in {guest.number for guest in self._guests}]
+        stuck = [task for task in self._awaited_tasks.values() if task.id in {guest.number for guest in self._guests}]
         for task in stuck:
             path = f"/nodes/{task.node}/tasks/{task.upid}"
             self._site.nodes[task.node].act(self._site.clock.deadline(ASKING), "pvesh", "delete", path)
         return bool(stuck)
 
     def finish(self) -> list[str]:
-        """Delete the guests' backups and our folders; return what is left."""
+        """Delete the guests' backups and our folders. Return a sentence about each thing that stays."""
         begun = {batch.guest.number: batch.guest for batch in self._states}
         left = [*self._kept_devices, *self._leftovers(begun)]
         for node in self._site.nodes:
@@ -165,10 +165,10 @@ class _Removal:
         for node in self._site.nodes:
             batches = [Batch(guest, node.name, self._run_id) for guest in self._guests]
             try:
-                if node.name in self._unasked:
+                if node.name in self._nodes_to_contact:
                     names = node.disk.names(FOLDERS)
                     self._states |= {batch: batch.cancel(self._site) for batch in batches if batch.name in names}
-                    self._unasked.remove(node.name)
+                    self._nodes_to_contact.remove(node.name)
                 self._states |= {batch: batch.state(self._site) for batch in batches if batch in self._running}
             except SiteError as error:
                 yield str(error)
@@ -177,29 +177,29 @@ class _Removal:
     def _running(self) -> list[Batch]:
         return [batch for batch, state in self._states.items() if state.running]
 
-    def _advance(self, guest: OwnGuest, look: _Look) -> Answer:
+    def _advance(self, guest: OwnGuest, look: _ClusterView) -> Answer:
         """Start the guest's next removal step, unless one still runs. Answer yes once it is gone, or not ours."""
         for batch in self._running:
             if batch.guest == guest:
-                self._awaited |= {task.upid: task for task in look.tasks if task.id == guest.number}
+                self._awaited_tasks |= {task.upid: task for task in look.tasks if task.id == guest.number}
                 return no(f"{guest.sid} on {batch.node}: {self._states[batch]}")
         if len(self._running) >= AT_ONCE:
             return no(f"{guest.sid} waits for its turn")
         if isinstance(step := self._next(guest, look), Answer):
             return step
         batch = Batch(guest, step.node, self._run_id)
-        if self._taken[step] >= TRIES:
+        if self._step_counts[step] >= TRIES:
             state = self._states[batch]
             return never(f"{guest.sid} on {step.node}: {'its removal has no effect' if state.done else state}")
         try:
             self._states[batch] = batch.start(self._site, step.commands)
         except SiteError:
-            self._unasked = sorted({*self._unasked, step.node})  # it may have begun all the same
+            self._nodes_to_contact = sorted({*self._nodes_to_contact, step.node})  # it may have begun all the same
             raise
-        self._taken[step] += 1
+        self._step_counts[step] += 1
         return no(f"{guest.sid} is being removed")
 
-    def _next(self, guest: OwnGuest, look: _Look) -> _Step | Answer:
+    def _next(self, guest: OwnGuest, look: _ClusterView) -> _Step | Answer:
         """Return the next step in the guest's removal, or an answer: yes if it is gone or not ours, no if it must wait.
 
         The order is: delete its HA entries, wait for its tasks, delete its replication jobs, and destroy it.
@@ -208,7 +208,7 @@ class _Removal:
         if row is None:
             if not self._site.copies.free(int(guest.number)):
                 return no(f"a guest has the number {guest.number}, but our API token doesn't see it")
-            return self._out_of_ha(guest, guest.node, look, ours=False) or yes(f"{guest.sid} is gone")
+            return self._deleting_ha_entries(guest, guest.node, look, ours=False) or yes(f"{guest.sid} is gone")
         if (settings := self._site.copies.settings(row.sid, row.node)) is None:
             return no(f"{row.sid} has just left {row.node}")
         if row.sid != guest.sid or not (guest.is_marked(settings, self._run_id) or self._is_our_stub(guest, settings)):
@@ -216,14 +216,14 @@ class _Removal:
         if guest.sid in look.ha.resources and guest.sid in look.manager.services and self._is_masterless(look.manager):
             return no(f"{guest.sid} waits for a new CRM master")
         return (
-            self._out_of_ha(guest, row.node, look, ours=True)
+            self._deleting_ha_entries(guest, row.node, look, ours=True)
             or self._busy(guest, row.node, settings, look)
-            or self._without_jobs(guest, row.node, look)
+            or self._deleting_jobs(guest, row.node, look)
             or self._destroying(guest, row.node, settings)
         )
 
     def _is_masterless(self, manager: Manager) -> bool:
-        """Whether the CRM master is silent, as after a reset of all nodes. One with a wrong clock writes on.
+        """Return whether the CRM's timestamp is old and hasn't changed between our calls, as after a cluster reset.
 
         Before pve-ha-manager 5.1.2, no CRM takes over once the last resource is deleted, so its service would stay.
         """
@@ -242,12 +242,12 @@ class _Removal:
         for batch, state in self._states.items():
             if batch.guest == guest:
                 interrupted += state.cut
-                if "state is NOT cleaned up" in state.log:
+                if "state is NOT cleaned up" in state.log:  # a failed restore logs this
                     interrupted.append(state.command)
         leave_stubs = [(guest.tool, verb) for verb in _LEAVE_STUBS]
         return any(command[:2] in leave_stubs for command in interrupted)
 
-    def _out_of_ha(self, guest: OwnGuest, node: str, look: _Look, *, ours: bool) -> _Step | None:
+    def _deleting_ha_entries(self, guest: OwnGuest, node: str, look: _ClusterView, *, ours: bool) -> _Step | None:
         """Return the step that deletes the guest's HA rule, resource and group; None if nothing is to be deleted.
 
         An entry needs our mark in its comment, except for the resource of a guest that is ``ours``.
@@ -265,18 +265,19 @@ class _Removal:
                 commands.append(("pvesh", "delete", f"/cluster/ha/{kind}/{name}"))
         return _Step(node, tuple(commands)) if commands else None
 
-    def _busy(self, guest: OwnGuest, node: str, settings: Mapping[str, str], look: _Look) -> Answer | None:
-        """Say who still works on the guest. The task of a backup job names no guest."""
+    def _busy(self, guest: OwnGuest, node: str, settings: Mapping[str, str], look: _ClusterView) -> Answer | None:
+        """Answer no while HA or a task works on the guest; otherwise None. A backup job's task names no guest."""
         if guest.sid in look.manager.services:
             return no(f"the HA manager still has {guest.sid}")
         for task in look.tasks:
             if task.id == guest.number or (settings.get("lock"), task.type, task.node) == ("backup", BACKUP, node):
-                self._awaited[task.upid] = task
+                self._awaited_tasks[task.upid] = task
                 return no(f"the task {task.type} on {task.node} works on {guest.sid}")
         return None
 
-    def _without_jobs(self, guest: OwnGuest, node: str, look: _Look) -> _Step | Answer | None:
-        """Delete its jobs by force. Proxmox's own removal would wait behind all other jobs of the node."""
+    def _deleting_jobs(self, guest: OwnGuest, node: str, look: _ClusterView) -> _Step | Answer | None:
+        """Return the next step that disables or deletes its replication jobs, a reason to wait, or None without any."""
+        # by force, because Proxmox's own removal would wait behind all other jobs of the node
         if not (jobs := [job for job in look.jobs if str(job.vmid) == guest.number]):
             return None
         if enabled := [job for job in jobs if not job.disabled]:
@@ -291,17 +292,17 @@ class _Removal:
         ``destroy`` wouldn't free those. Answers "never" if the guest has a volume that we didn't create.
         """
         drives = volumes_in(settings)
-        named = [*drives.values(), *(volume for key, volume in settings.items() if re.fullmatch(UNUSED, key))]
-        owned = [volume for volume in named if re.search(rf"(?<!\d){guest.number}(?!\d)", volume)]
-        if foreign := _not_made_by_us(guest, owned, drives):
+        in_config = [*drives.values(), *(volume for key, volume in settings.items() if re.fullmatch(UNUSED, key))]
+        with_its_vmid = [volume for volume in in_config if re.search(rf"(?<!\d){guest.number}(?!\d)", volume)]
+        if foreign := _not_made_by_us(guest, with_its_vmid, drives):
             return never(f"{guest.sid} has the volume {foreign[0]}, which we didn't create; reassign or delete that")
-        holders = (guest.node, *guest.replicas) if guest.replicas else (node,)
-        for holder in holders:
-            if strays := self._strays(guest, holder, attached=named if holder == node else ()):
+        nodes_with_disks = (guest.node, *guest.replicas) if guest.replicas else (node,)
+        for holder in nodes_with_disks:
+            if strays := self._strays(guest, holder, attached=in_config if holder == node else ()):
                 self._deactivate(strays, holder)
                 return _Step(holder, tuple(("pvesm", "free", volume) for volume in strays))
-        self._doomed.update(owned)
-        self._deactivate(owned, node)
+        self._meant_to_be_freed.update(with_its_vmid)
+        self._deactivate(with_its_vmid, node)
         runs = guest.sid in self._site.nodes[node].processes().ages
         return _Step(node, tuple(_destroy_commands(guest, settings, runs=runs)))
 
@@ -360,7 +361,7 @@ class _Removal:
                 yield from _delete_backup(site, volume, guest.mark(self._run_id))
             elif guest.number in still_in_use:
                 continue
-            elif volume.id in self._doomed:
+            elif volume.id in self._meant_to_be_freed:
                 yield from _free(site, volume, "disk")
             else:
                 yield f"The volume {volume.id} on {volume.node} was left: nothing shows that this run created it."

@@ -42,6 +42,7 @@ class Template:
         kept = {
             key: text for key, text in self.settings.items() if not (key in dropped or _NOT_INHERITED.fullmatch(key))
         }
+        # a cloud-init drive gets no index, so it comes last
         for index, drive in enumerate(sorted(hardware(kept).drives, key=lambda drive: drive.made_anew)):
             name = "cloudinit" if drive.made_anew else f"disk-{index}"
             kept[drive.key] = kept[drive.key].replace(drive.volume, f"{guest.storage}:vm-{guest.number}-{name}")

@@ -57,9 +57,11 @@ class BackupTrial(PlannedTrial):
     def plan(cls, survey: TrialSurvey) -> Self | None:
         if survey.site.backups is None:
             return None
-        found, _ = originals(survey, survey.production)
+        production, _ = originals(survey, survey.production)
         storage = survey.site.backups.block.storage
-        return cls(storage, tuple(found), frozenset(node for node in survey.nodes if storage in survey.active(node)))
+        return cls(
+            storage, tuple(production), frozenset(node for node in survey.nodes if storage in survey.active(node))
+        )
 
     @property
     def announcement(self) -> list[str]:
@@ -152,11 +154,11 @@ class BackupTrial(PlannedTrial):
         return {volume for volume in volumes_at(trial_run.site, self.storage, node) if volume.is_backup}
 
 
-def _kinds(found: Sequence[ProductionGuest], given: Sequence[Kind] = ()) -> list[Kind]:
-    """Return the given kinds, and a few more for what those lack."""
-    offers = {original.kind.for_backup: original.kind.backup_features for original in found}
-    lacking = set[Hashable]().union(*offers.values()).difference(*(kind.backup_features for kind in given))
-    return [*given, *fewest(offers, lacking)]
+def _kinds(production: Sequence[ProductionGuest], given: Sequence[Kind] = ()) -> list[Kind]:
+    """Return ``given``, and as few kinds of these guests as cover the backup features that ``given`` lacks."""
+    features_by_kind = {original.kind.for_backup: original.kind.backup_features for original in production}
+    lacking = set[Hashable]().union(*features_by_kind.values()).difference(*(kind.backup_features for kind in given))
+    return [*given, *fewest(features_by_kind, lacking)]
 
 
 def _passed_before(trial_run: TrialRun, node: str) -> list[Kind]:
@@ -167,8 +169,8 @@ def _passed_before(trial_run: TrialRun, node: str) -> list[Kind]:
 
 
 def _next_group(trial_run: TrialRun, node: str, kinds: Sequence[Kind]) -> dict[TrialGuest, Kind]:
-    """Return guests of the first kinds: as many as fit, and at least one. The copy of each needs a VMID too."""
-    storages = [kind.storage for kind in kinds] * 2
+    """Return a test guest for each of the first kinds: as many as have room and VMIDs, and at least one."""
+    storages = [kind.storage for kind in kinds] * 2  # the restored copy of each needs a VMID too
     plain = trial_run.survey.plain_guests([node] * len(storages), storages, least=2)
     guests = [kind.applied_to(guest) for kind, guest in zip(kinds, plain[: len(plain) // 2], strict=False)]
     while len(guests) > 1 and trial_run.without_room(guests):

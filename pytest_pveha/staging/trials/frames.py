@@ -104,10 +104,10 @@ class NetworkTrial(PlannedTrial):
         known_gaps = {gap.subject for gap in self.remains}
         networks = [network for network in networks if str(network.link) not in known_gaps]
         received = ReceivedFrames()
-        for turn, joined in enumerate(_in_turns(_shared(networks))):
+        for turn, turn_networks in enumerate(_in_turns(_shared(networks))):
             if turn:
                 trial_run.clear()
-            _Exchange(trial_run, joined, received).run()
+            _Exchange(trial_run, turn_networks, received).run()
         yield from (result for result in judge(networks, received, trial_run.earlier) if node in (None, result.node))
 
 
@@ -160,8 +160,8 @@ class _Exchange:
         absent |= {node: f"no storage for new disks is active on {node}" for node in nodes if not survey.storages(node)}
         plain = survey.plain_guests([node for node in nodes if node not in absent])
         self._guests = [replace(guest, extra=self._nics(guest.node)) for guest in plain]
-        silent = self._trial_run.launch(self._guests)
-        absent |= {guest.node: silent[guest.sid] for guest in self._guests if guest.sid in silent}
+        failures = self._trial_run.launch(self._guests)
+        absent |= {guest.node: failures[guest.sid] for guest in self._guests if guest.sid in failures}
 
     def _nics(self, node: str) -> dict[str, str]:
         nics = {}
@@ -172,11 +172,12 @@ class _Exchange:
         return nics
 
     def _listen(self, _: Observer) -> Answer:
-        """Read the reports. Silence is counted in each guest's own rounds, so a hung guest is no broken network."""
+        """Read the reports, and say yes once all guests hear each other, or each has sent ``SILENCE`` rounds."""
         self._trial_run.may_go()
         rounds = {guest.sid: self._read_report(guest) for guest in self._present()}
         if all(map(self._received.is_complete, self._networks)):
             return yes("they hear each other")
+        # we count each guest's own rounds, so that a hung guest doesn't look like a broken network
         if waiting := [sid for sid, count in rounds.items() if count < SILENCE]:
             return no(f"{', '.join(waiting)} sent fewer than {SILENCE} rounds of frames")
         return yes("some don't hear each other")

@@ -67,7 +67,7 @@ class TrialGuest:
 def attempt(
     trial_run: TrialRun, goal: str, work: Mapping[TrialGuest, Sequence[Command]]
 ) -> dict[TrialGuest, StepResult]:
-    """Run each guest's commands on its node, and note where it is afterwards."""
+    """Run each guest's commands on its node, and return their results. After a migration, update ``tested.node``."""
     by_batch = {Batch(tested.guest, tested.node, trial_run.run_id): tested for tested in work}
     states = trial_run.run(goal, {batch: work[tested] for batch, tested in by_batch.items()})
     for tested in work:
@@ -94,7 +94,8 @@ def boot(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGu
     results |= attempt(trial_run, "the test guests have their devices", equipping)
     for tested, result in results.items():
         tested.works = False
-        if result != PASSED and not _NO_FIRMWARE.search(result.detail):  # a failover needs none of these steps
+        # a failover needs none of the steps so far, but it would miss the UEFI firmware too
+        if result != PASSED and not _NO_FIRMWARE.search(result.detail):
             results[tested] = StepResult(Trial.UNKNOWN, result.detail)
     results |= attempt(
         trial_run, "the test guests start", {tested: [tested.command("start")] for tested in passing(results)}

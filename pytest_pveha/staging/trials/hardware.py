@@ -76,7 +76,7 @@ class Model:
         return cls(kind, guests, frozenset(alike), migrates, survey.common_bridge(guests) if kind.needs_bridge else "")
 
     def lines(self, what: str, node: str, result: StepResult, peer: str = "") -> Iterator[Trial]:
-        """Yield the result. A failure says nothing about guests that share only some of the features."""
+        """Yield the result for its guests on the node. A failure is "unknown" for those with only similar hardware."""
         line = Trial(what, str(self.kind), node, result.outcome, self.guests[node], result.detail, peer)
         if result.outcome != Trial.FAILED:
             yield line
@@ -108,13 +108,13 @@ class HardwareTrial(PlannedTrial):
         """
         if not survey.production:
             return None
-        found, unlike = originals(survey, survey.production)
-        found = [with_replication(survey, original) for original in found]
-        models = _models(survey, found)
-        gaps = [_Gap(sid, "the hardware", why) for sid, why in unlike.items()]
-        remains = _remains([*gaps, *_gaps(survey, found, models)])
+        production, not_imitated = originals(survey, survey.production)
+        production = [with_replication(survey, original) for original in production]
+        models = _models(survey, production)
+        gaps = [_Gap(sid, "the hardware", why) for sid, why in not_imitated.items()]
+        remains = _gap_results([*gaps, *_gaps(survey, production, models)])
         if survey.updating:
-            models += _early_models(survey, found, models)
+            models += _early_models(survey, production, models)
         return cls(models, remains, _at_once(survey))
 
     @property
@@ -135,8 +135,8 @@ class HardwareTrial(PlannedTrial):
         if node is not None:
             count = len([model for model in self.models if node in model.guests])
             return ceil(count / self.at_once) * (AROUND + 2 * PER_NODE)
-        lengths = [len(model.guests) for model in self.models]
-        turns = [lengths[first : first + self.at_once] for first in range(0, len(lengths), self.at_once)]
+        node_counts = [len(model.guests) for model in self.models]
+        turns = [node_counts[first : first + self.at_once] for first in range(0, len(node_counts), self.at_once)]
         return sum(AROUND + PER_NODE * max(turn) for turn in turns) or AROUND
 
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
@@ -154,38 +154,40 @@ class HardwareTrial(PlannedTrial):
             trial_run.clear()
 
 
-def _choose(found: Sequence[ProductionGuest]) -> dict[Kind, set[Hashable]]:
-    """Return the kinds that get a test guest, each with the needs that it meets."""
+def _choose(production: Sequence[ProductionGuest]) -> dict[Kind, set[Hashable]]:
+    """Return as few kinds as cover every feature of these guests on each of their nodes, with what each covers."""
     offers: dict[Kind, set[Hashable]] = {}
-    for original in found:
+    for original in production:
         offers.setdefault(original.kind, set()).update(original.needs())
     return {kind: offers[kind] for kind in fewest(offers, set[Hashable]().union(*offers.values()))}
 
 
-def _models(survey: TrialSurvey, found: Sequence[ProductionGuest]) -> tuple[Model, ...]:
+def _models(survey: TrialSurvey, production: Sequence[ProductionGuest]) -> tuple[Model, ...]:
     """Return the test guests to make, each with the production guests that it stands for on each node."""
-    offers = _choose(found)
+    offers = _choose(production)
     guests: dict[Kind, dict[str, list[str]]] = {kind: {} for kind in offers}
-    for original in found:
+    for original in production:
         for node in sorted(original.nodes):
             stand_ins = [original.kind] if original.kind in offers else fewest(offers, original.needs([node]))
             for kind in stand_ins:
                 guests[kind].setdefault(node, []).append(original.sid)
     models = []
     for kind in offers:
-        alike = [original for original in found if original.kind == kind]
+        alike = [original for original in production if original.kind == kind]
         migrates = any(original.moves for original in alike)
         models.append(Model.of(survey, kind, guests[kind], [original.sid for original in alike], migrates=migrates))
     return tuple(models)
 
 
-def _early_models(survey: TrialSurvey, found: Sequence[ProductionGuest], planned: Sequence[Model]) -> tuple[Model, ...]:
-    """Return the further test guests with which each node boots every kind that it can, because any may be first."""
+def _early_models(
+    survey: TrialSurvey, production: Sequence[ProductionGuest], planned: Sequence[Model]
+) -> tuple[Model, ...]:
+    """Return more test guests, so that each node boots every kind that it can run. Any node may be updated first."""
     covered: set[Hashable] = set()
     for model in planned:
         covered.update(product(model.kind.features, model.guests))
     untried = []
-    for original in found:
+    for original in production:
         untried += [guest for guest in on_other_nodes(survey, original) if guest.needs() - covered]
     return tuple(replace(model, is_early=True) for model in _models(survey, untried))
 
@@ -196,6 +198,7 @@ def _passed_before(trial_run: TrialRun, node: str, planned: Sequence[Model]) -> 
     migrated = {result.subject for result in trial_run.earlier if result.what == "migration"}
     repeated = set()
     for model in planned:
+        # a planned guest that won't migrate doesn't repeat an earlier trial in which its kind did
         if model.is_early or model.migrates or str(model.kind) not in migrated:
             repeated.add(str(model.kind))
     for subject in sorted(passed_on(trial_run.earlier, "hardware", node) - repeated):
@@ -217,7 +220,7 @@ def _visited(results: Iterable[Trial], subject: str) -> dict[str, Sequence[str]]
     return visited
 
 
-def _gaps(survey: TrialSurvey, found: Sequence[ProductionGuest], models: Sequence[Model]) -> Iterator[_Gap]:
+def _gaps(survey: TrialSurvey, production: Sequence[ProductionGuest], models: Sequence[Model]) -> Iterator[_Gap]:
     """Yield each part of a production guest that none of the test guests has, with the reason."""
     tried_storages: set[str] = set()
     unbridged: set[str] = set()
@@ -225,7 +228,7 @@ def _gaps(survey: TrialSurvey, found: Sequence[ProductionGuest], models: Sequenc
         tried_storages |= model.kind.storages
         if model.kind.needs_bridge and not model.bridge:
             unbridged.update(*model.guests.values())
-    for original in found:
+    for original in production:
         config = survey.production[original.sid]
         for part in never_copied(config, original.kind):
             yield _Gap(original.sid, part, "no test guest can have that")
@@ -241,12 +244,13 @@ def _at_once(survey: TrialSurvey) -> int:
     first, last = survey.site.test_guests.ids
     state = survey.facts.state
     taken = [sid for sid in state.guests if first <= int(GuestId.of(sid).number) <= last]
-    numbers = last - first + 1 - len(taken) - len(survey.nodes)
-    unused = [total - used for node, (total, used) in state.memory.items() if node in survey.nodes]
-    return max(1, min(SIDE_BY_SIDE, numbers, *((size - SPARE) // VM_MEMORY for size in unused)))
+    free_vmids = last - first + 1 - len(taken) - len(survey.nodes)
+    free_bytes = [total - used for node, (total, used) in state.memory.items() if node in survey.nodes]
+    return max(1, min(SIDE_BY_SIDE, free_vmids, *((size - SPARE) // VM_MEMORY for size in free_bytes)))
 
 
-def _remains(gaps: Sequence[_Gap]) -> tuple[Trial, ...]:
+def _gap_results(gaps: Sequence[_Gap]) -> tuple[Trial, ...]:
+    """Return one result of "unknown" for each part and reason, with all the guests that share that gap."""
     guests: dict[tuple[str, str], list[str]] = {}
     for sid, part, why in gaps:
         guests.setdefault((part, why), []).append(sid)
@@ -289,6 +293,7 @@ def _migrates(survey: TrialSurvey, model: Model, source: str, target: str, *, an
     if source == target or not (isinstance(kind, VmKind) and model.migrates):
         return False
     pairs = zip(survey.versions[source], survey.versions[target], strict=True)
+    # the kernel's version is the last
     *older_packages, older_kernel = (on_target < on_source for on_source, on_target in pairs)
     if any(older_packages) or (older_kernel and not any_kernel):
         return False
@@ -317,12 +322,12 @@ def _travel(trial_run: TrialRun, group: Mapping[TrialGuest, _Tour], *, ring: boo
 
     With ``ring``, they finally migrate back to their first node.
     """
-    absent = trial_run.create([tested.guest for tested in group])
+    not_created = trial_run.create([tested.guest for tested in group])
     for tested, tour in group.items():
-        if why := absent.get(tested.guest.sid):
+        if why := not_created.get(tested.guest.sid):
             for node in tour.nodes:
                 yield from tour.model.lines("hardware", node, StepResult(Trial.UNKNOWN, why))
-    tours = {tested: tour for tested, tour in group.items() if tested.guest.sid not in absent}
+    tours = {tested: tour for tested, tour in group.items() if tested.guest.sid not in not_created}
     for turn in range(max((len(tour.nodes) for tour in tours.values()), default=0)):
         targets = {tested: tour.nodes[turn] for tested, tour in tours.items() if turn < len(tour.nodes)}
         yield from _migrations(trial_run, tours, targets, any_kernel=not ring)

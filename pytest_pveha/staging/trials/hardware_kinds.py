@@ -83,7 +83,7 @@ class VmKind:
 
     @property
     def features(self) -> set[Hashable]:
-        """The combinations that its boot proves. The firmware depends on machine and OS type, and reads the disk."""
+        """The combinations that its boot proves. Firmware is paired with machine, OS type and disk controller."""
         with_firmware = {(self.efi, part) for part in (self.machine, self.ostype, self.controller)}
         on_storage = {(device, self.storage) for device in (_BOOT_DISK, *self._devices)}
         with_machine = {(nic, self.machine) for nic in self._nics}
@@ -281,15 +281,15 @@ def as_replicated(config: Mapping[str, str], kind: Kind) -> Kind:
 
 
 def never_copied(config: Mapping[str, str], kind: Kind) -> Iterator[str]:
-    """Yield what a guest of that kind has, and its test guest doesn't get."""
-    found = hardware(config)
+    """Yield, in words, each part of the guest's hardware that a test guest of its kind doesn't get."""
+    parts = hardware(config)
     if config.get("bios") == "ovmf" and option(config, "efidisk0", "pre-enrolled-keys") in _ON:
         yield "Secure Boot"
     if isinstance(kind, VmKind) and (disk := boot_disk(config)) and controller_of(config, disk) != kind.controller:
         yield f"the controller {controller_of(config, disk)} with UEFI"
-    if found.devices or found.mapped:
+    if parts.devices or parts.mapped:
         yield "devices of the node"
-    yield from (f"the setting {key}" for key in ("args", "hugepages", *found.not_live) if key in config)
+    yield from (f"the setting {key}" for key in ("args", "hugepages", *parts.not_live) if key in config)
 
 
 def other_storages(config: Mapping[str, str], kind: Kind) -> set[str]:

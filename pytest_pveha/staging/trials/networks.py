@@ -88,8 +88,8 @@ def untried(survey: TrialSurvey, networks: Collection[GuestNetwork]) -> Iterator
                 yield Trial("network", name, "", Trial.UNKNOWN, (sid,), why)
 
 
-def _remembered(survey: TrialSurvey) -> set[str]:
-    """Return the guests that count even if they are down: a passed trial names them, or only they use its network.
+def _counted_while_down(survey: TrialSurvey) -> set[str]:
+    """Return the guests that count even if down: a passed trial names them, or only they use a passed network.
 
     A guest that can't leave its node is shut down for that node's update, and will need its networks again.
     """
@@ -114,13 +114,13 @@ class _Reading:
         self.hardware = {sid: hardware(config) for sid, config in survey.production.items()}
         self._homes = {sid: node for sid, node in state.running.items() if sid in self.hardware}
         down = state.guests.keys() - self._homes.keys()
-        for sid in sorted(_remembered(survey) & down):
+        for sid in sorted(_counted_while_down(survey) & down):
             self.hardware[sid], self._homes[sid] = hardware(survey.configured[sid]), state.guests[sid].node
         self._cluster, self._allowed, self._rules = site.cluster.membership().cluster, survey.nodes, state.ha.rules
         self._wiring = survey.wiring
         self._unconnected = site.nodes.each(guest_process.unconnected)
         places, untold = after_one_failure(self._rules, state.ha.services, site.nodes.names), self._rules.untold()
-        self._places = {sid: nodes for sid, nodes in places.items() if sid not in untold}
+        self._possible_nodes = {sid: nodes for sid, nodes in places.items() if sid not in untold}
         self._with_trunks = {sid: one for sid, one in self.hardware.items() if any(nic.trunks for nic in one.nics)}
 
     def network(self, link: NicLink) -> GuestNetwork | None:
@@ -130,6 +130,7 @@ class _Reading:
         for sid, node in self._homes.items():
             if link in self.hardware[sid].links and node in bridge_mtus:
                 guests[sid] = node
+                # a NIC without an MTU of its own has the bridge's, and none has more
                 mtu = max(mtu, min(self.hardware[sid].links[link] or bridge_mtus[node], bridge_mtus[node]))
         if not guests:
             return None
@@ -147,7 +148,7 @@ class _Reading:
             mtu,
             guests,
             ports,
-            places={self._places[sid] for sid in guests if sid in self._places},
+            places={self._possible_nodes[sid] for sid in guests if sid in self._possible_nodes},
             unplugged=unplugged,
             left_out=left_out,
             mtu_is_set=any((link.bridge, mtu) in self.hardware[sid].mtus for sid in guests),
@@ -167,8 +168,8 @@ class _Reading:
             return f"test_guests.avoid_bridges names {link.bridge}"
         if unknown := [name for name in avoided if not any(name in wired.links for wired in self._wiring.values())]:
             return f"test_guests.avoid_bridges names {unknown[0]}, which no node has; correct that name"
-        if own := wiring.cut_off_by(*link):
-            return f"a guest in this VLAN would cut off the interface {own} of {node}"
+        if interface := wiring.cut_off_by(*link):
+            return f"a guest in this VLAN would cut off the interface {interface} of {node}"
         # the bridge for the tag stays until the node reboots, so it would also harm a guest that comes later
         if wiring.would_divert(*link) and (sid := next(self._trunking(link), "")):
             return f"{link.bridge} isn't VLAN aware, so a test guest would take this VLAN away from {sid}"

@@ -20,7 +20,7 @@ class ProductionGuest:
     nodes: frozenset[str]
 
     def needs(self, nodes: Iterable[str] | None = None) -> set[Hashable]:
-        """Return each of its features with each of its nodes, or of these. One that moves needs them after a move."""
+        """Return what test guests must prove: each (feature, node), and the same after a move if the guest moves."""
         boots: set[Hashable] = {(feature, node) for node in nodes or self.nodes for feature in self.kind.features}
         return boots | {(need, "moves") for need in boots if self.moves}
 
@@ -32,8 +32,8 @@ class ProductionGuest:
 def originals(survey: TrialSurvey, sids: Iterable[str]) -> tuple[list[ProductionGuest], dict[str, str]]:
     """Return those of the guests that a test guest can resemble, and why it can't for each of the others."""
     allowed = survey.facts.state.ha.rules.candidates()
-    if foreign := {means.other_architecture for means in survey.means.values()} - {""}:
-        return [], dict.fromkeys(sids, f"test guests need amd64, but the cluster has {min(foreign)} nodes")
+    if other_architectures := {means.other_architecture for means in survey.means.values()} - {""}:
+        return [], dict.fromkeys(sids, f"test guests need amd64, but the cluster has {min(other_architectures)} nodes")
     resembled, reasons = [], {}
     for sid in sids:
         kind = kind_of(survey.production[sid])
@@ -71,7 +71,7 @@ def on_other_nodes(survey: TrialSurvey, original: ProductionGuest) -> Iterator[P
 
 
 def _only_to_boot(survey: TrialSurvey, kind: Kind, node: str) -> Kind:
-    """Return the kind without replication. If the node lacks its storages, it takes one of the same type, or any."""
+    """Return the kind without replication. If the node lacks its storage, use one of the same type, or else any."""
     defined = survey.defined
     if isinstance(kind, VmKind):
         kind = replace(kind, replicated_disks=False)
@@ -90,7 +90,7 @@ def _content(kind: Kind) -> str:
 
 
 def kinds_in_use(survey: TrialSurvey) -> dict[str, Kind]:
-    """Return each kind that a trial could take from some guest, running or not, by its subject in the results."""
+    """Return each kind that a trial could derive from any guest, running or not, by its name in the results."""
     kinds: list[Kind] = [VmKind(name) for name in survey.defined]
     for config in survey.configured.values():
         if kind := kind_of(config):

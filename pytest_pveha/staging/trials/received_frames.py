@@ -99,7 +99,7 @@ class _Case:
             return _Result(Trial.FAILED if node in self.passed_before else Trial.UNKNOWN, why)
         if reason := network.left_out.get(node) or self.received.absent.get(node):
             return _Result(Trial.UNKNOWN, reason)
-        peers = self._peers(self.received.nodes(network), 1)
+        peers = self._peers(self.received.nodes(network), 1)  # at any frame size
         if missed := self._missed(node, peers):
             return self._silent(node, missed, anywhere=any(peers.values()))
         if not peers[node]:
@@ -114,16 +114,19 @@ class _Case:
         That is so if they pass ``anywhere`` else, or if the VLAN's gateway responds only on the node of its guests.
         """
         seen = f"frames don't pass between {node} and {', '.join(missed)}"
-        excuse = "the network may be routed, or filter new MAC addresses"
+        harmless_cause = "the network may be routed, or filter new MAC addresses"
         if anywhere:
-            return self._blame(node, missed, missed, seen, excuse)
+            return self._blame(node, missed, missed, seen, harmless_cause)
+        # the only node with guests in this VLAN
         home = next((peer for peer in missed if self._lacks_only_this_vlan(node, peer)), None)
         if home is None or self.received.gateways(self.network, node):
-            return self._blame(node, missed, [], seen, excuse)
+            return self._blame(node, missed, [], seen, harmless_cause)
         if home_gateways := self.received.gateways(self.network, home):
-            return self._blame(node, missed, [home], f"{seen}, and {home_gateways[0]} responds only on {home}", excuse)
+            return self._blame(
+                node, missed, [home], f"{seen}, and {home_gateways[0]} responds only on {home}", harmless_cause
+            )
         doubt = self._blame(node, missed, [], seen, "no gateway shows whether the VLAN is routed, local or missing")
-        return doubt._replace(peer=home)
+        return doubt._replace(peer=home)  # a named peer keeps us from moving guests between the two
 
     def _at_full_size(self, node: str, others: Sequence[str]) -> _Result:
         """Judge whether frames at the full MTU pass between the node and ``others``, with which small ones do."""

@@ -67,30 +67,30 @@ class TrialRun:
     def create(self, guests: Sequence[OwnGuest]) -> dict[str, str]:
         """Create the guests without starting them. Return the id and the reason for each one that failed."""
         self.may_go()
-        absent = self.without_room(guests)
+        failures = self.without_room(guests)
         for guest in guests:
             try:
                 layout.require_means([guest], self.survey.means)
             except PreflightRefused as error:
-                absent[guest.sid] = str(error)
-        if fitting := [guest for guest in guests if guest.sid not in absent]:
+                failures[guest.sid] = str(error)
+        if fitting := [guest for guest in guests if guest.sid not in failures]:
             self.reserve(fitting)
             batches = [Batch(guest, guest.node, self.run_id) for guest in fitting]
             work = {batch: creation.building(self.site, batch) for batch in batches}
             states = self.run("the test guests are created", work)
-            absent |= {batch.guest.sid: str(state) for batch, state in states.items() if not state.done}
-        return absent
+            failures |= {batch.guest.sid: str(state) for batch, state in states.items() if not state.done}
+        return failures
 
     def launch(self, guests: Sequence[OwnGuest]) -> dict[str, str]:
         """Create and start the guests side by side. Return the id of each that doesn't respond, with the reason."""
-        absent = self.create(guests)
-        made = [guest for guest in guests if guest.sid not in absent]
+        failures = self.create(guests)
+        made = [guest for guest in guests if guest.sid not in failures]
         starts = {Batch(guest, guest.node, self.run_id): [(guest.tool, "start", guest.number)] for guest in made}
         for batch, state in self.run("the test guests are started", starts).items():
             why = self.silence(batch.guest, batch.node) if state.done else str(state)
             if why:
-                absent[batch.guest.sid] = why
-        return absent
+                failures[batch.guest.sid] = why
+        return failures
 
     def run(self, goal: str, work: Mapping[Batch, Sequence[Command]]) -> dict[Batch, BatchState]:
         """Run the batches that have commands, and return their states. One that is still running has stalled."""
@@ -109,7 +109,7 @@ class TrialRun:
 
     def without_room(self, guests: Sequence[OwnGuest]) -> dict[str, str]:
         """Return the id of each guest that doesn't fit beside those before it, with the reason."""
-        fitting, others = list[OwnGuest](), {}
+        fitting, reasons = list[OwnGuest](), {}
         with one_pass(self.site.clock):
             for guest in guests:
                 try:
@@ -117,8 +117,8 @@ class TrialRun:
                     layout.require_space([*fitting, guest], self.survey.states)
                     fitting.append(guest)
                 except PreflightRefused as error:
-                    others[guest.sid] = str(error)
-        return others
+                    reasons[guest.sid] = str(error)
+        return reasons
 
     def clear(self) -> None:
         """Remove the guests. Raises HealFailed; the run's end then tries again."""

@@ -11,7 +11,7 @@ from pytest_pveha.handles.cluster.cluster import NOBODY, Lrm, RunningTask
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.state.attribution import HealTarget
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.staging.healing.site_as_found import _Asked, _request
+from pytest_pveha.staging.healing.site_as_found import _LastRequest, _request_repairs
 from tests.support.fake_site import ManualClock, fake_observer
 
 FOUND = Snapshot(
@@ -52,9 +52,9 @@ class Healer:
         )
         self.observer = fake_observer(clock=self.clock, cluster=cluster)
 
-    def request(self, found: Snapshot, now: Snapshot, asked: dict[str, _Asked], relocate: bool = True) -> None:
+    def request(self, found: Snapshot, now: Snapshot, asked: dict[str, _LastRequest], relocate: bool = True) -> None:
         """Ask for what differs. Nothing is written as repaired yet."""
-        _request(self.observer, HealTarget(found), now, asked, Repairs(self.observer), may_relocate=relocate)
+        _request_repairs(self.observer, HealTarget(found), now, asked, Repairs(self.observer), may_relocate=relocate)
         assert not any("so it was" in note["text"] for note in self.observer.written("note"))
 
 
@@ -97,7 +97,7 @@ def test_what_other_people_stopped_stays_stopped() -> None:
 
 def test_each_is_asked_for_at_most_once_a_minute() -> None:
     """While a request is under way it is not made again, from the first moment of a clock on."""
-    healer, asked = Healer(), dict[str, _Asked]()
+    healer, asked = Healer(), dict[str, _LastRequest]()
     now = replace(FOUND, services={"vm:101": "stopped@pve1"}, guests={**FOUND.guests, "vm:101": "stopped@pve1"})
     for second in range(0, 125, 5):
         healer.clock.seconds = second
@@ -108,7 +108,7 @@ def test_each_is_asked_for_at_most_once_a_minute() -> None:
 @pytest.mark.parametrize(("allowed", "third"), [(True, "relocate"), (False, "migrate")])
 def test_a_guest_that_cannot_move_alive_is_relocated_if_that_is_allowed(allowed: bool, third: str) -> None:
     """HA recovered it elsewhere, and migrations home fail: after two it is stopped for one, once."""
-    healer, asked = Healer(), dict[str, _Asked]()
+    healer, asked = Healer(), dict[str, _LastRequest]()
     away = replace(FOUND, services={"vm:101": "started@pve2"}, guests={**FOUND.guests, "vm:101": "running@pve2"})
     for second in range(0, 245, 5):
         healer.clock.seconds = second
@@ -118,7 +118,7 @@ def test_a_guest_that_cannot_move_alive_is_relocated_if_that_is_allowed(allowed:
 
 def test_a_guest_that_keeps_leaving_its_home_is_never_relocated() -> None:
     """Its migrations work, so a restart would gain nothing."""
-    healer, asked = Healer(), dict[str, _Asked]()
+    healer, asked = Healer(), dict[str, _LastRequest]()
     away = replace(FOUND, services={"vm:101": "started@pve2"}, guests={**FOUND.guests, "vm:101": "running@pve2"})
     for step, now in enumerate([away, FOUND] * 4):
         healer.clock.seconds = step * 35
@@ -128,7 +128,7 @@ def test_a_guest_that_keeps_leaving_its_home_is_never_relocated() -> None:
 
 def test_a_guest_that_had_to_be_started_first_is_moved_alive() -> None:
     """What it was asked for besides does not count as a way home."""
-    healer, asked = Healer(), dict[str, _Asked]()
+    healer, asked = Healer(), dict[str, _LastRequest]()
     for minute, state in enumerate(("error", "stopped", "started")):
         healer.clock.seconds = minute * 65
         guest = "running@pve2" if state == "started" else "stopped@pve2"
