@@ -351,12 +351,12 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
             tag,
             victim.name,
             network,
-            tuple(
+            addresses=tuple(
                 (name, tuple(sorted(node_addresses - {""})))
                 for name, node_addresses in sorted(addresses.items())
                 if node_addresses
             ),
-            tuple((osd, osds[osd].weight) for osd in sorted(places) if places[osd].host == victim.name),
+            osds=tuple((osd, osds[osd].weight) for osd in sorted(places) if places[osd].host == victim.name),
             mon=victim.name in mons.names,
             cidr=site.ceph_networks.get(network, ""),
             guests=tuple(sorted(victim.processes(deadline(READ)).ages)),

@@ -352,11 +352,9 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
         if not_yet_loaded := [name for name in reversed(ports) if (name, ports[name]) not in seen]:
             streams_to = Counter(stream.receiver for stream in streams)
             receiver = min(not_yet_loaded, key=lambda name: (speeds[name], streams_to[name]))
-            senders = sorted((name for name in names if name != receiver), key=speeds.__getitem__, reverse=True)[
-                :SENDERS
-            ]
+            fastest_first = sorted((name for name in names if name != receiver), key=speeds.__getitem__, reverse=True)
             by_file = migration.known_by_file(nodes[receiver])
-            for name in senders:
+            for name in fastest_first[:SENDERS]:
                 streams.append(Stream(name, receiver, addresses[receiver], by_file, nics_to(receiver, addresses[name])))
         seen.update(ports.items())
     return tuple(streams)

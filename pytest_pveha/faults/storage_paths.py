@@ -122,21 +122,35 @@ def storage_path_loss(
     lost = [(name, path) for name, path in to_port if link.carries(path)]
     if not lost:
         raise refusal(WRONG_TARGET, f"{', '.join(candidates)} has no path to {link.port} of storage {storage.name}")
-    portals = {path.session.portal if path.session and path.session.filtered else None for _, path in lost}
+    # the portal of each lost path whose traffic passes the node's firewall
+    portals = [path.session.portal for _, path in lost if path.session and path.session.filtered]
     # rules cut a whole portal, so they serve only if all its paths are to go and all can be filtered
-    servers = tuple(filter(None, portals)) if None not in portals and lost == to_port else ()
-    nodes, disks = tuple(dict.fromkeys(name for name, _ in lost)), tuple((name, path.device) for name, path in lost)
+    by_firewall = lost == to_port and len(portals) == len(lost)
+    servers = tuple(set(portals)) if by_firewall else ()
+    nodes = tuple(dict.fromkeys(name for name, _ in lost))
+    disks = tuple((name, path.device) for name, path in lost)
+    # QEMU connects to these storages itself, without multipath
     if single_path_storages := [name for name, portal in storage.in_qemu.items() if portal in servers]:
         raise RuledOut(f"storage {single_path_storages[0]} uses {link.port} too, and has no other path")
-    seconds, failed, shared = parse_duration(lasting), () if servers else disks, storage.shared(nodes, servers)
+    seconds = parse_duration(lasting)
+    paths_of_other_luns = storage.shared(nodes, servers)
     return faults.run.break_with(
         lambda tag: StoragePathLoss(
-            tag, nodes, storage.name, link.port, servers, failed, disks, storage.guests_on(nodes), seconds, shared
+            tag=tag,
+            nodes=nodes,
+            storage=storage.name,
+            port=link.port,
+            servers=servers,
+            failed=() if servers else disks,
+            disks=disks,
+            guests=storage.guests_on(nodes),
+            lasting=seconds,
+            shared=paths_of_other_luns,
         ),
         StoragePathLoss.kind,
         (storage.name,),
-        seconds + LOOKED_AT * (len(nodes) + 1),
-        dies=False,
+        at_most=seconds + LOOKED_AT * (len(nodes) + 1),  # confirming the loss takes some seconds for each node
+        dies=False,  # no node may be reset
         grace=TRIAL_GRACE,
     )
 
@@ -297,13 +311,13 @@ def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min"
     return faults.run.break_with(
         lambda tag: StorageFailover(
             storage.name,
-            tag.split("-", 2)[2],
-            nodes,
-            storage.servers,
-            disks,
-            in_use,
-            whole_server.guests,
-            whole_server.shared(nodes),
+            name=tag.split("-", 2)[2],  # the tag is pveha-RUN-FAULT
+            nodes=nodes,
+            servers=storage.servers,
+            disks=disks,
+            in_use=in_use,
+            guests=whole_server.guests,
+            shared=whole_server.shared(nodes),
         ),
         StorageFailover.kind,
         (storage.name,),

@@ -280,12 +280,12 @@ def switch_pulled(faults: Faults, switch: str, *, at_most: str = "20 min") -> Br
     links = links_of(lost_networks)
     pulled = SwitchPulled(
         switch,
-        "",
-        site.nodes.names,
-        links,
-        tuple(link for link in all_links if link not in links),
-        site.layout.device_switch == switch,
-        tuple(node.name for node in site.nodes if node.bmc is not None) if "bmc" in lost_networks else (),
+        name="",  # set below, from the tag pveha-RUN-FAULT
+        nodes=site.nodes.names,
+        links=links,
+        others=tuple(link for link in all_links if link not in links),
+        device=site.layout.device_switch == switch,
+        bmcs=tuple(node.name for node in site.nodes if node.bmc is not None) if "bmc" in lost_networks else (),
     )
     return faults.run.break_with(
         lambda tag: replace(pulled, name=tag.split("-", 2)[2]),

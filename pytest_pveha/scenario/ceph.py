@@ -179,10 +179,10 @@ def outlook(observer: Observer, *nodes: Node, osds: tuple[OsdDaemon, ...] = (), 
     mons = ask_any_node(observer, lambda node: shell.mons(node, deadline(ASK)))
     names = {node.name for node in nodes}
     return Outlook(
-        without(maps, lost, noout=noout),
-        _down_out(observer),
-        tuple(name for name in mons.quorum if name not in names),
-        host_rebuild(maps),
+        told=without(maps, lost, noout=noout),
+        down_out=_down_out(observer),
+        mons=tuple(name for name in mons.quorum if name not in names),
+        host=host_rebuild(maps),
     )
 
 

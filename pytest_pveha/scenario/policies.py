@@ -77,19 +77,20 @@ def policy_of(
     at_home, elsewhere = ha.started(guests, on=home), ha.started(guests, on=others)
     anywhere = ha.started(guests, on=site.nodes)
     returned = homes_of(site).returned(guests, victim)
+    # the first three conditions of a promise hold as the node goes down, while it is away, and after its return
     moved = Promise(elsewhere, elsewhere, returned, unfenced, downtime(guests), objectives.live)
     frozen_there = nodes.frozen(guests, victim)
     frozen = Promise(frozen_there, frozen_there, at_home, unfenced, time_after_return(guests, victim), objectives.rto)
     recovered = Promise(is_shut_down, elsewhere, anywhere, ha.fenced(victim), downtime(guests), objectives.rto)
     # a rebooting node may be back before HA has fenced it
     recovered_unless_back = Promise(
-        is_shut_down,
-        is_shut_down,
-        anywhere,
-        nodes.recovered_or_home(guests, victim),
-        downtime(guests),
-        objectives.rto,
-        FENCED,
+        going=is_shut_down,
+        away=is_shut_down,
+        back=anywhere,
+        fence=nodes.recovered_or_home(guests, victim),
+        outage=downtime(guests),
+        limit=objectives.rto,
+        news=FENCED,
     )
     if name not in POLICIES:
         raise SiteError(f"the shutdown policy is {name!r}; this version knows {', '.join(POLICIES)}")

@@ -132,10 +132,10 @@ class RingGuard:
         """
         line = RingLine(
             name,
-            self._timeouts.token,
-            now.token_wait,
-            max(0, now.tokens_lost - before.tokens_lost),
-            max(0, now.retransmits - before.retransmits),
+            token=self._timeouts.token,
+            token_wait=now.token_wait,
+            tokens_lost=max(0, now.tokens_lost - before.tokens_lost),
+            retransmits=max(0, now.retransmits - before.retransmits),
         )
         # the bounds of the round trip in ms, the peer's name and the link's number, for each link to another known node
         used = [

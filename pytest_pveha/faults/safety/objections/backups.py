@@ -51,10 +51,10 @@ class RestoreSurvey(FaultSurvey):
             with suppress(SiteError):
                 has_key = storage.key_on(site.nodes[restoring.node], self.deadline())
         return RestoreSource(
-            backup.verification if backup is not None else None,
-            has_key,
-            usage.total if usage.active else None,
-            usage.used if usage.active else None,
+            verification=backup.verification if backup is not None else None,
+            key_there=has_key,
+            total=usage.total if usage.active else None,
+            used=usage.used if usage.active else None,
         )
 
 
