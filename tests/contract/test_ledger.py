@@ -107,6 +107,7 @@ def written(canary: Canary, count: int) -> tuple[WriterStatus, list[Any]]:
 def test_what_is_written_is_numbered_synced_and_chained(here: Here, folder: Path) -> None:
     """Each line follows from the one before, tells when that had been synced, and stands in its guest's uptime."""
     canary = Canary(here, str(folder), RUN)
+    before = nanoseconds(Path("/proc/uptime").read_text().split()[0])
     begun = canary.start(ample())
     told, lines = written(canary, 4)
     assert [line.number for line in lines] == list(range(1, len(lines) + 1))
@@ -115,7 +116,8 @@ def test_what_is_written_is_numbered_synced_and_chained(here: Here, folder: Path
     assert [line.before is None for line in lines] == [True, *[False] * (len(lines) - 1)]
     for line, after in pairwise(lines):
         assert line.begun <= after.before <= after.begun
-    assert begun.uptime <= lines[0].begun <= told.uptime
+    assert before <= begun.uptime <= told.uptime  # the writer may begin before its start reports
+    assert before <= lines[0].begun <= told.uptime
     assert told.word == "writing"
 
 
