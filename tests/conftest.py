@@ -10,11 +10,12 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
-from tests.support import warm_start
+from tests.support import shortcuts, warm_start
 
 pytest_plugins = ["pytester", "tests.support.ci_options", "tests.support.time_budget"]
 
 warm_start.install()
+shortcuts.install()
 
 gc.disable()  # collecting the tests makes no garbage, and looking for it would take a fifth of the time
 

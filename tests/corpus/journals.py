@@ -60,10 +60,16 @@ def cases() -> dict[str, tuple[Path, str]]:
     for group, folder in folders.items():
         found |= {f"{group}/{path.name.removesuffix(SUFFIX)}": (path, "") for path in folder.glob(f"*{SUFFIX}")}
     for path in HERE.parent.glob("released/*/*run.tar.xz"):
-        with tarfile.open(path) as archive:
-            for member in (Path(name) for name in archive.getnames() if name.endswith("/journal.jsonl")):
-                found[f"released/{path.parent.name}-{member.parent.name[-8:]}"] = path, str(member)
+        for member in _journals_in(path):
+            found[f"released/{path.parent.name}-{member.parent.name[-8:]}"] = path, str(member)
     return dict(sorted(found.items()))
+
+
+@cache
+def _journals_in(path: Path) -> list[Path]:
+    """Return the journals in a release's archive. Listing them unpacks the whole archive."""
+    with tarfile.open(path) as archive:
+        return [Path(name) for name in archive.getnames() if name.endswith("/journal.jsonl")]
 
 
 def journal(name: str) -> list[Line]:

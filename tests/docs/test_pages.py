@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,7 @@ def name(path: Path) -> str:
     return path.relative_to(ROOT).as_posix()
 
 
+@cache
 def anchors(page: str) -> set[str]:
     """The anchors of a page's headings, as code hosts make them."""
     found = re.findall(r"^#+ (.+)$", FENCE.sub("", page), re.M)
@@ -130,8 +132,9 @@ def test_pveha_commands_are_ones_that_exist() -> None:
     """Every `pveha …` that a page names is taken by the real command line."""
     asked = [(page, words) for page, words in ours("pveha") if words and not {"COMMAND", "N", "="} & set(words)]
     assert {words[0] for _, words in asked} >= {"check", "judge", "verify", "heal", "sim"}
-    # `pveha heal` alone names the command, and is no line to type
-    assert [(page, words) for page, words in asked if len(words) > 1 and not known(words)] == []
+    lines = {tuple(words) for _, words in asked if len(words) > 1}  # `pveha heal` alone only names the command
+    unknown = {line for line in lines if not known(list(line))}
+    assert [(page, words) for page, words in asked if tuple(words) in unknown] == []
     assert not known(["chekc", "x.yml"])
     assert not known(["heal", "--inventroy", "x.yml"])
 
@@ -149,7 +152,8 @@ REGISTRIES = re.compile(r"pypi\.org|pythonhosted\.org|npmjs\.(?:org|com)|deb\.de
 
 
 def machine_names(text: str) -> list[str]:
-    return OWN_FOLDER.findall(text) + REGISTRIES.findall(text)
+    names_a_host = ".org" in text or ".com" in text  # most files don't, and this is far quicker than the pattern
+    return OWN_FOLDER.findall(text) + (REGISTRIES.findall(text) if names_a_host else [])
 
 
 def committed() -> list[Path]:

@@ -35,7 +35,7 @@ from typing import Any
 from _pytest.config import default_plugins
 
 from pytest_pveha import linux
-from tests.support import time_budget
+from tests.support import shortcuts, time_budget
 
 SUPERVISOR = "pytest_pveha.run.supervisor_process"
 WARM = (
@@ -49,6 +49,7 @@ WARM = (
     "ruamel.yaml",
     "pyghmi.ipmi.private.session",
     "tomllib",  # pytest imports it to read pyproject.toml
+    "pdb",  # and this when a run begins
     "hypothesis.core",  # its plugin imports it when a run ends
     "tests.support.in_process.resident",
     SUPERVISOR,
@@ -310,7 +311,8 @@ def main() -> None:
     # a pytest that reads our conftest.py imports it again
     sys.modules["tests.support.warm_start"] = sys.modules[__name__]
     signal.pthread_sigmask(signal.SIG_UNBLOCK, _ENDING)  # a caller that starts a supervisor has blocked SIGTERM
-    gc.set_threshold(NEW_OBJECTS)
+    gc.disable()  # importing makes no garbage
+    shortcuts.install()
     for name in WARM:
         import_module(name)
     templates = import_module("pytest_pveha.results.report.html").templates()
@@ -320,6 +322,8 @@ def main() -> None:
     for plugin in metadata.entry_points(group="pytest11"):
         plugin.load()
     gc.freeze()
+    gc.set_threshold(NEW_OBJECTS)
+    gc.enable()
     assert threading.active_count() == 1
     _become(_with_own_nursery(_serve(socket.socket(fileno=os.dup(0)))))
 

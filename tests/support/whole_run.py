@@ -168,7 +168,8 @@ def typed(inventory: Path, place: Place, *words: str, suites: Path | str = ROOT 
 def _planted(inventory: Path) -> list[str]:
     """Return the defects that the inventory plants; none if it can't be read."""
     with contextlib.suppress(OSError, YAMLError, LookupError, TypeError, UnicodeError):
-        return list(YAML(typ="safe").load(inventory)["simulator"]["defects"])
+        if "defects" in inventory.read_text():
+            return list(YAML(typ="safe").load(inventory)["simulator"]["defects"])
     return []
 
 

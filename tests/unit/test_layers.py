@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import ast
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from typing import TypeVar
 
 import pytest
+
+from tests.support.syntax import statements
 
 Key = TypeVar("Key")
 
@@ -113,11 +115,13 @@ CYCLES = {"inventory": 3, "sim": 8}
 may grow."""
 
 
+@cache
 def top(path: Path, package: Path) -> str:
     """The package or module at the top: ``handles`` for ``handles/wire/ssh.py``, ``clock`` for ``clock.py``."""
     return path.relative_to(package).parts[0].removesuffix(".py")
 
 
+@cache
 def part(path: Path, package: Path) -> str:
     """The part a file belongs to: ``wire`` for ``handles/wire/ssh.py``, ``handles`` for ``handles/nodes/boot.py``."""
     _, *below = path.relative_to(package).parts
@@ -137,12 +141,14 @@ def reached_from(start: Key, imports: Mapping[Key, set[Key]]) -> set[Key]:
 
 @cache
 def imports_in(source: str) -> list[ast.AST]:
-    return [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Import | ast.ImportFrom)]
+    return [node for node in statements(ast.parse(source)) if isinstance(node, ast.Import | ast.ImportFrom)]
 
 
-def imported_files(path: Path, package: Path) -> Iterator[tuple[int, Path]]:
+@cache
+def imported_files(path: Path, package: Path) -> list[tuple[int, Path]]:
     """The files of the package that a file imports, also for type checkers or inside of functions, with the line."""
     here = path.relative_to(package).parent.parts
+    found = []
     for node in imports_in(path.read_text(encoding="utf-8")):
         names: list[list[str]] = []
         if isinstance(node, ast.Import):
@@ -151,20 +157,19 @@ def imported_files(path: Path, package: Path) -> Iterator[tuple[int, Path]]:
             start = ["pytest_pveha", *here][: len(here) + 2 - node.level] if node.level else []
             start += node.module.split(".") if node.module else []
             names = [[*start, alias.name] for alias in node.names]
-        for name in names:
-            if name[0] == "pytest_pveha":
-                yield node.lineno, file_of(name[1:], package)
+        found += [(node.lineno, file_of(tuple(name[1:]), package)) for name in names if name[0] == "pytest_pveha"]
+    return found
 
 
-def file_of(name: Sequence[str], package: Path) -> Path:
+@cache
+def file_of(name: tuple[str, ...], package: Path) -> Path:
     """The file of a module, or of the module that has the attribute of that name."""
-    for end in range(len(name), 0, -1):
-        module = package.joinpath(*name[:end])
-        if module.with_name(f"{module.name}.py").is_file():
-            return module.with_name(f"{module.name}.py")
-        if module.is_dir():
-            return module / "__init__.py"
-    return package / "__init__.py"
+    if not name:
+        return package / "__init__.py"
+    module = package.joinpath(*name)
+    if module.with_name(f"{module.name}.py").is_file():
+        return module.with_name(f"{module.name}.py")
+    return module / "__init__.py" if module.is_dir() else file_of(name[:-1], package)
 
 
 def in_cycles(package: Path) -> dict[str, list[str]]:

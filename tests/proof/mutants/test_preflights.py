@@ -46,6 +46,7 @@ from tests.support.refusing import (
     typed,
     without_ssh,
 )
+from tests.support.syntax import statements
 
 PACKAGE = whole_run.ROOT / "pytest_pveha"
 
@@ -656,10 +657,10 @@ def refusals() -> list[Raised]:
     ]
     found = []
     for file in sorted(set(files) - set(PACKAGE.glob("run/update/*.py"))):  # updates have their own tests
-        for function in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):
+        for function in statements(ast.parse(file.read_text(encoding="utf-8"))):
             if not isinstance(function, ast.FunctionDef):
                 continue
-            for node in ast.walk(function):
+            for node in statements(function):
                 if not (isinstance(node, ast.Raise) and isinstance(node.exc, ast.Call)):
                     continue
                 name = node.exc.func

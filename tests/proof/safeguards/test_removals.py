@@ -5,6 +5,8 @@ from __future__ import annotations
 import ast
 import shutil
 from dataclasses import replace
+from functools import cache
+from itertools import zip_longest
 from pathlib import Path
 
 import pytest
@@ -17,10 +19,22 @@ from tests.proof.safeguards.trying import try_removals
 each_removal = pytest.mark.parametrize("removal", removals(), ids=lambda removal: removal.name)
 
 
+@cache
+def statements_of(text: str) -> list[ast.stmt]:
+    return ast.parse(text).body
+
+
 @each_removal
 def test_the_old_text_occurs_once_and_its_replacement_changes_the_code(removal: Removal) -> None:
     text = (ROOT / removal.file).read_text(encoding="utf-8")
-    assert ast.dump(ast.parse(removal.applied_to(text))) != ast.dump(ast.parse(text))
+    changed = ast.parse(removal.applied_to(text)).body
+    original = statements_of(text)
+    # Dumping is slow, so begin at the change.
+    line = text.count("\n", 0, text.index(removal.old))
+    after = slice(sum(statement.end_lineno < line for statement in original), None)
+    assert any(
+        None in pair or ast.dump(pair[0]) != ast.dump(pair[1]) for pair in zip_longest(original[after], changed[after])
+    )
 
 
 @each_removal

@@ -11,6 +11,7 @@ import pytest
 
 from pytest_pveha.handles.shell import all_of, each_of, ignoring_errors, into, one_of, quote
 from tests.support.fuzzing import NASTY_TEXTS
+from tests.support.syntax import statements
 
 PACKAGE = Path(__file__).parents[3] / "pytest_pveha"
 
@@ -60,7 +61,7 @@ def _declares(call: ast.Call) -> bool:
 
 def handmade(text: str, name: str) -> Iterator[str]:
     """``file:line`` of each command that was put together otherwise, and of each local shell."""
-    for scope in ast.walk(ast.parse(text)):
+    for scope in statements(ast.parse(text)):
         if not isinstance(scope, ast.FunctionDef):
             continue
         assigned: dict[str, list[ast.expr]] = {}
