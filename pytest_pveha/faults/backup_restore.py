@@ -214,15 +214,16 @@ class GuestRestored(Fault):
         return [len(observer.site.cluster.task_log(upid, self.node)) for upid in self._removals(observer)]
 
     def healed(self, observer: Observer) -> Answer:
+        """Whether the copy is gone, and no backup job still excludes its VMID."""
         gone = self._gone(observer)
         if gone.verdict == "yes" and (jobs := self._jobs_excluding_copy(observer)):
             return no(f"backup job {jobs[0].id} still excludes the number of {self.copy}")
         return gone
 
     def _jobs(self, observer: Observer) -> list[BackupJob]:
-        """Return ``jobs`` as they are now."""
-        there = observer.site.cluster.backup_jobs(idle=True) if self.jobs else ()
-        return [job for job in there if job.id in dict(self.jobs)]
+        """Read the present state of the backup jobs that must exclude the copy."""
+        all_jobs = observer.site.cluster.backup_jobs(idle=True) if self.jobs else ()
+        return [job for job in all_jobs if job.id in dict(self.jobs)]
 
     def _jobs_excluding_copy(self, observer: Observer) -> list[BackupJob]:
         return [job for job in self._jobs(observer) if GuestId.of(self.copy).number in job.excluded]
@@ -244,7 +245,7 @@ class GuestRestored(Fault):
                 return no(f"{self.copy} is still there on {self.node}")
             return yes(f"what is {self.copy} on {self.node} is not ours")
         volumes = self._volumes(observer)
-        if volumes and our_restores and (left := self._ours(observer, our_restores[0], volumes)):
+        if volumes and our_restores and (left := self._created_by_restore(observer, our_restores[0], volumes)):
             return no(f"{', '.join(left)} is still there; if it is the copy's, on {self.node}: pvesm free VOLUME")
         if volumes:
             return yes(f"{self.copy} is gone; {', '.join(volumes)} stays, since nothing shows that we created it")
@@ -288,15 +289,16 @@ class GuestRestored(Fault):
     def _deactivate(self, observer: Observer, volumes: Iterable[str]) -> None:
         """Deactivate the copy's volumes on the other nodes, before this one deletes them."""
         site = observer.site
-        own = [volume for volume in volumes if f"-{_number(self.copy)}-" in volume]
+        copys_volumes = [volume for volume in volumes if f"-{_number(self.copy)}-" in volume]
         others = [node for node in site.nodes if node.name != self.node]
-        for failure in shared_lvm.deactivate(site.clock, others, site.storages.defined(), own):
+        for failure in shared_lvm.deactivate(site.clock, others, site.storages.defined(), copys_volumes):
             Note(failure).write_to(observer.write)
 
     def _remove_devices(self, observer: Observer) -> None:
         """Remove the LVM devices that the destroyed copy has left on other nodes. An undo timer cleans only its own."""
         site = observer.site
         storage = site.storages.defined().get(self.storage)
+        # a device is a leftover only if no volume has the copy's VMID, and we have restored to that VMID
         if storage is None or storage.type != LVM or self._volumes(observer):
             return
         if not site.copies.restores(self.copy, self.node, self.since, user=self.user):
@@ -328,7 +330,7 @@ class GuestRestored(Fault):
             return False
         if site.copies.created(task.upid, self.node).attached:
             return False
-        if ours := self._ours(observer, task, volumes):
+        if ours := self._created_by_restore(observer, task, volumes):
             self._deactivate(observer, ours[:1])
             site.copies.free_volume(ours[0], site.nodes[self.node], deadline(FREE))
         return bool(ours)
@@ -338,7 +340,7 @@ class GuestRestored(Fault):
         backups, deadline = observer.site.backups, observer.site.clock.deadline(READ)
         return sorted(backups.disks(self.storage, self.copy, self.node, deadline)) if backups else []
 
-    def _ours(self, observer: Observer, task: TaskState, volumes: list[str]) -> list[str]:
+    def _created_by_restore(self, observer: Observer, task: TaskState, volumes: list[str]) -> list[str]:
         """Return those of the volumes that the restore created: by its log, else by their names.
 
         A restore that fails removes its volumes itself, unless its worker is killed. None is ours once another guest
@@ -391,6 +393,7 @@ def copy_of(
         excluded += [(job, GuestId.of(other.sid).number) for job in other.excluded_from]
     lifetime = at_most if run.site.standby is None else inf  # a drill keeps its first copy for as long as it progresses
 
+    # the session calls this with the fault's tag, and the list keeps the fault for the copy's description
     def make(tag: str) -> GuestRestored:
         fault = planned(run.observer, choice, tag, live=live, at_most=lifetime)
         made.append(replace(fault, also_excluded=tuple(excluded)))
@@ -480,7 +483,8 @@ def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
 def _chosen_on_standby(observer: Observer, guest: Guest, planned_node: str) -> Choice:
     """Choose the newest usable backup that this standby site has of the guest, and a node that can start it.
 
-    Raises NotMet if the standby certainly couldn't start the guest, and SiteError if we can't tell.
+    We prefer the planned node, then the one with the most free memory among those with space. Writes the backup's age
+    to the journal. Raises NotMet if the standby certainly couldn't start the guest, and SiteError if we can't tell.
     """
     takeover = Takeover(observer.site)
     if obstacle := takeover.obstacle(guest.sid):
@@ -511,7 +515,7 @@ def _id_of_copy(observer: Observer, guest: Guest, restore: Restore, node: str) -
     """Return the service id for the guest's copy, with the first free VMID. Raises PreflightRefused without one."""
     site = observer.site
     assert site.backups is not None
-    # a plan asks this for each guest
+    # a plan asks this for each guest, so the answer is cached until the site may have changed
     number = once_per_pass(
         (site.cluster, _first_free_vmid, node), partial(_first_free_vmid, observer, site.backups, restore, node)
     )
@@ -595,6 +599,7 @@ def _first_free_vmid(observer: Observer, backups: Backups, restore: Restore, nod
                 if backups.disks(storage, sid, name):
                     return True
             except SiteError as error:
+                # a storage that doesn't answer isn't asked again for the next number
                 elsewhere.remove((storage, name))
                 Note(f"the volumes of storage {storage} on {name} are unknown: {error}").write_to(observer.write)
         return False
@@ -677,7 +682,7 @@ def _usable_recovery_node(site: Site, backup: Backup, storage: str) -> str | Non
 
 def _most_free_memory(observer: Observer, nodes: Collection[str]) -> str:
     """Return the one of these nodes with the most free memory."""
-    here = {name: total - used for name, (total, used) in observer.site.memory().items() if name in nodes}
-    if not here:
+    free_by_node = {name: total - used for name, (total, used) in observer.site.memory().items() if name in nodes}
+    if not free_by_node:
         raise SiteError("no node says how much memory is free")
-    return max(sorted(here), key=lambda name: here[name])
+    return max(sorted(free_by_node), key=lambda name: free_by_node[name])
