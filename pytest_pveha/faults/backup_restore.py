@@ -561,22 +561,22 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
     number, removed_at = GuestId.of(choice.copy_sid).number, site.clock.now().utc / SECOND + at_most
     jobs = [job for job in site.cluster.backup_jobs() if job_exclusions.would_take(job, number, choice.node)]
     return GuestRestored(
-        choice.guest.sid,
-        choice.copy_sid,
-        choice.node,
-        choice.terms.storage,
-        choice.backup.volume,
-        choice.backup.size,
-        configured_memory(settings),
-        tag,
-        site.copies.user,
-        int(site.clock.now().utc / SECOND + offset.offset - offset.error) - EARLIER,  # by the node's clock
-        tuple(sorted(isolated(settings, tag).items())),
-        live,
-        len(disk_sizes),
-        sum(disk_sizes) if choice.backup.is_file else 0,
-        tuple((job.id, job.excluded) for job in jobs if job.begins < removed_at),
-        stated_size(site, choice.guest.sid) or 0,
+        sid=choice.guest.sid,
+        copy=choice.copy_sid,
+        node=choice.node,
+        storage=choice.terms.storage,
+        volume=choice.backup.volume,
+        size=choice.backup.size,
+        memory=configured_memory(settings),
+        tag=tag,
+        user=site.copies.user,
+        since=int(site.clock.now().utc / SECOND + offset.offset - offset.error) - EARLIER,  # by the node's clock
+        settings=tuple(sorted(isolated(settings, tag).items())),
+        live=live,
+        disks=len(disk_sizes),
+        unpacked=sum(disk_sizes) if choice.backup.is_file else 0,
+        jobs=tuple((job.id, job.excluded) for job in jobs if job.begins < removed_at),
+        stated=stated_size(site, choice.guest.sid) or 0,
         boot_settings=tuple(sorted(boot_settings(settings).items())),
     )
 
