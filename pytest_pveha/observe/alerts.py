@@ -36,15 +36,15 @@ class AlertListener:
     def __init__(self, monitoring: Monitoring, clock: Clock, write: Write) -> None:
         self._monitoring, self._clock, self._write = monitoring, clock, write
         self._names = NameFinder(monitoring.names)
-        self._named: dict[str, tuple[str, ...]] = {}
+        self._subjects_by_text: dict[str, tuple[str, ...]] = {}
         """The texts of the last reading, with their subjects."""
         self._lines: dict[_Key, AlertLine] = {}
-        self._open: set[_Key] = set()
+        self._firing: set[_Key] = set()
         self._asked: int | None = None
         """When the last good reading began (mono ns)."""
-        self._ended = 0
+        self._last_reading_ended = 0
         self._streak: AlertsRead | None = None
-        self._written = 0
+        self._written_until = 0
         self._task: Task | None = None
         self._over = False
 
@@ -84,36 +84,36 @@ class AlertListener:
         if not trouble:
             self._compare(alerts, answered)
             self._asked = asked_at
-        is_after_gap = asked_at - self._ended > self._monitoring.every * SECOND + HELD_UP
+        is_after_gap = asked_at - self._last_reading_ended > self._monitoring.every * SECOND + HELD_UP
         # a streak is a series of readings without a gap that all succeed or all fail
         if self._streak is None or is_after_gap or bool(trouble) != bool(self._streak.trouble):
             self.flush()
             self._streak = AlertsRead(answered.mono, asked_at, trouble)
         self._streak = replace(self._streak, last=asked_at)
-        if asked_at - self._written > SYNC:
+        if asked_at - self._written_until > SYNC:
             self.flush()
-        self._ended = self._clock.now().mono
+        self._last_reading_ended = self._clock.now().mono
         return trouble
 
     def flush(self) -> None:
         """Write the present streak of readings, from its beginning."""
         if self._streak is not None:
             self._streak.write_to(self._write)
-            self._written = self._streak.last
+            self._written_until = self._streak.last
 
     def _compare(self, alerts: Sequence[Alert], answered: Instant) -> None:
         """Write what is new and what has ended. An alert that returns, as after a restart of the source, isn't new."""
-        earlier_subjects = self._named
+        earlier_subjects = self._subjects_by_text
         texts = [alert.text for alert in alerts]
-        self._named = {
+        self._subjects_by_text = {
             text: earlier_subjects[text] if text in earlier_subjects else tuple(self._names.subjects_in(text))
             for text in texts
         }
-        listed = {(alert.id, alert.started, self._named[alert.text]): alert for alert in alerts}
-        for key in sorted(self._open - listed.keys()):
+        now_firing = {(alert.id, alert.started, self._subjects_by_text[alert.text]): alert for alert in alerts}
+        for key in sorted(self._firing - now_firing.keys()):
             AlertEnd(self._lines[key].number, answered.mono).write_to(self._write)
-        for key, alert in listed.items():
-            subjects = self._named[alert.text]
+        for key, alert in now_firing.items():
+            subjects = self._subjects_by_text[alert.text]
             if key not in self._lines:
                 # convert the source's epoch seconds to mono ns, within bounds
                 started = max(-NEVER, min(NEVER, round(alert.started * SECOND) - answered.utc + answered.mono))
@@ -122,6 +122,6 @@ class AlertListener:
                     number, name, subjects, topics, self._asked, answered.mono, started, alert.muted
                 )
             # at the first reading, an alert that names no part of the site is left out
-            if key not in self._open and (subjects or self._streak is not None):
+            if key not in self._firing and (subjects or self._streak is not None):
                 self._lines[key].write_to(self._write)
-        self._open = set(listed)
+        self._firing = set(now_firing)

@@ -72,7 +72,7 @@ def agree(one: Nodes, other: Nodes, mons: Nodes) -> Condition:
         quorate = _names_where([*one, *other], lambda node: corosync.quorum(node).quorate)
         mons_in_quorum = _names_where(mons, lambda node: shell.mon_in_quorum(node))
         saw = f"corosync: {or_nobody(quorate)} quorate; Ceph: the mons of {or_nobody(mons_in_quorum)} in quorum"
-        if not (quorate == set(one.names) or quorate == set(other.names)):
+        if not (quorate == set(one.names) or quorate == set(other.names)):  # exactly one whole side must be quorate
             return no(saw)
         return yes(saw) if mons_in_quorum and mons_in_quorum <= quorate else no(saw)
 

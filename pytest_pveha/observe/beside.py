@@ -32,6 +32,7 @@ def ask_beside(observer: Observer, names: Iterable[str], ask: Callable[[str], T]
 
     with ExitStack() as tasks:
         for name in sorted(waiting):
+            # the block's end joins it, and raises its error
             tasks.callback(clock.spawn(f"beside-{name}", partial(collect, name)).join)
         next_poll = max(observer.looked + round(every * SECOND), clock.now().mono + round(STEP * SECOND))
         while waiting:

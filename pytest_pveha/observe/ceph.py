@@ -139,8 +139,8 @@ def degraded() -> Condition:
         status = _status(observer)
         if not status.told_all:
             return cant_tell(f"Ceph does not tell of all placement groups: {status.in_words}")
-        short = any({"undersized", "degraded"} & set(state.split("+")) for state in status.pgs)
-        return yes(status.in_words) if short and not status.inactive else no(status.in_words)
+        lacks_copies = any({"undersized", "degraded"} & set(state.split("+")) for state in status.pgs)
+        return yes(status.in_words) if lacks_copies and not status.inactive else no(status.in_words)
 
     return Condition("placement groups are degraded and serve on", ask, limit=PEERS)
 

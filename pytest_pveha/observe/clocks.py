@@ -20,7 +20,7 @@ def wrong_clock(observer: Observer, manager: Manager, node: str) -> str:
         (manager.master, manager.timestamp),
         *([(node, lrm.timestamp)] if (lrm := manager.lrms.get(node)) else []),
     ]
-    for name, stamp in stamps:
+    for name, stamp in stamps:  # the master's, then that of the node's LRM
         if abs(stamp - now) > FRESH and name in site.nodes.names:
             with suppress(SiteError):
                 ahead = site.nodes[name].clock_offset()

@@ -97,7 +97,7 @@ class RestoredCopy:
 
 
 def original(observer: Observer, guest: Guest) -> Original:
-    """Return the guest as it is now. Raises SiteError, also if it doesn't run. A plan needs no process id."""
+    """Return the guest's node and pid now; in a plan the pid is 0. Raises SiteError, also if it doesn't run."""
     site = observer.site
     rows = site.cluster.guests()
     if guest.sid not in rows:
@@ -180,7 +180,7 @@ def _restore_task_or_raise(observer: Observer, copy: RestoredCopy) -> TaskState 
     raise restore_failed(copy.of.sid, copy.sid, ended + _PREAMBLE.sub("", cause)[:300])
 
 
-def _unless_full(observer: Observer, copy: RestoredCopy) -> None:
+def _refuse_if_full(observer: Observer, copy: RestoredCopy) -> None:
     """Raise PreflightRefused if the copy has filled its storage as far as it may, or if we can't see that."""
     if copy.fills_at_most is None:
         return
@@ -214,7 +214,7 @@ def restored(copy: RestoredCopy) -> Condition:
     def ask(observer: Observer) -> Answer:
         if (task := _restore_task_or_raise(observer, copy)) is None:
             return no(f"no restore to {copy.sid} is there on {copy.node}")
-        _unless_full(observer, copy)
+        _refuse_if_full(observer, copy)
         if task.succeeded:
             return yes(f"the restore to {copy.sid} ended {task.ended}")
         last_line = next(filter(None, reversed(observer.site.copies.log(task.upid, copy.node))), "")
@@ -385,15 +385,15 @@ def plugged_in(copy: RestoredCopy) -> Condition:
 def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> list[str]:
     """Say how the copy could disturb its original or other machines; empty if it cannot."""
     site = observer.site
-    if (of_original := copy.original.saved) is None:
-        of_original = site.copies.settings(copy.of.sid, node_of_original(observer, copy)) or {}
+    if (original_settings := copy.original.saved) is None:
+        original_settings = site.copies.settings(copy.of.sid, node_of_original(observer, copy)) or {}
     reasons = []
     if copy.network is not None and copy.network.node == copy.node:
         reasons += leaks(site.nodes[copy.node], copy.network)
         closed_nics = [
             key for key, nic in connected_nics(settings).items() if nic["bridge"] in copy.network.names.values()
         ]
-        settings = {key: value for key, value in settings.items() if key not in closed_nics}
+        settings = {key: value for key, value in settings.items() if key not in closed_nics}  # those may be up
     reasons += [f"{card} is up" for card in open_links(settings)]
     reasons += [f"{key} is set" for key in hazards(settings)]
     reasons += [
@@ -401,10 +401,12 @@ def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str])
     ]
     if settings.get("onboot", "0") != "0":
         reasons.append(f"it starts at boot ({settings['onboot']})")
-    reasons += [f"the address {mac} is the original's" for mac in sorted(addresses(settings) & addresses(of_original))]
+    reasons += [
+        f"the address {mac} is the original's" for mac in sorted(addresses(settings) & addresses(original_settings))
+    ]
     if copy.tag not in re.split(r"[;, ]", settings.get("tags", "")):
         reasons.append(f"our tag is not on it ({settings.get('tags', 'none')})")
-    if "smbios1" in settings and settings["smbios1"] == of_original.get("smbios1"):
+    if "smbios1" in settings and settings["smbios1"] == original_settings.get("smbios1"):
         reasons.append("its UUID is the original's")
     if copy.sid in site.cluster.ha_rules().resources:
         reasons.append("HA manages it")

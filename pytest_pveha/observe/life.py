@@ -159,7 +159,7 @@ def _is_back(observer: Observer, victim: Node) -> bool:
 
 
 def _note_life(observer: Observer, victim: Node) -> None:
-    """If the node still answers and was not reset, write when: its guests may run there as well."""
+    """If the node still responds and wasn't reset, record that moment, because its guests may run there as well."""
     asked = observer.site.clock.now()
     # _is_back also records whether the node responds
     if _is_back(observer, victim) or observer.last(f"answering/{victim.name}") == "no":

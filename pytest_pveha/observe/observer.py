@@ -142,7 +142,7 @@ class Observer:
         try:
             self._write(kind, data)
         except EvidenceError as error:
-            if self._unwritten is None:
+            if self._unwritten is None:  # outside of ``deferring_journal_errors``
                 raise
             self._unwritten.append(error)
 

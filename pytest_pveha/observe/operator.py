@@ -29,7 +29,7 @@ def ask_operator(
     questions = observer.questions
     seconds = operator.answer_within if within is None else within
     questions.put(step, text, operator, seconds, waits=True)
-    question = text.splitlines()[-1] if text.endswith("?") else text
+    question = text.splitlines()[-1] if text.endswith("?") else text  # the part that messages quote
     looked = observer.site.clock.now().mono
 
     def answered(observer: Observer) -> Answer:

@@ -56,11 +56,11 @@ def by_the_rules(guests: Guests) -> Condition:
     return Condition(f"{guests_are(len(guests))} where HA's rules allow", ask, limit=limits.ASKING)
 
 
-def _affinity_violation(together: bool, sids: frozenset[str], where: Mapping[str, str]) -> str:
+def _affinity_violation(together: bool, sids: frozenset[str], node_by_guest: Mapping[str, str]) -> str:
     """Say how these services break a rule that keeps them together or apart; empty if they do not."""
-    there = sorted((sid, where[sid]) for sid in sids if sid in where)
-    nodes = [node for _, node in there]
-    places = ", ".join(f"{sid} on {node}" for sid, node in there)
+    started = sorted((sid, node_by_guest[sid]) for sid in sids if sid in node_by_guest)
+    nodes = [node for _, node in started]
+    places = ", ".join(f"{sid} on {node}" for sid, node in started)
     if together and len(set(nodes)) > 1:
         return f"{places}, although a rule keeps them together"
     if not together and len(set(nodes)) < len(nodes):

@@ -32,7 +32,7 @@ class UnwatchedEnds:
     def compare(self, node: str, processes: Processes) -> None:
         """Remember the guests whose process has ended or restarted since the node's last table or the run's start."""
         earliest_starts = {sid: begun(processes, sid)[0] for sid in processes.ages}
-        if (last := self._last.get(node)) is None:
+        if (last := self._last.get(node)) is None:  # at the first table, a process younger than the run has restarted
             self._guests.update(sid for sid in earliest_starts if earliest_starts[sid] > self._opened + ANEW)
         else:
             self._guests.update(
@@ -42,7 +42,7 @@ class UnwatchedEnds:
             )
 
     def until_now(self) -> set[str]:
-        """Read the watched nodes again, and return all guests whose process ended unwatched or whose node is silent."""
+        """Read the watched nodes again. Return the guests whose process ended unwatched, or whose node is silent."""
         site = self._site
         tables = site.nodes.named(self._last).answering(lambda node: node.processes(site.clock.deadline(READ)))
         for node, last in self._last.items():

@@ -91,7 +91,7 @@ class Replications:
         self._runs: dict[str, set[int]] = {}
 
     def __call__(self, observer: Observer) -> list[Hashable]:
-        """Return how much each job has sent."""
+        """Return a mark for each running job, with how much it has sent. Only a job's first ``TRIES`` runs count."""
         site = observer.site
         marks: list[Hashable] = []
         for node in site.nodes.names:

@@ -94,7 +94,7 @@ class Questions:
         self._asked.add(step)
         contact = self.contact
         question = contact.desk.ask(step, text, operator.who)
-        if not contact.keep(question, None) and harmful:
+        if not contact.keep(question, None) and harmful:  # ``keep`` copies it to the nodes, harmful or not
             self.drop(step)
             raise refusal(
                 NO_UNDO,
@@ -166,7 +166,7 @@ class Questions:
             return None
         del self._open[step]
         self._end_prompt(step)
-        self._keep(step)
+        self._copy_for_healers(step)
         AnswerLine(step, said.word, said.user, channel, unanswered_at, now).write_to(self._write)
         return said
 
@@ -183,7 +183,7 @@ class Questions:
     def settle(self, step: str) -> None:
         """The step was seen to be done."""
         self.contact.desk.settle(step)
-        self._keep(step)
+        self._copy_for_healers(step)
 
     def drop(self, step: str) -> None:
         """Take the question back: the run no longer waits for its answer."""
@@ -202,7 +202,7 @@ class Questions:
         if self._contact is not None:
             self._contact.desk.clear()
 
-    def _keep(self, step: str) -> None:
+    def _copy_for_healers(self, step: str) -> None:
         contact = self.contact
         if (question := contact.desk.question(step)) is not None:
             contact.keep(question, contact.desk.answer(step))

@@ -53,8 +53,8 @@ def worst_lag(site: Site, jobs: Iterable[Status], places: Collection[str]) -> La
     If no job goes there, operators move the guest and can choose, so the least lag of all counts.
     """
     lags = [Lag(job, site.replication.interval(job.schedule, lambda: site.clock.deadline(READ))) for job in jobs]
-    there = [lag for lag in lags if lag.job.target in places]
-    return max(there, key=lambda lag: lag.seconds) if there else min(lags, key=lambda lag: lag.seconds)
+    to_places = [lag for lag in lags if lag.job.target in places]
+    return max(to_places, key=lambda lag: lag.seconds) if to_places else min(lags, key=lambda lag: lag.seconds)
 
 
 def too_rare(observer: Observer, replicas: Replicas) -> Guests:
@@ -62,14 +62,14 @@ def too_rare(observer: Observer, replicas: Replicas) -> Guests:
 
     A job's duration doesn't decide here, because our own migrations and faults may have stretched its last run.
     """
-    site, late = observer.site, []
+    site, rare_guests = observer.site, []
     for guest in replicas:
         lags = (worst_lag(site, [job], ()) for job in replicas.reports[guest.sid].jobs)
         best = min(lags, key=lambda lag: lag.interval)
         if best.interval > site.replica_rpo[guest.sid]:
             _record_lag(observer, guest, best)
-            late.append(guest)
-    return Guests(late)
+            rare_guests.append(guest)
+    return Guests(rare_guests)
 
 
 def _record_lag(observer: Observer, guest: Guest, lag: Lag) -> None:
@@ -127,6 +127,7 @@ def started_from(replicas: Replicas) -> Condition:
                 seen_name("replica", guest.sid, node_name),
                 str(replicas.last_sync(guest.sid, node_name)),
             )
+            # record the job's last reported sync beside the snapshot's time, with the bounds of when it was taken
             Seen(key, reported_sync, str(oldest.epoch), *replicas.origin(guest.sid, oldest)).write_to(observer.write)
             if jobs := replicas.reports[guest.sid].jobs:
                 _record_lag(

@@ -162,13 +162,13 @@ def settled(guests: Guests, before: Snapshot) -> Condition:
             return view.unseen()
         rows = {sid: view.manager.services.get(sid) for sid in guests.sids}
         states = {sid: row.state if row is not None else "absent" for sid, row in rows.items()}
-        other = [
+        changed = [
             f"{sid} {state}"
             for sid, state in states.items()
             if state != Placement.of(before.services.get(sid, "absent")).state
         ]
-        if other:
-            return no(f"not as before: {', '.join(other)}")
+        if changed:
+            return no(f"not as before: {', '.join(changed)}")
         if moving := under_way(view.manager):
             return no(f"still on their way: {', '.join(moving)}")
         return yes(f"{guests_are(len(guests))} as before")

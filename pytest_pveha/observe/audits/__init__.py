@@ -98,12 +98,12 @@ def audit(scene: Scene) -> list[tuple[Audit, Answer]]:
     """
     site, answers = scene.observer.site, []
     shared_reads = Pass(site.clock)
-    for candidate in _after_every_test():
-        if candidate.of_proxmox and not site.cluster.proxmox:
+    for each_audit in _after_every_test():
+        if each_audit.of_proxmox and not site.cluster.proxmox:
             continue
-        if candidate.only_if is None or candidate.only_if(scene):
-            with shared_reads.open() if candidate in CLUSTER else no_pass():
-                answers.append((candidate, asked(candidate, scene)))
+        if each_audit.only_if is None or each_audit.only_if(scene):
+            with shared_reads.open() if each_audit in CLUSTER else no_pass():
+                answers.append((each_audit, asked(each_audit, scene)))
     return answers
 
 

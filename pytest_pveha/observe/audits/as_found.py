@@ -91,7 +91,7 @@ def _configuration(scene: Scene) -> Answer:
 
 
 def _compared(scene: Scene, before: dict[str, str], now: dict[str, str], code: Code) -> list[Finding]:
-    """Return a finding for each of the present settings that differs, or can no longer be read."""
+    """Return a finding for each setting in ``now`` that differs from ``before``, or can no longer be read."""
     if not before:
         return [code.unknown("the site's settings were not recorded when the run began")]
     return [

@@ -102,5 +102,5 @@ def _removed(scene: Scene) -> list[str]:
     site = scene.observer.site
     if not site.cluster.proxmox:
         return []
-    there = site.cluster.guests()
-    return [sid for sid in site.guests.sids if sid in scene.found.guests and sid not in there]
+    listed = site.cluster.guests()
+    return [sid for sid in site.guests.sids if sid in scene.found.guests and sid not in listed]

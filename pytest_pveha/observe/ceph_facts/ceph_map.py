@@ -161,6 +161,7 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
                     answer = whole(observer, latest)
                 except SiteError as error:
                     answer = cant_tell(str(error))
+                # inactive groups may be peering, and a clean status may only be too young to trust
                 is_transient = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
                 if not is_transient or deadline.expired():
                     return latest, answer

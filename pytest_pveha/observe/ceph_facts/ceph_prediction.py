@@ -65,15 +65,15 @@ class CephMap:
     def gaps(self) -> tuple[str, ...]:
         """Describe what is in one map and missing in another. No prediction is possible from such maps."""
         serving = sorted(osd.id for osd in self.osd_map.osds.values() if osd.up and osd.in_)
-        pgs = Counter(pg.pool for pg in self.pgs)
+        pg_counts = Counter(pg.pool for pg in self.pgs)
         return (
             *(f"osd.{osd} is not in `osd tree`" for osd in serving if osd not in self.places),
             *(f"osd.{osd} is not in `osd df`" for osd in serving if osd not in self.rooms),
             *(f"pool {pool.name} is not in `df`" for pool in self.osd_map.pools.values() if pool.id not in self.stored),
             *(
-                f"{pgs[pool.id]} of {pool.pg_num} placement groups of pool {pool.name} are told"
+                f"{pg_counts[pool.id]} of {pool.pg_num} placement groups of pool {pool.name} are told"
                 for pool in self.osd_map.pools.values()
-                if pgs[pool.id] < pool.pg_num
+                if pg_counts[pool.id] < pool.pg_num
             ),
         )
 
@@ -181,6 +181,7 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
     ]
     rebuild_bytes = sum(copies_to_rebuild[pool.id] * _bytes_per_copy(ceph, pool) for pool in rebuilt)
     receivers = _receivers(ceph, rebuilt, usable, lost)
+    # without a rebuild, no other OSD gets fuller
     fill = _fill(ceph, usable) if rebuilt else _average_fill(ceph, lost)
     return Prediction(
         osds=lost,
@@ -337,15 +338,15 @@ def _average_fill(ceph: CephMap, lost: frozenset[int]) -> float:
     return sum(left) / len(left) if left else 0.0
 
 
-def _fullest(ceph: CephMap, lost: frozenset[int], receivers: frozenset[int], added: int) -> float:
+def _fullest(ceph: CephMap, lost: frozenset[int], receivers: frozenset[int], added_bytes: int) -> float:
     """Return how full the fullest OSD becomes if the receivers share so many bytes by weight."""
     weights = {osd: ceph.places[osd].weight for osd in receivers}
-    whole = sum(weights.values()) or 1.0
+    total_weight = sum(weights.values()) or 1.0
     return max(
         (
-            (room.used + added * weights.get(osd, 0.0) / whole) / room.total
-            for osd, room in ceph.rooms.items()
-            if room.total and osd not in lost
+            (usage.used + added_bytes * weights.get(osd, 0.0) / total_weight) / usage.total
+            for osd, usage in ceph.rooms.items()
+            if usage.total and osd not in lost
         ),
         default=0.0,
     )
@@ -353,7 +354,7 @@ def _fullest(ceph: CephMap, lost: frozenset[int], receivers: frozenset[int], add
 
 def _fill(ceph: CephMap, usable: frozenset[int]) -> float:
     """Return how full the fullest failure domain becomes if these OSDs have all copies, by rules and weights."""
-    usages = {osd: room for osd, room in ceph.rooms.items() if room.total}
+    usages = {osd: usage for osd, usage in ceph.rooms.items() if usage.total}
     bytes_by_domain: dict[tuple[str, str], float] = {}
     all_copies_bytes = 0.0
     osds_by_domain: dict[tuple[str, str], set[int]] = {}
@@ -365,15 +366,15 @@ def _fill(ceph: CephMap, usable: frozenset[int]) -> float:
         all_copies_bytes += copy_bytes * pool.size
         for take, copies in rule.parts(pool.size):
             domain = take.failure_domain
-            groups: dict[str, set[int]] = {}
+            osds_by_name: dict[str, set[int]] = {}
             for osd in _candidates(take, ceph.places, usable):
                 name = str(osd) if domain == "osd" else ceph.places[osd].where.get(domain, "")
-                groups.setdefault(name, set()).add(osd)
-            weights = {name: sum(ceph.places[osd].weight for osd in osds) for name, osds in groups.items()}
+                osds_by_name.setdefault(name, set()).add(osd)
+            weights = {name: sum(ceph.places[osd].weight for osd in osds) for name, osds in osds_by_name.items()}
             for name, share in _shares(weights, copies).items():
                 bytes_by_domain[domain, name] = bytes_by_domain.get((domain, name), 0.0) + share * copy_bytes
-                osds_by_domain.setdefault((domain, name), set()).update(groups[name])
-    used = sum(room.used for room in usages.values())
+                osds_by_domain.setdefault((domain, name), set()).update(osds_by_name[name])
+    used = sum(usage.used for usage in usages.values())
     # OSDs use more than the copies' bytes, such as for metadata
     overhead = max(1.0, used / all_copies_bytes) if all_copies_bytes else 1.0
     fills = [

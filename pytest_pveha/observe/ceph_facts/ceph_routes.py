@@ -33,12 +33,14 @@ class RoutedNetwork:
     """Node → the nodes to which it sends without the help of another node."""
 
     def cut_by(self, lost: Collection[str]) -> Iterator[NodePair]:
+        """Yield each pair of a user and an OSD host that reach each other only through the ``lost`` nodes."""
         for user in self.users.difference(lost):
             unreachable = self._reached(user, without=()) - self._reached(user, without=lost)
             for host in unreachable & self.osd_hosts.difference(lost):
                 yield NodePair(*sorted((user, host)))
 
     def _reached(self, start: str, without: Collection[str]) -> set[str]:
+        """Return the nodes that ``start`` reaches, hop by hop, if those in ``without`` forward nothing."""
         reached, waiting = {start}, [start]
         while waiting:
             for neighbour in self.neighbours.get(waiting.pop(), ()):

@@ -124,7 +124,8 @@ def evacuation(
     targets = sorted(reserved.keys() & state.ha.nodes.keys() - {node})
     leaving = [sid for sid, home in state.running.items() if home == node and sid in state.guests and sid not in own]
 
-    targets_by_guest, immovable = _choices(facts, leaving, targets)
+    targets_by_guest, immovable = _targets_by_guest(facts, leaving, targets)
+    # guests move together if they share a private bridge or an HA rule, so they need a common target
     groups = _groups(targets_by_guest, lambda sid: neighbours(facts, sid).union(state.ha.partners.get(sid, ())))
     choices = {group: [to for to in targets if all(to in targets_by_guest[sid] for sid in group)] for group in groups}
     for group in groups:
@@ -135,6 +136,7 @@ def evacuation(
     preferred = _preferred(state, node, choices, alike, allowed.restarts)
     packing = _Packing(facts, node, choices, reserved, services, preferred)
     moves, no_room = packing.without(())
+    # if some don't fit, shut down as few guests without HA as make room
     stopped = packing.enough(allowed.for_memory, immovable) if no_room else []
     if stopped:
         moves, no_room = packing.without(stopped)
@@ -146,6 +148,7 @@ def evacuation(
     together = tuple(group for group in choices if len(group) > 1 and group not in stopped)
     restarting = sorted(allowed.restarts.intersection(moves))
     not_restarted = _against_restarts(facts, {sid: moves[sid] for sid in restarting}, together, alike)
+    # a container's move is a restart, so it must be allowed to stop too
     stuck = _stuck(facts, [sid for sid in moves if GuestId.of(sid).is_container], immovable)
     nodes_afterwards = state.running | moves
     return Evacuation(
@@ -164,10 +167,10 @@ def evacuation(
     )
 
 
-def _choices(
+def _targets_by_guest(
     facts: MobilityFacts, leaving: Sequence[str], targets: Sequence[str]
 ) -> tuple[dict[str, list[str]], dict[str, str]]:
-    """Return the targets of each guest that has any, and why the others have none."""
+    """Return the possible targets of each guest that has any, and why each of the others can't leave."""
     targets_by_guest, immovable = dict[str, list[str]](), dict[str, str]()
     for sid in leaving:
         obstacle_by_target = {target: next(against_move(facts, sid, target), None) for target in targets}
@@ -175,6 +178,7 @@ def _choices(
             targets_by_guest[sid] = possible
         else:
             immovable[sid] = _in_words(filter(None, obstacle_by_target.values())) or "no other node may take it"
+    # a guest that HA keeps with an immovable one must stay too
     for sid in list(immovable):
         for partner in sorted(facts.state.ha.partners.get(sid, frozenset()) & targets_by_guest.keys()):
             immovable[partner] = f"HA keeps it with {sid}, which can't leave"
@@ -274,11 +278,12 @@ class _Packing:
         by_target: dict[str, list[Group]] = {}
         for group in on_targets:
             by_target.setdefault(self.facts.state.running[group[0]], []).append(group)
+        # try to spare whole targets first, and then single guests
         singles = [[group] for group in reversed([*on_this_node, *on_targets])]
         return self._fewest([*on_this_node, *on_targets], [*by_target.values(), *singles])
 
     def _fewest(self, stopped: list[Group], to_spare: Iterable[Collection[Group]]) -> list[Group]:
-        """Return ``stopped`` without each set of ``to_spare``, in their order, whose shutdown isn't needed for room."""
+        """Take each set of ``to_spare`` off ``stopped`` in turn, if the other guests still fit. Return the rest."""
         for spared in to_spare:
             rest = [group for group in stopped if group not in spared]
             if rest != stopped and self._suffice(rest):
@@ -286,6 +291,7 @@ class _Packing:
         return stopped
 
     def _suffice(self, stopped: Collection[Group]) -> bool:
+        """Return whether the others fit after these shutdowns, with headroom and without. False for no shutdowns."""
         return bool(stopped) and not self.without(stopped, HEADROOM).no_room and not self.without(stopped).no_room
 
     def _on_targets(self, allowed: Collection[str]) -> list[Group]:
@@ -391,5 +397,5 @@ def _must_stay(facts: MobilityFacts, sid: str) -> bool:
         return False
     home, hardware, storages = state.ha.services[sid].node, facts.hardware(sid), state.storages()
     # A replica may be older than the disk, and the way home would overwrite the disk with it.
-    tied = any(any(obstacles(hardware, home, node, storages, replicas=list)) for node in state.ha.nodes)
-    return tied or any(left_behind(facts.volumes(sid), storages, has_replicas=False))
+    is_tied_to_home = any(any(obstacles(hardware, home, node, storages, replicas=list)) for node in state.ha.nodes)
+    return is_tied_to_home or any(left_behind(facts.volumes(sid), storages, has_replicas=False))

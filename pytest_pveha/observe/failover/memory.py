@@ -55,36 +55,37 @@ class Memory:
         return all(node in self.nodes for node in nodes)
 
     def overcommitted(self, coming: Coming) -> dict[str, str]:
-        """Return the guests that don't fit as configured, or into the memory that is free now, with the figures."""
+        """Return guest → figures, for those that don't fit by configured sizes, or into the memory that is free now."""
         configured = {sid: self.guests[sid].memory for sid in coming}
         unpromised = {node: max(0, total - self.promised(node)) for node, (total, _) in self.nodes.items()}
         needed = {sid: needs(self.guests[sid]) for sid in coming}
-        over = (*unplaced(needed, free_memory(self.nodes), coming), *unplaced(configured, unpromised, coming))
-        return {guest.sid: guest.figures("without overcommitting") for guest in over}
+        left_over = (*unplaced(needed, free_memory(self.nodes), coming), *unplaced(configured, unpromised, coming))
+        return {guest.sid: guest.figures("without overcommitting") for guest in left_over}
 
     def lacking(self, coming: Coming) -> dict[str, int]:
-        """Return the guests whose nodes have less free memory than the coming guests use, with the bytes that lack.
+        """Return guest → the bytes by which the free memory of its possible nodes falls short, if it does.
 
         Ballooning, KSM or swap may make room, or not. Any of the guests that share a node may be the one that suffers.
         """
         free = {node: max(0, total - used) for node, (total, used) in self.nodes.items()}
         sizes = {sid: self.guests[sid].used or needs(self.guests[sid]) for sid in coming}
-        bound_to: Counter[frozenset[str]] = Counter()
+        bytes_by_node_set: Counter[frozenset[str]] = Counter()
         for sid, nodes in coming.items():
-            bound_to[frozenset(nodes)] += sizes[sid]
+            bytes_by_node_set[frozenset(nodes)] += sizes[sid]
 
         @cache
         def excess(nodes: frozenset[str]) -> int:
-            confined = sum(size for group, size in bound_to.items() if group <= nodes)
+            # what the guests that can only go to these nodes use, beyond the free memory there
+            confined = sum(size for group, size in bytes_by_node_set.items() if group <= nodes)
             return confined - sum(free[node] for node in nodes)
 
-        lacks = {}
+        missing_bytes = {}
         for sid, nodes in coming.items():
-            excesses = [excess(group) for group in bound_to if group.issuperset(nodes)]
+            excesses = [excess(group) for group in bytes_by_node_set if group.issuperset(nodes)]
             if len(nodes) > 1:  # HA may choose the fullest
                 excesses += [excess(frozenset({node})) + sizes[sid] for node in nodes]
-            lacks[sid] = max(excesses)
-        return {sid: size for sid, size in lacks.items() if size > 0}
+            missing_bytes[sid] = max(excesses)
+        return {sid: size for sid, size in missing_bytes.items() if size > 0}
 
     def short(self, coming: Coming, merged_on: Collection[str] = ()) -> dict[str, str]:
         """Return the guests that don't fit even if every guest is at its smallest, with the figures.
@@ -94,10 +95,11 @@ class Memory:
         """
         targets = {node for nodes in coming.values() for node in nodes}
         reserves = {node: reserve for node in sorted(targets) if (reserve := self.reserve(node)) is not None}
+        # skip those with an unread node
         coming = {sid: nodes for sid, nodes in coming.items() if reserves.keys() >= {*nodes}}
         homes = {self.running[sid] for sid in coming}.intersection(merged_on)
-        merged = sum(by_ksm for _, by_ksm in filter(None, map(self.reserve, sorted(homes))))
-        room = {node: max(0, self._left(node, reserve) + merged) for node, reserve in reserves.items()}
+        merged_bytes = sum(by_ksm for _, by_ksm in filter(None, map(self.reserve, sorted(homes))))
+        room = {node: max(0, self._left(node, reserve) + merged_bytes) for node, reserve in reserves.items()}
         left_over = never_placed({sid: self._least(self.guests[sid]) for sid in coming}, room, coming)
         unfit = {guest.sid: guest.figures("even with ballooning, KSM and swap") for guest in left_over}
         # the kernel refuses QEMU one allocation of more than RAM and swap (Documentation/mm/overcommit-accounting.rst)

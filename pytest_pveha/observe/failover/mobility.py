@@ -219,7 +219,7 @@ def _refused_by_proxmox(facts: MobilityFacts, sid: str, node: str) -> Iterator[M
 
 
 def _against_start(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
-    """A live migration starts a QEMU on the target, so it needs all that a start needs."""
+    """Yield what the guest lacks to start on that node. A live migration needs it too, for its new QEMU."""
     for drive in facts.vanished(sid):
         remedy = EJECT if drive.medium else "make that disk available again"
         yield MoveObstacle(f"{drive.volume} in {drive.key} is no longer available", remedy)

@@ -118,9 +118,12 @@ def _moved(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     """Return the outcome of each running guest that HA or the operator moves, as if there were enough memory."""
     ha, gone = state.ha, loss.nodes | loss.emptied
     if loss.by_operator:
-        left = tuple(sorted(ha.nodes.keys() - gone))
+        remaining_nodes = tuple(sorted(ha.nodes.keys() - gone))
         moved = (sid for sid in ha.recovered_from(gone) if sid in state.running)
-        return {sid: GuestOutcome(sid, state.running[sid], "restarts", nodes=left, options=left) for sid in moved}
+        return {
+            sid: GuestOutcome(sid, state.running[sid], "restarts", nodes=remaining_nodes, options=remaining_nodes)
+            for sid in moved
+        }
     if loss.halts:
         return {}
     allowed = options(ha, gone)
@@ -142,13 +145,15 @@ def _placed(
         sid, home, "restarts", nodes=tuple(chosen), why_unsure=place.why_unsure, options=tuple(possible)
     )
     # a migration takes the disks along, and leaves the guest running if it fails
-    tried = [*chosen, *(node for node in possible if node not in chosen)] if home in loss.nodes else []
-    tied_to_home = {node: why for node in tried if (why := obstacle(state, sid, home, node))}
-    lacking = {node: why for node in tried if (why := tied_to_home.get(node) or state.lacks(sid, node) or "")}
-    if lacking:
+    nodes_to_check = [*chosen, *(node for node in possible if node not in chosen)] if home in loss.nodes else []
+    tied_to_home = {node: why for node in nodes_to_check if (why := obstacle(state, sid, home, node))}
+    why_by_node = {
+        node: why for node in nodes_to_check if (why := tied_to_home.get(node) or state.lacks(sid, node) or "")
+    }
+    if why_by_node:
         # after a failed start HA tries another node (max_relocate), but it can't migrate a guest without its disks
-        certain = tied_to_home.keys() >= {*chosen} or lacking.keys() >= {*possible}
-        return replace(outcome, fate="cannot-start", certain=certain, why=next(iter(lacking.values())))
+        certain = tied_to_home.keys() >= {*chosen} or why_by_node.keys() >= {*possible}
+        return replace(outcome, fate="cannot-start", certain=certain, why=next(iter(why_by_node.values())))
     if NOWHERE in place.nodes:
         return replace(outcome, fate="no-node", certain=False, why="HA's rules may leave it no node")
     return outcome
@@ -161,7 +166,7 @@ def _why_no_node(ha: HaState, sid: str) -> str:
 
 
 def suitable(state: FailoverState, sid: str) -> frozenset[str]:
-    """Return the nodes to which a test may migrate an HA guest, as far as its rivals and its needs go.
+    """Return the nodes to which a test may migrate an HA guest: they have no rival of it, and all that it needs.
 
     The nodes that get it after one failure count even if they lack something: that is for the test to find.
     """

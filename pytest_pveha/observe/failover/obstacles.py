@@ -62,7 +62,7 @@ def obstacles(
                 yield MoveObstacle(f"{drive.key} is left out of its replication (replicate=0)", _REPLICATE)
             elif with_replica is not None and node not in with_replica:
                 yield MoveObstacle(f"{drive.key} has no replica on {node}", _REPLICATE)
-        elif not (storage.shared or drive.made_anew):
+        elif not (storage.shared or drive.made_anew):  # any node can recreate a cloud-init drive
             verb = "holds an image" if drive.medium else "is"
             yield MoveObstacle(f"{drive.key} {verb} on the local storage {storage.name}", remedy)
         elif not storage.disabled and not storage.on(node):

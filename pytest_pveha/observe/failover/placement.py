@@ -149,6 +149,7 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, RecoveryTarget]:
             for sid, place in recovery.follow(order, counts_others=counts_others, unknown=unknown).items():
                 so_far = targets.setdefault(sid, place)
                 if not place.nodes <= so_far.nodes:
+                    # in the first order, only the way of counting differs
                     why = so_far.why_unsure or (_VERSION if rounds is fence_orders[0] else _ORDER)
                     targets[sid] = RecoveryTarget(so_far.nodes | place.nodes, so_far.likely, why)
     return targets
@@ -158,8 +159,9 @@ def options(ha: HaState, lost: Collection[str]) -> dict[str, frozenset[str]]:
     """Return the nodes that the rules leave each service of the lost nodes, whatever the scheduler prefers."""
     if not (sids := ha.recovered_from(lost)):
         return {}
-    found = _Recovery(ha, lost, BASIC).follow(sids, counts_others=False, unknown=_TIED)
-    return {sid: place.nodes - {NOWHERE} for sid, place in found.items()}
+    # any reason in ``unknown`` makes ``follow`` ignore the scheduler
+    targets = _Recovery(ha, lost, BASIC).follow(sids, counts_others=False, unknown=_TIED)
+    return {sid: place.nodes - {NOWHERE} for sid, place in targets.items()}
 
 
 def may_fail_back(ha: HaState, node: str) -> bool:
@@ -200,7 +202,7 @@ class _Recovery:
         self._untold = ha.untold
         self._sized = all(load.size.cpus and load.size.memory for load in self._online.values())
         self._mode = mode if mode in (STATIC, DYNAMIC) and self._sized else BASIC
-        self._unsettled = any(
+        self._others_are_moving = any(
             service.state in _MOVING or (service.node not in lost and self._must_leave(service))
             for service in ha.services.values()
         )
@@ -215,7 +217,7 @@ class _Recovery:
         ha = self._ha
         if untold := sorted(self._untold.keys() & sids):
             return self._untold[untold[0]]
-        if self._unsettled:
+        if self._others_are_moving:
             return "HA is moving or recovering other guests now"
         if ha.mode == BASIC:
             return ""
@@ -289,7 +291,7 @@ class _Recovery:
         if sid in self._untold:
             return frozenset(self._online) or frozenset([NOWHERE])
         related = ha.rivals.get(sid, frozenset()) | ha.partners.get(sid, frozenset())
-        if related and self._unsettled:  # its partners and rivals may be elsewhere by then
+        if related and self._others_are_moving:  # its partners and rivals may be elsewhere by then
             allowed = self._first_choice.get(sid, frozenset(self._online))
             rival_count = len(ha.rivals.get(sid, ()))
         elif related and ha.rebalances:
@@ -297,10 +299,11 @@ class _Recovery:
             allowed = self._open_to(sid, self._immovable)
             rival_count = sum(self._may_take(rival, allowed) for rival in ha.rivals.get(sid, ()))
         else:
+            # apply the rules with the related services whose new node is certain; uncertain rivals may take one each
             sure = {other: earlier[other].likely for other in related & earlier.keys() if not earlier[other].why_unsure}
             allowed = self._allowed(sid, sure)
             unsure = related & earlier.keys() - sure.keys()
-            if unsure and ha.services[sid].returns_to in allowed:
+            if unsure and ha.services[sid].returns_to in allowed:  # an uncertain one may keep it from returning
                 allowed = self._first_choice.get(sid, frozenset(self._online))
             rival_count = sum(
                 bool(earlier[other].nodes & allowed) for other in unsure & ha.rivals.get(sid, frozenset())

@@ -65,11 +65,13 @@ def _scores(loads: Mapping[str, Load], guest: Size) -> dict[str, float]:
     for node, load in loads.items():
         outcome = []
         for resource, share in enumerate(_shares(load.with_guest(guest))):  # 0 is CPU, 1 is memory
+            # the root mean square of all nodes' shares, with the guest on this node
             average = math.sqrt((squares[resource] + (share**2 - shares_now[node][resource] ** 2)) / len(loads))
             outcome += [1 + average, 1 + max(highest[resource], share)]
         outcomes.append(outcome)
     columns = list(zip(*outcomes, strict=True))
     scales = [weight / math.hypot(*column) for weight, column in zip(_WEIGHTS, columns, strict=True)]
+    # less load is better
     best, worst = ([end(column) * scale for column, scale in zip(columns, scales, strict=True)] for end in (min, max))
     if math.dist(best, worst) < _TIE**1.5:  # all outcomes are equal, up to rounding
         return dict.fromkeys(loads, 0.0)

@@ -62,10 +62,12 @@ class Journals:
             raise ProtocolError(f"the journal of {node.name}: {first_reading}")
         lines_before, marker = first_reading
         lines_after, end_marker = self._read(node, "the faults are over", marker)
-        ahead = marker.ahead.offset
-        since = self.since + ahead - marker.ahead.error  # by the node's clock
-        early = [JournalLine(line.at - ahead, line.unit, line.text) for line in lines_before if line.at >= since]
-        return early + _dated(lines_after, end_marker.ahead, marker.at - ahead, self._now())
+        clock_ahead = marker.ahead.offset
+        since = self.since + clock_ahead - marker.ahead.error  # by the node's clock
+        before_marker = [
+            JournalLine(line.at - clock_ahead, line.unit, line.text) for line in lines_before if line.at >= since
+        ]
+        return before_marker + _dated(lines_after, end_marker.ahead, marker.at - clock_ahead, self._now())
 
     def _unmarked(self, node: Node) -> list[JournalLine]:
         """Return the node's lines since the test began, by their times. A test that only reads writes no marker."""

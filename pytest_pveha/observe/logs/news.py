@@ -473,8 +473,10 @@ def scan(nodes: Nodes, read: Callable[[Node], list[JournalLine]], declared: Iter
             if line.unit == "systemd-journald" and _DROPPED.match(line.text):
                 gaps.append(UNREAD(node.name, f"journald dropped lines: {line.text}"))
     line_count = sum(map(len, journals.values()))
-    named = _named(line for journal in journals.values() for line in journal)
-    bad = [finding for name, journal in journals.items() for finding in unexpected(name, journal, declared, named)]
+    nodes_by_kind = _named(line for journal in journals.values() for line in journal)
+    bad = [
+        finding for name, journal in journals.items() for finding in unexpected(name, journal, declared, nodes_by_kind)
+    ]
     if bad or gaps:
         return wrong(*bad, *gaps)
     return yes(f"no unexpected bad news in {line_count} lines of {len(nodes)} journals")
@@ -509,7 +511,7 @@ def unexpected(
     named = _named(lines) if named is None else named
     findings = []
     for headline in HEADLINES.values():
-        if headline.early:
+        if headline.early:  # early warnings fail no test
             continue
         named_nodes = named.get(headline.name, frozenset())
         matching = _unexplained(headline, node, lines, declared, named_nodes)

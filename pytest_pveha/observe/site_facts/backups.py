@@ -66,20 +66,21 @@ def newest_backups(site: Site, sids: Iterable[str]) -> Listed:
         # every node has a folder for backups, which few sites use and few tokens may read
         if configured is None or storage.shared or any(job.storage == name for job in site.cluster.backup_jobs()):
             listed.storages += on_storage.storages
-        _take_newer(listed, on_storage, have_recent)
+        _merge_newer(listed, on_storage, have_recent)
     if any(sid not in listed.newest for sid in wanted):
         listed.unread += _out_of_sight(site)
     return listed
 
 
-def _take_newer(seen: Listed, found: Listed, settled: set[str]) -> None:
-    """Update ``seen`` with the newer backups and the doubts of another storage, except for ``settled`` guests."""
-    seen.foreign |= found.foreign
-    for backup in found.newest.values():
-        if backup.sid not in settled and backup.taken >= seen.newest.get(backup.sid, backup).taken:
-            seen.newest[backup.sid] = backup
-            seen.unsure.pop(backup.sid, None)
-    seen.unsure |= {sid: why for sid, why in found.unsure.items() if seen.newest.get(sid) is found.newest.get(sid)}
+def _merge_newer(merged: Listed, other: Listed, settled: set[str]) -> None:
+    """Add another storage's newer backups and doubts to ``merged``. The guests in ``settled`` keep their backup."""
+    merged.foreign |= other.foreign
+    for backup in other.newest.values():
+        if backup.sid not in settled and backup.taken >= merged.newest.get(backup.sid, backup).taken:
+            merged.newest[backup.sid] = backup
+            merged.unsure.pop(backup.sid, None)
+    # a doubt counts only if it is about the backup that is now the newest, or neither storage has one
+    merged.unsure |= {sid: why for sid, why in other.unsure.items() if merged.newest.get(sid) is other.newest.get(sid)}
 
 
 def _out_of_sight(site: Site) -> list[str]:
@@ -97,24 +98,24 @@ def _out_of_sight(site: Site) -> list[str]:
 
 
 def listed_on(site: Site, backups: Backups, sids: Collection[str]) -> Listed:
-    """Return the guests' newest backups on that storage alone. On a shared one, skip those of other guests."""
+    """Return the guests' newest backups on that storage. On a shared one, skip other guests' with the same VMID."""
     name = backups.block.storage
     if (storage := site.storages.defined().get(name)) is None or storage.disabled:
         raise SiteError(
             f"the cluster lists no enabled storage {name}; is backup.storage right, and may our token see it?"
         )
-    found = site.storages.backups_on(storage, site.nodes.names, sids)
+    on_storage = site.storages.backups_on(storage, site.nodes.names, sids)
     # the backups are sorted newest first, so the newest of each guest remains
-    listed = Listed({backup.sid: backup for backup in reversed(found)}, [backups])
+    listed = Listed({backup.sid: backup for backup in reversed(on_storage)}, [backups])
     if storage.shared and (with_backup := [sid for sid in sids if sid in listed.newest]):
         rows = site.cluster.guests()
-        numbered: dict[str, list[Backup]] = {}
-        for backup in found:
-            numbered.setdefault(backup.sid, []).append(backup)
+        by_guest: dict[str, list[Backup]] = {}
+        for backup in on_storage:
+            by_guest.setdefault(backup.sid, []).append(backup)
 
         def search(sid: str) -> None:
             node = next(filter(storage.on, (rows[sid].node, *site.nodes.names)))
-            find_own(site, listed, numbered[sid], node)
+            find_own(site, listed, by_guest[sid], node)
 
         # each search occupies one of pvedaemon's 3 workers
         in_parallel(filter(rows.__contains__, with_backup), search, at_once=2)
@@ -145,7 +146,7 @@ def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) ->
         else:
             why = f"{backup.volume} has another UUID or MAC address than {sid} has now, so back it up again"
             seen.unsure.setdefault(sid, why)
-    del seen.newest[sid]
+    del seen.newest[sid]  # none of those that we opened is its own
     if numbered[SEARCHED:]:
         seen.unsure[sid] = f"the newest {SEARCHED} backups with the number of {sid} are another guest's"
 

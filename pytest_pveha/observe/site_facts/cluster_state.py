@@ -111,7 +111,7 @@ class ClusterState:
     def state(self) -> FailoverState:
         """The facts from which the failover model predicts."""
         return FailoverState(
-            self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._synced, self._reserve,
+            self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._replica_nodes, self._reserve,
             self._lacks, cache(self.site.versions),
         )  # fmt: skip
 
@@ -176,7 +176,7 @@ class ClusterState:
             tasks += self.optional(read, f"The tasks of {node} couldn't be read.") or ()
         starts: dict[str, list[RecentTask]] = {}
         for task in sorted(tasks, key=lambda task: task.began):
-            if task.type in REMOVALS and not task.error:
+            if task.type in REMOVALS and not task.error:  # earlier starts were of a former guest with this VMID
                 starts.pop(task.id, None)
             elif task.type in STARTS and task.took is not None:
                 starts.setdefault(task.id, []).append(task)
@@ -271,7 +271,7 @@ class ClusterState:
         states = self._replicas[node]
         return None if states is None else [states[job.id] for job in self.jobs[vmid] if job.id in states]
 
-    def _synced(self, sid: str) -> list[str] | None:
+    def _replica_nodes(self, sid: str) -> list[str] | None:
         jobs = self.replicas(sid, self.running[sid]) if sid in self.running else None
         return None if jobs is None else [job.target for job in jobs if job.last_sync]
 
@@ -300,14 +300,14 @@ class ClusterState:
         """The votes of the online nodes and of a connected quorum device, and how many are needed for quorum."""
         configured = self.site.cluster.votes()
         total, device = sum(configured.values()), self.device
-        of_device = 0 if device is None else corosync.device_votes(device.algorithm, total)
-        needed = (total + of_device) // 2 + 1
+        device_votes = 0 if device is None else corosync.device_votes(device.algorithm, total)
+        needed = (total + device_votes) // 2 + 1
         if len(configured) == 2 and device is None:
             without = "Only SSH shows whether corosync.conf sets two_node; the forecast assumes that it doesn't."
-            counted = self.over_ssh(corosync.quorum, without)
-            needed = needed if counted is None else counted.quorum
+            by_corosync = self.over_ssh(corosync.quorum, without)
+            needed = needed if by_corosync is None else by_corosync.quorum
         online = {name: votes for name, votes in configured.items() if name in self.online}
-        return VoteCount(online, of_device if device is not None and device.connected else 0, needed)
+        return VoteCount(online, device_votes if device is not None and device.connected else 0, needed)
 
     def over_ssh(self, ask: Callable[..., T], without: str) -> T | None:
         """Try ``ask`` on up to two online nodes, and return the first answer. If none comes, note ``without``."""

@@ -62,7 +62,7 @@ class BmcTurns:
     def __init__(self, names: tuple[str, ...]) -> None:
         self._left = {name: [*names[at + 1 :], *names[:at]] for at, name in enumerate(names)}
         self._busy = dict.fromkeys(names, 0)
-        self._waited = dict.fromkeys(names, 0)
+        self._timeouts = dict.fromkeys(names, 0)
         self._answered: set[str] = set()
         self._lock = threading.Lock()
 
@@ -75,7 +75,7 @@ class BmcTurns:
         with self._lock:
             for target in self._left[peer]:
                 # a silent BMC holds no session, so each timeout lets one more node ask it
-                most_at_once = 1 if target in self._answered else 1 + self._waited[target]
+                most_at_once = 1 if target in self._answered else 1 + self._timeouts[target]
                 if self._busy[target] < most_at_once:
                     self._busy[target] += 1
                     self._left[peer].remove(target)
@@ -87,13 +87,13 @@ class BmcTurns:
         with self._lock:
             self._busy[target] -= 1
             if silent:
-                self._waited[target] += 1
+                self._timeouts[target] += 1
             else:
                 self._answered.add(target)
 
 
 @dataclass(slots=True)
-class _Known:
+class _BmcFacts:
     """One node and its BMC, before its peers ask it."""
 
     commands: NodeCommands | None = None
@@ -107,7 +107,7 @@ class _Known:
 
 
 @dataclass(slots=True)
-class _Asked:
+class _PathResult:
     """One path, and its answer."""
 
     peer: str
@@ -128,8 +128,8 @@ class _Survey:
         self._turns = BmcTurns(self._site.nodes.names)
         self._asking = set(self._site.nodes.names)
         self._stop = threading.Event()
-        self.known = {name: _Known() for name in self._site.nodes.names}
-        self.asked: list[_Asked] = []
+        self.known = {name: _BmcFacts() for name in self._site.nodes.names}
+        self.asked: list[_PathResult] = []
 
     def run(self) -> None:
         """Read each BMC ourselves, then let every node query the others' BMCs. Fills ``known`` and ``asked``."""
@@ -204,7 +204,7 @@ class _Survey:
             if target is None:
                 self._clock.sleep(AGAIN)
                 continue
-            asked = _Asked(peer.name, target, trouble=trouble)
+            asked = _PathResult(peer.name, target, trouble=trouble)
             known = self.known[target]
             if known.refused:
                 asked.trouble = f"not asked: the BMC of {target} refused {known.refused}; {ONCE}"
@@ -216,7 +216,7 @@ class _Survey:
             self.asked.append(asked)
             self._turns.ended(target, silent=asked.reply is not None and asked.reply.silent)
 
-    def _ask(self, path: FencePath, asked: _Asked) -> None:
+    def _ask(self, path: FencePath, asked: _PathResult) -> None:
         asked.reply = path.power_state(self._seconds)
         if asked.reply.power:
             asked.told = path.tells(self._seconds)
@@ -251,22 +251,25 @@ def is_network_closed(observer: Observer) -> bool:
 def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable:
     """Return why rights, time or identity can't be proven, where only a missing or limited fence agent is the cause."""
     nodes = observer.site.nodes
-    agents: dict[str, str] = {}
+    agent_by_node: dict[str, str] = {}
     for node in nodes:
         if isinstance(node.bmc, PowerOnly):
-            agents[node.name] = node.bmc.program
-    lacking = [asked for asked in paths.asked if asked.target in agents and asked.reply and asked.reply.missing]
-    tried = [asked for asked in paths.asked if asked not in lacking]
+            agent_by_node[node.name] = node.bmc.program
+    without_agent = [
+        asked for asked in paths.asked if asked.target in agent_by_node and asked.reply and asked.reply.missing
+    ]
+    tried = [asked for asked in paths.asked if asked not in without_agent]
     replies = [asked.reply for asked in tried if asked.reply is not None and asked.reply.power]
     # a path that failed is a real finding, so nothing is excused then
-    if not agents or len(replies) < len(tried):
+    if not agent_by_node or len(replies) < len(tried):
         return Unprovable()
-    programs = ", ".join(sorted(set(agents.values())))
-    peers = ", ".join(sorted({asked.peer for asked in lacking}))
+    programs = ", ".join(sorted(set(agent_by_node.values())))
+    peers = ", ".join(sorted({asked.peer for asked in without_agent}))
     not_installed = (
-        f"{programs} is not installed on {peers}; there, type: apt-get install {FENCE_PACKAGE}" if lacking else ""
+        f"{programs} is not installed on {peers}; there, type: apt-get install {FENCE_PACKAGE}" if without_agent else ""
     )
-    bmcs = [(asked, paths.known[asked.target]) for asked in tried if asked.target not in agents]
+    bmcs = [(asked, paths.known[asked.target]) for asked in tried if asked.target not in agent_by_node]
+    # a claim is excused only if every real BMC meets it
     bmcs_may_switch = all(_may_switch_power(known, asked).verdict == "yes" for asked, known in bmcs)
     bmcs_are_right = all(_is_own_bmc(nodes[asked.target], known, asked).verdict == "yes" for asked, known in bmcs)
     return Unprovable(
@@ -278,7 +281,7 @@ def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable
     )
 
 
-def _write(observer: Observer, known: _Known, asked: _Asked, begin: Instant) -> None:
+def _write(observer: Observer, known: _BmcFacts, asked: _PathResult, begin: Instant) -> None:
     """Write one fence path into the journal: whether the BMC responded, is the right one, and lets us switch power."""
     answer = _responded(known, asked)
     is_own, may_switch = _is_own_bmc(observer.site.nodes[asked.target], known, asked), _may_switch_power(known, asked)
@@ -298,7 +301,7 @@ def _write(observer: Observer, known: _Known, asked: _Asked, begin: Instant) -> 
     ).write_to(observer.write)
 
 
-def _responded(known: _Known, asked: _Asked) -> Answer:
+def _responded(known: _BmcFacts, asked: _PathResult) -> Answer:
     """Say whether the BMC told the peer its power state. An untried path is "no" only after a refused login."""
     if asked.reply is None:
         return no(known.trouble) if known.denied else cant_tell(asked.trouble or known.trouble)
@@ -312,7 +315,7 @@ def _responded(known: _Known, asked: _Asked) -> Answer:
     return yes(f"chassis {asked.reply.power}")
 
 
-def _is_own_bmc(node: Node, known: _Known, asked: _Asked) -> Answer:
+def _is_own_bmc(node: Node, known: _BmcFacts, asked: _PathResult) -> Answer:
     if asked.reply is None or not asked.reply.power:
         return cant_tell("it did not respond")
     if isinstance(node.bmc, PowerOnly):
@@ -320,7 +323,7 @@ def _is_own_bmc(node: Node, known: _Known, asked: _Asked) -> Answer:
     return compared(node, asked.told, known.board)
 
 
-def _may_switch_power(known: _Known, asked: _Asked) -> Answer:
+def _may_switch_power(known: _BmcFacts, asked: _PathResult) -> Answer:
     """Say whether our user may switch power, by the session's privilege and by the user's: the lower one counts."""
     if asked.reply is None or not asked.reply.power:
         return cant_tell("it did not respond")

@@ -21,9 +21,9 @@ def vacant(site: Site, numbers: Collection[int], owns_volume: Callable[[int], bo
     used = {GuestId.of(sid).vmid for sid in sids} | {job.vmid for job in site.replication.jobs().values()}
     policy = next_id.policy(site.cluster)
     used_before = next_id.used_before(next(iter(site.nodes))) if policy.unique else []
-    inside = (number for number in numbers if number in policy.numbers)
-    outside = (number for number in numbers if number not in policy.numbers)
-    ordered = chain(inside, outside)
+    in_range = (number for number in numbers if number in policy.numbers)
+    out_of_range = (number for number in numbers if number not in policy.numbers)
+    ordered = chain(in_range, out_of_range)
     fresh = (number for number in ordered if number not in used and not any(number in span for span in used_before))
     return (number for number in fresh if site.copies.free(number) and not owns_volume(number))
 

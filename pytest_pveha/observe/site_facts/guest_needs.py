@@ -67,9 +67,9 @@ class Needs:
         may_be_a_file = storage is None or storage.type in _OF_FILES
         if drive.made_anew or not may_be_a_file:
             return False
-        listed = self.once(self._volumes, home, drive.storage)
+        on_storage = self.once(self._volumes, home, drive.storage)
         # a linked clone's id may or may not begin with its base
-        return drive.volume.rpartition("/")[2] not in {volume.rpartition("/")[2] for volume in listed}
+        return drive.volume.rpartition("/")[2] not in {volume.rpartition("/")[2] for volume in on_storage}
 
     def _lacking(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield each thing that a guest of ``home`` needs and wouldn't find on ``node``, such as a bridge."""

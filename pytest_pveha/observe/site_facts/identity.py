@@ -65,13 +65,13 @@ def own_bmc(observer: Observer, node: Node) -> Answer:
     )
     if refusal is not None:
         return refusal
-    shared = _also_matching_others(observer, node, of_bmc, matches)
-    if unique := [text for kind, text in matches.items() if kind not in shared]:
+    other_node_by_kind = _also_matching_others(observer, node, of_bmc, matches)
+    if unique := [text for kind, text in matches.items() if kind not in other_node_by_kind]:
         return yes(f"{node.name}'s own BMC: {unique[0]}")
     if confirmed := node.bmc_identity.confirmed_by:
         return yes(f"{node.name}'s own BMC: confirmed by {confirmed}")
-    if shared:
-        sharers = "; ".join(f"{kind}: {name} has the same" for kind, name in shared.items())
+    if other_node_by_kind:
+        sharers = "; ".join(f"{kind}: {name} has the same" for kind, name in other_node_by_kind.items())
         return cant_tell(
             f"the BMC of {node.name} shares all that identifies it ({sharers}), so it may be either's; compare them by "
             f"hand and write nodes.{node.name}.bmc.identity.confirmed_by"
@@ -165,15 +165,15 @@ def _also_matching_others(
     observer: Observer, node: Node, bmc: Mapping[str, str], matches: Iterable[str]
 ) -> dict[str, str]:
     """Return kind → node for each of ``matches`` that also fits another node, as with cloned boards."""
-    shared: dict[str, str] = {}
+    other_node_by_kind: dict[str, str] = {}
     others = observer.site.nodes - {node} if matches else Nodes(())
     dead = {other.name for other in others if _is_dead(observer, other)}
     boards = others.each(lambda other: {} if other.name in dead else in_band(observer, other))
     for other in others:
         for kind, _, _, same in _compared(bmc, other.bmc_identity, boards[other.name]):
             if same and kind in matches:
-                shared.setdefault(kind, other.name)
-    return shared
+                other_node_by_kind.setdefault(kind, other.name)
+    return other_node_by_kind
 
 
 def _is_dead(observer: Observer, node: Node) -> bool:
@@ -187,11 +187,11 @@ def _at_the_same_address(observer: Observer, node: Node) -> Node | None:
     """Return another node whose BMC has the same address in the inventory, also under another name."""
     if node.bmc_address is None:
         return None
-    own = sockets(*node.bmc_address)
+    own_sockets = sockets(*node.bmc_address)
     for other in observer.site.nodes:
         if other.name == node.name or other.bmc_address is None or other.bmc_system != node.bmc_system:
             continue
-        if own & sockets(*other.bmc_address):
+        if own_sockets & sockets(*other.bmc_address):
             return other
     return None
 
@@ -213,7 +213,7 @@ def in_band(observer: Observer, node: Node) -> dict[str, str]:
 def _with_mac_of_reached_port(
     observer: Observer, node: Node, bmc: Mapping[str, str], seen: dict[str, str]
 ) -> dict[str, str]:
-    """Return the board's identity ``seen``, with the BMC's reported MAC address if another LAN channel has it.
+    """Return the board's identity ``seen``. If the BMC's MAC address is on another LAN channel, put that one in.
 
     A BMC may have a port that it shares with the system, and another one. ipmitool shows the first one unless it is
     given a channel (ipmitool(1), lan print; IPMI 2.0 §6.3, channel numbers).

@@ -67,7 +67,7 @@ def served_by(site: Site, homes: Mapping[str, str]) -> dict[str, str]:
     roles: dict[str, str] = {}
     for service in dict.fromkeys(needed):
         servers = [_owner(site, address, owners) for address in service.addresses]
-        if all(servers):
+        if all(servers):  # each of its servers is one of these guests
             roles = dict.fromkeys(servers, service.name) | roles
     return roles
 

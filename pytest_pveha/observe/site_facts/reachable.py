@@ -30,7 +30,7 @@ def responding(clock: Clock, node: Node, patience: float = 1.0) -> list[Place]:
     Raises:
         Unreachable: its name cannot be resolved.
     """
-    api, ssh = list(node.addresses[:1]), list(node.addresses[1:])
+    api, ssh = list(node.addresses[:1]), list(node.addresses[1:])  # the first is the API's
     if answering(clock, api, patience):
         node.shows_api_port = True
         return api

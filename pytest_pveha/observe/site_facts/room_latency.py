@@ -32,7 +32,7 @@ LOOK = 1.0
 
 
 @dataclass(slots=True)
-class _Asked:
+class _PingResult:
     """One way to one address, and its echoes."""
 
     source: str
@@ -49,7 +49,7 @@ class _Survey:
     observer: Observer
     addresses: Mapping[str, tuple[str, ...]]
     """Machine → the addresses at which it is measured."""
-    asked: list[_Asked] = field(default_factory=list)
+    asked: list[_PingResult] = field(default_factory=list)
     ring: dict[str, dict[int, LinkLatency]] = field(default_factory=dict)
     down: dict[str, set[tuple[int, int]]] = field(default_factory=dict)
     """Node → the links that its corosync says are down."""
@@ -61,6 +61,7 @@ class _Survey:
         targets: dict[str, list[str]] = {}
         for source, target in ways:
             targets.setdefault(source, []).append(target)
+        # a target without an address gives one result, which says so
         expected_results = sum(
             len(self.addresses.get(target, ())) or 1 for names in targets.values() for target in names
         )
@@ -91,11 +92,11 @@ class _Survey:
         for target in targets:
             hosts = self.addresses.get(target, ())
             if not hosts:
-                self.asked.append(_Asked(node.name, target, "", trouble=f"no address of {target} is known"))
+                self.asked.append(_PingResult(node.name, target, "", trouble=f"no address of {target} is known"))
             for host in hosts:
                 if self.stop.is_set():
                     return
-                asked = _Asked(node.name, target, host)
+                asked = _PingResult(node.name, target, host)
                 try:
                     within = COUNT * INTERVAL + PING_TIMEOUT + _SSH
                     asked.echoes = echoes(node, host, COUNT, INTERVAL, deadline(within))
@@ -124,7 +125,7 @@ def measure(observer: Observer, ways: RoomConnections) -> None:
 
 
 def _write(
-    observer: Observer, asked: _Asked, corosync_latency: LinkLatency | None, begin: Instant, *, link_down: bool
+    observer: Observer, asked: _PingResult, corosync_latency: LinkLatency | None, begin: Instant, *, link_down: bool
 ) -> None:
     """Write one address's ping times as an ``echo`` line, with corosync's own latency for that peer."""
     layout, result = observer.site.layout, asked.echoes

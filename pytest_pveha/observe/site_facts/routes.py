@@ -82,14 +82,16 @@ def against(observer: Observer, source: str, target: str) -> str:
 
 def read_patiently(observer: Observer, *nodes: str) -> dict[str, Software]:
     """Return the software of these nodes. Raises SiteError if one is offline, or doesn't tell for a minute."""
-    read: dict[str, Software] = {}
+    software_by_node: dict[str, Software] = {}
     offline: list[str] = []
 
     def ask(_: Observer) -> Answer:
         offline.extend(sorted({*nodes} - {*observer.site.cluster.online_nodes()}))
         if not offline:
-            read.update((node, software(observer.site, node)) for node in sorted({*nodes} - read.keys()))
-        return yes("")
+            software_by_node.update(
+                (node, software(observer.site, node)) for node in sorted({*nodes} - software_by_node.keys())
+            )
+        return yes("")  # only a SiteError above makes the wait try again
 
     try:
         wait_until(Condition("the nodes tell their versions", ask), RETRY, observer, every=5.0)
@@ -97,7 +99,7 @@ def read_patiently(observer: Observer, *nodes: str) -> dict[str, Software]:
         raise SiteError(error.last_seen) from error
     if offline:
         raise SiteError(f"{offline[0]} is offline")
-    return read
+    return software_by_node
 
 
 def _counting(manager: str, packages: Mapping[str, str]) -> Software:

@@ -124,7 +124,7 @@ class Takeover:
         ages = [now - backup.taken for backup in backups]
         protected = [now - backup.taken for backup in backups if backup.protected]
         interval = backup_gaps.interval(ages)
-        if interval is not None:
+        if interval is not None:  # a schedule may pause at night or at weekends
             interval = max(interval, backup_gaps.likely_pause(ages, interval, protected))
         return interval, backup_gaps.certain_gap(ages, protected)
 
@@ -228,6 +228,7 @@ class Takeover:
         """Return the guest's newest usable backups with their contents, or the obstacle that leaves it none."""
         storage = self.source(sid)
         backups, node = self.site.storages.backups(storage.name), self.readers(storage)[0]
+        # without those from the future
         listed = [backup for backup in backups.of(sid, node) if self.age(backup) > -AHEAD]
         undamaged = tuple(backup for backup in listed if backup.verification != "failed")
         for index, backup in enumerate(undamaged[:SEARCHED]):
@@ -244,7 +245,7 @@ class Takeover:
                     return _unknown(sid, f"the backup of {sid} can't be opened: {error}", "Verify that backup")
                 code = NO_KEY if WRONG_KEY in str(error) else NOT_READABLE
                 return replace(saved, obstacle=code(sid, str(error), storage=storage.name))
-            if self._is_local(backup, contents):
+            if self._is_local(backup, contents):  # it may be of the standby's own guest, so try the next older one
                 continue
             if contents.is_template:
                 return _unknown(sid, f"{sid} is a template, which never starts", "Move it to `standby.left_out`")
@@ -278,8 +279,8 @@ class Takeover:
         site = self.site
         if (row := self._once(site.cluster.guests).get(backup.sid)) is None:
             return False
-        own = self._once(site.copies.settings, backup.sid, row.node)
-        if contents.is_of_another_site(own or {}):
+        local_settings = self._once(site.copies.settings, backup.sid, row.node)
+        if contents.is_of_another_site(local_settings or {}):
             return False
         jobs = self._once(site.cluster.backup_jobs)
         return row.status != "stopped" or any(job.storage == backup.storage for job in jobs)

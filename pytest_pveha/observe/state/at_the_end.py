@@ -65,13 +65,15 @@ def compare(
     config_changes = configuration.compare(
         observer, found.configuration, found.configured_at, left.configuration, rebooted
     )
-    onboot = {sid: left.guests[sid] for sid in left_running(observer, as_before_faults(observer, found), left)}
-    only_by_people = without_trace(replace(found, guests=found.guests | onboot), left, observer.requested)
+    started_by_boot = {sid: left.guests[sid] for sid in left_running(observer, as_before_faults(observer, found), left)}
+    only_by_people = without_trace(replace(found, guests=found.guests | started_by_boot), left, observer.requested)
     moved_by_people = [f"guest {row}" for row in moved(found, expected)]
     unhealed = snapshot.differences(expected, left, observer.requested)
     return WhatDiffers(
         unhealed=unhealed,
-        left_running=[f"guest {sid} started with its node (onboot), and didn't shut down when asked" for sid in onboot],
+        left_running=[
+            f"guest {sid} started with its node (onboot), and didn't shut down when asked" for sid in started_by_boot
+        ],
         lost=config_changes.lost,
         unused_storages=[row for row in snapshot.lost_storages(found.storages, left.storages) if row not in unhealed],
         by_others=[
@@ -101,10 +103,10 @@ def moved(found: Snapshot, meant: Snapshot) -> list[str]:
 
 
 def without_trace(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[str]:
-    """Return the changes that only people make. A resource whose settings were read isn't listed for its state, too."""
+    """Describe the changes that only people make, so that they need no task as proof. Each is listed once."""
     changes = snapshot.by_others(found, now, requested)
     if found.settings and now.settings:
-        changes = [change for change in changes if change.what != ChangeKind.HA_STATE]
+        changes = [change for change in changes if change.what != ChangeKind.HA_STATE]  # the settings show those
         changes += settings.by_others(found.settings, now.settings, requested)
     prefixes = {ChangeKind.HA_STATE: RESOURCE, ChangeKind.CONFIGURED: ""}
     named = [replace(change, subject=prefixes.get(change.what, "guest ") + change.subject) for change in changes]
@@ -112,7 +114,7 @@ def without_trace(found: Snapshot, now: Snapshot, requested: Collection[str] = (
 
 
 def surroundings(found: Snapshot, now: Snapshot) -> list[str]:
-    """Return what else has changed on the nodes, and what could not be compared."""
+    """Describe the changes of the nodes' firewall tables and boot overrides, and which of those we couldn't read."""
     if not found.surroundings or not now.surroundings:
         return []
     unread = sorted(key for key, value in found.surroundings.items() if value == settings.UNKNOWN)

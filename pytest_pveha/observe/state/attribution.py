@@ -39,18 +39,22 @@ class HealTarget:
 
 
 def as_before_faults(observer: Observer, found: Snapshot) -> Snapshot:
-    """Return the snapshot with the guests that people have changed or created since, as they were before our faults."""
-    guests, states = _newer_than(found, observer.placed_by_people), _newer_than(found, observer.wanted_by_people)
-    services = {sid: place for sid, place in found.services.items() if sid not in states}
-    for sid, place in guests.items():
+    """Return ``found``, updated with what people had done to guests and HA states before our latest fault."""
+    new_places, new_ha_states = (
+        _newer_than(found, observer.placed_by_people),
+        _newer_than(found, observer.wanted_by_people),
+    )
+    services = {sid: place for sid, place in found.services.items() if sid not in new_ha_states}
+    for sid, place in new_places.items():
         status, node = Placement.of(place)
-        is_managed = states[sid] == "started" if sid in states else _is_managed(found, sid)
+        is_managed = new_ha_states[sid] == "started" if sid in new_ha_states else _is_managed(found, sid)
         if is_managed and status == "running":
             services[sid] = str(Placement("started", node))
     wanted = found.wanted
     if wanted is not None:
-        wanted = {sid: state for sid, state in (wanted | states).items() if state}
-    return replace(found, guests=found.guests | guests, services=services, wanted=wanted)
+        # an empty state means that people took the guest out of HA
+        wanted = {sid: state for sid, state in (wanted | new_ha_states).items() if state}
+    return replace(found, guests=found.guests | new_places, services=services, wanted=wanted)
 
 
 def _newer_than(found: Snapshot, noted: Mapping[str, tuple[str, float]]) -> dict[str, str]:
@@ -76,12 +80,13 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Hea
     if not observer.site.cluster.proxmox:
         return HealTarget(found)
     before = as_before_faults(observer, found)
+    # a guest that people had stopped, and that runs again, belongs where the run found it
     running_again = {sid: found.guests[sid] for sid in started_again(found, before, now)}
     found = replace(before, guests=before.guests | running_again)
     changes = list(_settled_changes(found, now))
     unclear, why = set(), ""
     try:
-        _explain(observer, found, now, changes)  # fills observer.explained
+        _find_authors(observer, found, now, changes)  # fills observer.explained
         # if a person has since asked HA to stop a guest, that stop is no longer ours to undo
         observer.requested -= {sid for sid in _maybe_retired(observer, found, now) if is_retired(observer, sid)}
     except SiteError as error:
@@ -180,7 +185,7 @@ def _maybe_retired(observer: Observer, found: Snapshot, now: Snapshot) -> list[s
     return [sid for sid in stopped & observer.requested if found.wanted.get(sid) != "stopped"]
 
 
-def _explain(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequence[Change]) -> None:
+def _find_authors(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequence[Change]) -> None:
     """Update ``observer.explained`` with the authors of those changes that healing must keep.
 
     Raises SiteError if tasks or rules can't be read.
@@ -190,7 +195,7 @@ def _explain(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequen
     with_changed_rules = cache(partial(_services_with_changed_rules, observer, found))
     for change in changes:
         earlier = read_history(site, run, _nodes_that_know(change, now)) if run else []
-        cause = _cause(observer, change, [*earlier, *recent])
+        cause = _author_of(observer, change, [*earlier, *recent])
         if cause is None and change.what == ChangeKind.MOVED and change.subject in with_changed_rules():
             cause = ChangeAuthor("colleague")
         if cause is None:
@@ -220,7 +225,7 @@ def _settled_changes(found: Snapshot, now: Snapshot) -> Iterator[Change]:
             yield Change(ChangeKind.STOPPED, sid, "", was, is_, managed)
 
 
-def _cause(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> ChangeAuthor | None:
+def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> ChangeAuthor | None:
     """Return the author of a change that healing must keep; None if healing undoes the change.
 
     A guest that has powered itself off stays off, unless the inventory lists it.
@@ -237,6 +242,7 @@ def _cause(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> Chan
         return next((cause for cause in who_did(change, ChangeClues(recent)) if cause.by in STAYS), None)
 
     known = observer.explained.get(change)
+    # remembered, and its task isn't too old
     if known is not None and (known.task is None or author_to_respect(known.task)):
         return known
     site, sid, node = observer.site, change.subject, Placement.of(change.after).node
@@ -244,8 +250,8 @@ def _cause(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> Chan
         return cause
     if change.what != ChangeKind.STOPPED or sid in site.guests.sids or node not in site.nodes.names:
         return None
-    asking = [task for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
-    return author_to_respect(*read_power_offs(site, site.nodes[node], [sid], since, asking, observer.tolerate))
+    stopping_tasks = [task for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
+    return author_to_respect(*read_power_offs(site, site.nodes[node], [sid], since, stopping_tasks, observer.tolerate))
 
 
 def _services_with_changed_rules(observer: Observer, found: Snapshot) -> set[str]:

@@ -32,22 +32,22 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
         SiteError: the site can't be seen.
     """
     read_at = observer.site.clock.now().utc / SECOND
-    before = as_before_faults(observer, found)
-    places = {sid: str(Placement(row.status, row.node)) for sid, row in guests.items() if sid in before.guests}
-    unchanged = before.guests.items() & places.items()
+    expected = as_before_faults(observer, found)
+    places = {sid: str(Placement(row.status, row.node)) for sid, row in guests.items() if sid in expected.guests}
+    unchanged = expected.guests.items() & places.items()
     # older tasks can't explain a later move of these, except a request that HA still has queued
     for guest_and_place in unchanged:
         observer.undisturbed_until[guest_and_place] = max(
             read_at - QUEUED, observer.undisturbed_until.get(guest_and_place, 0.0)
         )
     production = {sid: row for sid, row in guests.items() if not _is_ours(row)}
-    if len(unchanged) == len(places) and all(_is_known(before, row) for row in production.values()):
+    if len(unchanged) == len(places) and all(_is_known(expected, row) for row in production.values()):
         return
     now = outline(observer)
-    changes = [change for change in by_others(before, now, observer.requested) if change.what != ChangeKind.STARTED]
+    changes = [change for change in by_others(expected, now, observer.requested) if change.what != ChangeKind.STARTED]
     changed = [production[sid] for sid in sorted(production.keys() & {change.subject for change in changes})]
-    at_rest = {row.sid for row in changed if _is_at_rest(observer, before, now, row)}
-    sids = at_rest | _shown_by_tasks(observer, found, before, now)
+    at_rest = {row.sid for row in changed if _is_at_rest(observer, expected, now, row)}
+    sids = at_rest | _shown_by_tasks(observer, found, expected, now)
     if placed := {sid: now.guests[sid] for sid in sorted(sids & now.guests.keys())}:
         ha_changes = [change for change in changes if change.what == ChangeKind.HA_STATE]
         wanted = {change.subject: change.after or "" for change in ha_changes if change.subject in at_rest}
@@ -117,11 +117,11 @@ def _is_at_rest(observer: Observer, before: Snapshot, now: Snapshot, row: GuestR
 
 
 def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: Snapshot) -> set[str]:
-    """Return the guests of which a task shows that people have moved, stopped or started them.
+    """Return the guests for which a task proves that people have moved, stopped or started them.
 
     HA keeps a guest where its new rule wants it, and no guest is paused after a reboot, so neither is among them.
     """
-    kept = as_people_left_it(observer, found, now).site  # also updates observer.explained
+    heal_target = as_people_left_it(observer, found, now).site  # also updates observer.explained
     sids = set(started_again(found, before, now))
     if sids:
         sids -= set(left_running(observer, before, now))  # their node's boot has started these
@@ -129,7 +129,12 @@ def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: 
     for change, cause in observer.explained.items():
         sid = change.subject
         is_current = (change.before, change.after) == (before.guests.get(sid), now.guests.get(sid))
-        if cause.task is None or not is_current or kept.guests.get(sid) != change.after or sid in observer.requested:
+        if (
+            cause.task is None
+            or not is_current
+            or heal_target.guests.get(sid) != change.after
+            or sid in observer.requested
+        ):
             continue
         has_arrived = change.what == ChangeKind.MOVED and _runs_where_ha_wants(now, sid)
         if has_arrived or change.what == ChangeKind.STOPPED:

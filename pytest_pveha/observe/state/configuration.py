@@ -196,7 +196,7 @@ def _changed_items(part: str, before: Mapping[str, str], after: Mapping[str, str
 
 
 def for_next_test(found: Configured, now: Configured) -> dict[str, dict[str, str]]:
-    """Return what the next test must leave as it was: as it is now, or as found where it can't be read.
+    """Return the baseline for the next test: the present configuration, with ``found`` for the unreadable parts.
 
     So a change is reported by the test in which it was seen, and by no later one.
     """
@@ -204,7 +204,7 @@ def for_next_test(found: Configured, now: Configured) -> dict[str, dict[str, str
     for change in changes(found, now):
         if change.after is not None:
             merged[change.subject][change.item] = change.after
-        elif change.subject.startswith(GUESTS) and not change.item:
+        elif change.subject.startswith(GUESTS) and not change.item:  # the whole guest is gone
             del merged[change.subject]
         else:
             del merged[change.subject][change.item]
@@ -268,19 +268,19 @@ def compare(
     differing = changes(found, now)
     authors, unread = by_whom(observer, since, differing)
     without_author = [change for change in differing if change not in authors]
-    on_others = {
+    changed_on_other_nodes = {
         change.item for change in without_author if change.subject.startswith(NODE) and _name(change) not in hit
     }
     findings = {
-        change: _finding(change, _code(change, hit, on_others), unread)
+        change: _finding(change, _code(change, hit, changed_on_other_nodes), unread)
         for change in without_author
         if is_loss(change) or is_of_file(change)
     }
-    lost = [change for change, finding in findings.items() if finding.counts and not is_of_file(change)]
+    certain_losses = [change for change, finding in findings.items() if finding.counts and not is_of_file(change)]
     return ConfigurationChanges(
         tuple(sorted(findings.values(), key=lambda finding: not finding.counts)),
-        {in_words(change): findings[change] for change in lost},
-        tuple(in_words(change) for change in findings if change not in lost),
+        {in_words(change): findings[change] for change in certain_losses},
+        tuple(in_words(change) for change in findings if change not in certain_losses),
         (
             *(f"{in_words(change)} ({who})" for change, who in authors.items()),
             *(in_words(change) for change in without_author if change not in findings),

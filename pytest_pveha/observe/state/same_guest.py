@@ -105,12 +105,12 @@ def was_replaced(site: Site, sid: str, since: float, nodes: Collection[str], ide
     Raises:
         SiteError: a node's tasks can't be read.
     """
-    tasks = []
+    task_types = []
     for node in site.cluster.online_nodes():
         if node in nodes and node in site.nodes:
-            tasks += [task.type for task in site.cluster.guest_tasks(sid, node, since) if not task.error]
+            task_types += [task.type for task in site.cluster.guest_tasks(sid, node, since) if not task.error]
     present = identities(guest_systems(site, [sid])) if identity else {}
-    return is_replaced(identity, present.get(sid, ""), tasks)
+    return is_replaced(identity, present.get(sid, ""), task_types)
 
 
 def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks]:
@@ -123,7 +123,7 @@ def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks
             site.clock.sleep(APART)
         for page in (page for guest in guests for page in guest.pages):
             text, certificates[page.url] = _fetch_page(observer, page) or (frozenset(), "")
-            texts[page.url] = texts.get(page.url, text) & text
+            texts[page.url] = texts.get(page.url, text) & text  # what every fetch so far has had
     places: dict[str, str] = {}
     with suppress(SiteError):
         places = {sid: row.node for sid, row in site.cluster.guests().items()}

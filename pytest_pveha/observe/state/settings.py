@@ -179,15 +179,15 @@ def in_words(change: Change) -> str:
     key = change.subject
     before, after = ("absent" if value is None else value for value in (change.before, change.after))
     if key == _OSDS and UNKNOWN not in (before, after):
-        was, is_ = (_of_osds(text) for text in (before, after))
+        was, is_ = (_parse_osds(text) for text in (before, after))
         names = [name for name in {**was, **is_} if was.get(name) != is_.get(name)]
         rows = [f"osd.{name}: {was.get(name, 'absent')} → {is_.get(name, 'absent')}" for name in names]
         return f"{key}: {', '.join(rows)}"
     return f"{key}: {before} → {after}"
 
 
-def _of_osds(text: str) -> dict[str, str]:
-    """Return each OSD's state in ``_osds``'s text, with its reweight unless that is 1."""
+def _parse_osds(text: str) -> dict[str, str]:
+    """Turn the text that ``_osds`` wrote into OSD number → its state in words, with any reweight but 1."""
     states = {}
     for row in text.split(BETWEEN):
         match row.split():
@@ -219,7 +219,7 @@ def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Coll
         key
         for key in differing
         if key.startswith(RESOURCE)
-        and all(done_by(who_did(change, clues), STAYS) for change in _of_resource(key, found, now))
+        and all(done_by(who_did(change, clues), STAYS) for change in _resource_changes(key, found, now))
     }
     # a resource that is removed also leaves its rules, and a new one may have a new rule
     added_or_removed = {key.removeprefix(RESOURCE) for key in theirs if key not in found or key not in now}
@@ -233,7 +233,7 @@ def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Coll
     }
 
 
-def _of_resource(key: str, found: Mapping[str, str], now: Mapping[str, str]) -> list[Change]:
+def _resource_changes(key: str, found: Mapping[str, str], now: Mapping[str, str]) -> list[Change]:
     """Return the changes of an HA resource, one for each of its settings.
 
     When version 9 turns a group into a rule, the group's ``nofailback`` becomes ``failback 0`` of its members. That is

@@ -143,25 +143,25 @@ def closer(observer: Observer, seen: Snapshot) -> Snapshot:
 
 def with_settings(observer: Observer, seen: Snapshot) -> Snapshot:
     """Complete a snapshot by the site's settings. What cannot be read is recorded as unknown."""
-    there = [name for name, state in seen.nodes.items() if state != "offline"]
-    ours, others = settings.on_the_nodes(observer, there)
+    online = [name for name, state in seen.nodes.items() if state != "offline"]
+    our_leftovers, firewalls = settings.on_the_nodes(observer, online)
     return replace(
         seen,
-        settings={**settings.of_the_cluster(observer), **ours},
-        surroundings={**others, **settings.next_boots(observer, there)},
-        storages=at_hand(observer, there),
+        settings={**settings.of_the_cluster(observer), **our_leftovers},
+        surroundings={**firewalls, **settings.next_boots(observer, online)},
+        storages=at_hand(observer, online),
         configured_at=configuration.present(observer),
-        configuration=configuration.read(observer, there),
+        configuration=configuration.read(observer, online),
     )
 
 
-def _confirmed_placement(observer: Observer, sid: str, shown: str, seen: Snapshot) -> str:
+def _confirmed_placement(observer: Observer, sid: str, listed_place: str, seen: Snapshot) -> str:
     """Return the guest's ``status@node``. If HA calls it started but it isn't listed as running, ask its node."""
-    status, node = Placement.of(shown)
+    status, node = Placement.of(listed_place)
     if status == "running" or seen.services.get(sid) != str(Placement("started", node)):
-        return shown
-    now = observer.site.cluster.guest_status(sid, node)
-    return str(Placement(now, node)) if now == "running" else shown
+        return listed_place
+    status_on_node = observer.site.cluster.guest_status(sid, node)
+    return str(Placement(status_on_node, node)) if status_on_node == "running" else listed_place
 
 
 def _guarded(manager: Manager, node: str) -> bool:
@@ -238,8 +238,13 @@ def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ())
     nodes_with_services = {
         Placement.of(row).node for row in now.services.values() if Placement.of(row).state != "stopped"
     }
-    for node, was in sorted(found.guarded.items()):
-        if was and node in nodes_with_services and now.nodes.get(node) == "online" and not now.guarded.get(node):
+    for node, was_guarded in sorted(found.guarded.items()):
+        if (
+            was_guarded
+            and node in nodes_with_services
+            and now.nodes.get(node) == "online"
+            and not now.guarded.get(node)
+        ):
             row = now.clocks.get(node) or f"the LRM of {node}: active → not active, or without its watchdog-mux"
             if row not in rows:
                 rows.append(row)

@@ -30,7 +30,7 @@ def without_ha(found: Snapshot) -> dict[str, Placement]:
 
 
 def shutdowns_after_boot(observer: Observer, found: Snapshot, sid: str, node: str) -> list[RecentTask] | None:
-    """If only its node's boot has started the guest, return its failed and running shutdowns since; else None.
+    """Return the guest's failed and running shutdowns since its node's boot started it; None if no boot did.
 
     A start by anybody else gives None, also one before the boot, unless the guest was stopped on purpose after it.
 

@@ -63,7 +63,7 @@ class _ByItsNode(ABC):
         return "bad" if trouble else "good", trouble
 
     def _why(self, error: Exception) -> str:
-        """Return the API's error, with the privilege that our token lacks; empty if the API did not answer.
+        """Return the API's error, with any privilege that our token lacks; empty if the API did not answer.
 
         The privilege: qemu-server 9.2.6 and 8.4.10 (API2/Qemu/Agent.pm).
         """
@@ -162,7 +162,7 @@ def locate(site: Site, probes: Iterable[object]) -> None:
 
 
 def by_process_without_agent(site: Site) -> Site:
-    """Return the site with a process probe in place of each agent probe that is a VM's only one and has no agent."""
+    """Return a copy of the site in which a VM is probed by its process if its only probe is an agent it lacks."""
     agent_only = [guest.sid for guest in (*site.guests, *site.without_ha) if guest.agent and not guest.on_network]
     without_agent = set[str]()
     if vms := {sid for sid in agent_only if GuestId.of(sid).is_vm}:
@@ -186,7 +186,7 @@ def lacks_agent(site: Site, sid: str, node: str) -> bool:
     if not GuestId.of(sid).is_vm:
         return False
     state = site.cluster.guest_state(sid, node)
-    if not state.agent or state.status != "running":
+    if not state.agent or state.status != "running":  # only a running VM with the option can be pinged
         return not state.agent
     try:
         despite_freeze(site, sid, node, site.inside(sid, node).ping)

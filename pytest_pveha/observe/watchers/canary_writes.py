@@ -234,7 +234,7 @@ class Reader:
         self._node = node
         self._writes = DurableWrites()
         self._incarnation = ""
-        self._silent = self._stalled = self._is_close = False
+        self._silent = self._stalled = self._has_read_closely = False
         self.usual: Counter[int] = Counter()
         """How long writes took before the test's first fault: hundredths of a second → number of writes."""
 
@@ -244,19 +244,19 @@ class Reader:
         last_read = self._clock.now().mono - CALM * SECOND  # so the first reading is due at once
         while not self._pace.over:
             now = self._clock.now().mono
-            if now >= last_read + self._every() * SECOND:
+            if now >= last_read + self._pause_seconds() * SECOND:
                 self.look()
                 last_read = now
-            every = self._every()  # the pace may have changed during the reading
-            self._is_close = every == CLOSE and last_read == now
+            every = self._pause_seconds()  # the pace may have changed during the reading
+            self._has_read_closely = every == CLOSE and last_read == now
             self._clock.sleep(min(every, AGAIN))
 
     @property
     def lags(self) -> bool:
         """Whether it must be read closely, and its first such reading is still to come."""
-        return self._every() == CLOSE and not self._is_close
+        return self._pause_seconds() == CLOSE and not self._has_read_closely
 
-    def _every(self) -> int:
+    def _pause_seconds(self) -> int:
         """Return the pause before the next reading. It is shorter around faults, and when a rebuild begins or ends."""
         now = self._clock.now().mono
         if self._silent:
@@ -268,7 +268,7 @@ class Reader:
         rebuild_changed = self._observer.began(REBUILDING)
         if (
             rebuild_changed is None
-            or self._observer.change(REBUILDING) is None
+            or self._observer.change(REBUILDING) is None  # the first reading is no change
             or now >= rebuild_changed + CALM * SECOND
         ):
             return CALM
@@ -288,7 +288,10 @@ class Reader:
                 self.look(finally_=True)
 
     def look(self, *, finally_: bool = False) -> None:
-        """Record the canary's new writes or its silence, and restart its writer. ``finally_`` verifies instead."""
+        """Record the canary's new writes or its silence, and restart its writer if that has ended.
+
+        With ``finally_``, verify all durable writes instead of restarting it.
+        """
         asked = self._clock.now()
         try:
             self._look(finally_=finally_)
@@ -308,7 +311,7 @@ class Reader:
         restarted = state.incarnation != self._incarnation
         # writes may be lost if the guest has restarted or its ledger has shrunk
         if (restarted and self._incarnation) or state.size < self._writes.size or finally_:
-            self._check(canary)
+            self._verify(canary)
             state, text = canary.tail(self._deadline(), self._writes.size)
         self._add(state, text)
         while len(text) >= PART and state.size > self._writes.size:  # one answer holds at most PART bytes
@@ -325,7 +328,7 @@ class Reader:
             if not self._pace.broken:
                 self.usual.update(dict(summary.took))
 
-    def _check(self, canary: Canary) -> None:
+    def _verify(self, canary: Canary) -> None:
         """Record how many durable writes the ledger still has. If it has changed, continue from its present content."""
         state = canary.digest(self._deadline(), self._writes.size)
         if state.word == self._writes.digest:

@@ -127,7 +127,7 @@ class CephWitness:
             self._osds_up.append(status.osds_up)
         else:
             self._osds_up.clear()
-        if status.osds_up <= min(self._osds_up, default=status.osds_up):
+        if status.osds_up <= min(self._osds_up, default=status.osds_up):  # no OSD has returned
             self._observer.note(INACTIVE_GROUPS, NOT_LISTED, asked, answered, "ceph")
             return
         try:

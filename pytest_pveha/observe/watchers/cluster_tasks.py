@@ -66,13 +66,18 @@ class ClusterTasks:
                 power_offs += read_power_offs(site, node, sids, self._since, tasks, self._observer.tolerate)
             utc_to_mono = now.mono - now.utc
 
-            def record(task: PveTask, earlier: int) -> TaskRecord:
+            def record(task: PveTask, margin_before: int) -> TaskRecord:
+                # widen its bounds (ns), because a task's times are whole seconds of another clock
                 return TaskRecord(
-                    task.type, task.id, task.node, task.begin - earlier + utc_to_mono, task.end + SLACK + utc_to_mono
+                    task.type,
+                    task.id,
+                    task.node,
+                    task.begin - margin_before + utc_to_mono,
+                    task.end + SLACK + utc_to_mono,
                 )
 
             rows = [record(task, SLACK) for task in tasks] + [record(task, SHUTS_DOWN) for task in power_offs]
-            took = sorted(
+            durations = sorted(
                 (listed.type, listed.id, listed.took)
                 for listed, task in seen
                 if listed.took is not None and not task.refused
@@ -80,11 +85,12 @@ class ClusterTasks:
             aborted = []
             if self.in_update:
                 aborted = [record(task, SLACK) for task in tasks if task.failed and task.type in MIGRATIONS]
-            TasksLine(rows, took, self._failed(), aborted).write_to(self._observer.write)
+            TasksLine(rows, durations, self._failed(), aborted).write_to(self._observer.write)
 
     def _failed(self) -> list[str]:
         """Describe the first failed tasks, one per error. Ignore consoles, which often end with an error."""
         tasks = sorted((task for task, _ in self._tasks.values() if task.error), key=lambda task: task.began)
+        # the earliest overwrites the others
         first_by_error = {task.error: task for task in reversed(tasks) if not task_type(task.type).console}
         return [
             f"{f'{task.type} {task.id}'.strip()} on {task.node}: {_why(self._observer, task)}"

@@ -45,7 +45,7 @@ class DurableWrites:
         return self._digest.hexdigest()
 
     def add(self, text: str, state: WriterStatus) -> list[LedgerRead]:
-        """Add what is durable of the text that follows in the ledger.
+        """Add the acknowledged writes of ``text``, which continues the ledger where the durable part ends.
 
         Returns:
             Summaries for the journal: one for each incarnation, and one without writes if there are none.
@@ -81,8 +81,8 @@ class DurableWrites:
             number for number, write in self._acknowledged.items() if remaining.get(number, ("",))[0] != write[0]
         )
         gone = set(lost)
-        kept = max((number for number in self._acknowledged if number not in gone), default=0)
-        _, kept_of, kept_ack = self._acknowledged.get(kept, ("", None, None))
+        last_kept = max((number for number in self._acknowledged if number not in gone), default=0)
+        _, kept_of, kept_ack = self._acknowledged.get(last_kept, ("", None, None))
         return LedgerCheck(
             of=self._incarnation,
             durable=len(self._acknowledged),
@@ -90,7 +90,7 @@ class DurableWrites:
             last_ack=self._last_ack.get(self._incarnation),
             lost=len(lost),
             first_lost=lost[0] if lost else None,
-            kept=kept,
+            kept=last_kept,
             kept_of=kept_of,
             kept_ack=kept_ack,
         )

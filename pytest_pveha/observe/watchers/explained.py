@@ -77,7 +77,7 @@ class Explained:
         fence_due = view.manager is not None and {"unknown", "fence"} & {*view.manager.nodes.values()}
         whole = view.membership.quorate and all(view.membership.online.values()) and not fence_due
         for cause in self._causes:
-            if whole and cause.healed < now < cause.whole:
+            if whole and cause.healed < now < cause.whole:  # the first such look after the healing
                 cause.whole = now
             elif not whole and now < cause.healed + cause.resets:  # a watchdog has reset the victim after the healing
                 cause.whole = inf

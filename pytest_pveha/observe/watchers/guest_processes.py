@@ -54,12 +54,12 @@ class GuestProcesses:
         self._last: dict[str, tuple[int, dict[str, int]]] = {}
         """Node → when it was last asked, and by when each guest's process there had begun (mono ns)."""
         self._over = False
-        self._changed = self._clock.now().mono
+        self._last_change = self._clock.now().mono
         """When a node was last seen to differ from before (mono ns)."""
         self._silent: set[str] = set()
         self._booted: dict[str, int] = {}
         """Node → when its last boot was noticed (mono ns)."""
-        self._first: dict[str, set[str]] = {}
+        self._at_first_answer: dict[str, set[str]] = {}
         """Node → the guests that ran there at its first answer."""
         self.ended: dict[str, set[str]] = {}
         """Node → the guests that may have powered themselves off: their process ended while the node ran on.
@@ -101,7 +101,7 @@ class GuestProcesses:
             if node.name in self._silent or now < self._booted.get(node.name, -BOOTED) + BOOTED:
                 due[node] = now + OFTEN
             else:
-                due[node] = now + (EVERY if now < self._changed + CALM else CALMLY)
+                due[node] = now + (EVERY if now < self._last_change + CALM else CALMLY)
 
     def _ask(self, node: Node) -> None:
         """Read the node's process table, and record its changes or the node's silence."""
@@ -115,7 +115,7 @@ class GuestProcesses:
             self._streaks.add(node.name, "bad", asked, self._clock.now().mono)
             if node.name not in self._silent:
                 self._silent.add(node.name)
-                self._changed = asked
+                self._last_change = asked
             return
         self._silent.discard(node.name)
         self._note(node.name, processes)
@@ -129,9 +129,9 @@ class GuestProcesses:
         asked, answered = processes.asked_at.mono, processes.answered_at.mono
         last_asked, old_starts = self._last.get(node, (None, {}))
         new_starts = {sid: begun(processes, sid) for sid in processes.ages}
-        at_first_answer = self._first.setdefault(node, set(new_starts))
+        at_first_answer = self._at_first_answer.setdefault(node, set(new_starts))
         if last_asked is None:
-            self._observer.unwatched_ends.compare(node, processes)
+            self._observer.unwatched_ends.compare(node, processes)  # catch what ended since the previous test
         self._observer.unwatched_ends.watched(node, processes)
         for sid in sorted({*old_starts, *new_starts}):
             earliest, latest = new_starts.get(sid, (asked, answered))
@@ -142,20 +142,21 @@ class GuestProcesses:
                 continue
             if sid in old_starts:
                 self._write(sid, node, "running", "gone", last_asked, min(answered, max(last_asked, latest)))
+                # the node ran on, so the guest may have powered itself off; see ``ended``
                 if self._boots[node].id == processes.boot_id and (GuestId.of(sid).is_vm or sid in at_first_answer):
                     self.ended.setdefault(node, set()).add(sid)
             if sid in new_starts:
                 earliest = max(last_asked, earliest)
                 self._write(sid, node, "gone", "running", earliest, max(earliest, latest))
         if (last_boot := self._boots.get(node)) is not None and last_boot.id != processes.boot_id:
-            self._changed = self._booted[node] = answered
+            self._last_change = self._booted[node] = answered
             boot = Seen(f"boots/{node}", last_boot.id, processes.boot_id, last_boot.asked, answered, "process table")
             boot.write_to(self._observer.write)
         self._boots[node] = _SeenBoot(asked, processes.boot_id)
         self._last[node] = asked, {sid: latest for sid, (_, latest) in new_starts.items()}
 
     def _write(self, sid: str, node: str, old: str | None, new: str, low: int, high: int) -> None:
-        self._changed = high
+        self._last_change = high
         Seen(seen_name("runs", sid, node), old, new, low, high, "process table").write_to(self._observer.write)
 
 

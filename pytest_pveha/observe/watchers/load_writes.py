@@ -59,11 +59,11 @@ class LoadWrites:
         # each reading's offset includes its delay, so the least one is the best
         clock_offset = self._ahead = logged.ahead if self._ahead is None else min(self._ahead, logged.ahead)
         for window in logged.windows:
-            took: Counter[int] = Counter()
+            count_by_step: Counter[int] = Counter()
             for steps, count in window.took:
-                took[latency.step(steps * latency.STEP)] += count
+                count_by_step[latency.step(steps * latency.STEP)] += count
             line = LoadWindow(
-                window.since + clock_offset, window.until + clock_offset, latency.counts(took), window.hung
+                window.since + clock_offset, window.until + clock_offset, latency.counts(count_by_step), window.hung
             )
             line.write_to(self._observer.write)
             self.seconds += (window.until - window.since) / SECOND

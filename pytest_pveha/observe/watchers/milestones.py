@@ -34,6 +34,7 @@ def note_fences(observer: Observer, victims: Collection[str]) -> None:
             for line in lines:
                 if text not in line.text:
                     continue
+                # from the node's clock to our mono ns
                 moment = now.mono + round((line.at - offset.offset - now.utc / SECOND) * SECOND)
                 Seen(
                     what=f"acknowledged/{victim}",

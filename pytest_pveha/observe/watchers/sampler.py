@@ -79,6 +79,7 @@ def asked_once(clock: Clock, probes: list[PortTarget], seconds: float) -> dict[s
     for first in range(0, len(probes), MOST_OPEN):
         now = clock.now().mono
         sampler._ask(probes[first : first + MOST_OPEN], now, now + round(seconds * SECOND))
+    # each streak has one answer
     return {name: (streak.answer, streak.saw) for name, streak in sampler._streaks.items()}
 
 
@@ -115,7 +116,7 @@ class Sampler:
         self._streaks: dict[str, Streak] = {}
         self._questions: dict[str, deque[_Question]] = {}
         """Each probe's questions in their order, until they and all before them are answered."""
-        self._doubted: set[str] = set()
+        self._overdue: set[str] = set()
         """Probes whose last answer was good, and whose next one is overdue."""
         self._took: defaultdict[str, Counter[int]] = defaultdict(Counter)
         self._since = 0
@@ -186,7 +187,7 @@ class Sampler:
             streaks = [self._streaks.get(name) for name in names]
             if not streaks or any(streak is None or streak.answer != "good" for streak in streaks):
                 return None
-            if not self._doubted.isdisjoint(names):
+            if not self._overdue.isdisjoint(names):
                 return None
             return max(streak.first for streak in streaks if streak is not None)
 
@@ -211,7 +212,7 @@ class Sampler:
         tick = 0
         while not self._stopping:
             with self._lock:
-                period, probes = self._turn(tick)
+                period, probes = self._probes_for_tick(tick)
             self._send(probes, due)
             end = due + period * 9 // 10  # the rest is for writing it down
             for waits_done, until in enumerate((*range(due + self._fast, end, self._fast), end)):
@@ -221,7 +222,7 @@ class Sampler:
                 self._listen(due, until)
             self._settle(self._clock.now().mono + next_period)
             tick += 1
-            due = self._next_turn(due, period)
+            due = self._sleep_until_next_tick(due, period)
         if self._questions:
             self._listen(due, max(questions[-1].sent for questions in self._questions.values()) + PROBE_TIMEOUT)
             self._settle()
@@ -230,7 +231,7 @@ class Sampler:
             for probe in self._probes:
                 self._flush(probe)
 
-    def _turn(self, tick: int) -> tuple[int, list[PortTarget]]:
+    def _probes_for_tick(self, tick: int) -> tuple[int, list[PortTarget]]:
         """Return the nanoseconds until the next tick, and the probes to ask at this one.
 
         With rates, each probe has its own tenth of the second, in which it is asked at every rate. So no change of
@@ -241,13 +242,13 @@ class Sampler:
             # this picks a probe at ``rate`` of each second's ticks, evenly spaced and shifted by its index
             return FAST, [self._probes[at] for at, rate in rates if (tick + at) * rate % TICKS < rate]
         period = self._period
-        everyone = period == SLOW or tick % (SLOW // period) == 0
-        return period, [probe for probe in self._probes if everyone or not probe.slow]
+        includes_slow_probes = period == SLOW or tick % (SLOW // period) == 0
+        return period, [probe for probe in self._probes if includes_slow_probes or not probe.slow]
 
     def _rate(self, probe: PortTarget) -> int:
         return 1 if probe.slow or self._period == SLOW else self._rates.get(probe.subject, 1)
 
-    def _next_turn(self, last: int, period: int) -> int:
+    def _sleep_until_next_tick(self, last: int, period: int) -> int:
         """Sleep until the tick after ``last``, and return its moment (mono ns). A faster pace shortens the sleep."""
         due, now = last + period, self._clock.now().mono
         if now > due:  # we were delayed: keep to the schedule, and let the journal show the gap
@@ -299,6 +300,7 @@ class Sampler:
         if not waiting:
             return
         until = max(until, self._clock.now().mono + (until - due) // LEAST)
+        # the clock is told which sockets an earlier call has already waited for
         known = {descriptor for descriptor, question in waiting.items() if question.known}
         ports = {descriptor: question.probe.port for descriptor, question in waiting.items()}
         decided = self._clock.connected(ports, until, known)
@@ -337,13 +339,13 @@ class Sampler:
         with self._lock:
             streak = self._streaks.get(name)
             overdue = streak is not None and streak.answer == "good" and open_for > 2 * streak.longest + OVERDUE
-            if overdue == (name in self._doubted):
+            if overdue == (name in self._overdue):
                 return
             probe = next((probe for probe in self._probes if probe.name == name), None)
             if overdue:
-                self._doubted.add(name)
+                self._overdue.add(name)
             else:
-                self._doubted.discard(name)
+                self._overdue.discard(name)
             if probe is not None and streak is not None and streak.answer == "good":
                 self._changed(probe, "late" if overdue else "good", streak.first)
 

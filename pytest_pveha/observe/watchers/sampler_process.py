@@ -183,7 +183,7 @@ def main() -> int:
     with contextlib.suppress(OSError):  # if we may, a busy controller delays no probe
         os.setpriority(os.PRIO_PROCESS, 0, FIRST)
     lines: queue.SimpleQueue[str] = queue.SimpleQueue()
-    writer = threading.Thread(target=_tell, args=(lines,), name="telling", daemon=True)
+    writer = threading.Thread(target=_write_lines, args=(lines,), name="telling", daemon=True)
     writer.start()
 
     def send(message: dict[str, Any]) -> None:
@@ -211,7 +211,7 @@ def main() -> int:
     return 0
 
 
-def _tell(lines: queue.SimpleQueue[str]) -> None:
+def _write_lines(lines: queue.SimpleQueue[str]) -> None:
     """Write all lines up to an empty one, in a thread of its own, so that a slow reader delays no probe."""
     with contextlib.suppress(BrokenPipeError):
         while line := lines.get():

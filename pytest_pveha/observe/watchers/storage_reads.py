@@ -39,7 +39,7 @@ def timed(observer: Observer, storage: Served, nodes: Iterable[Node]) -> Iterato
             try:
                 if node.name in trouble:
                     raise SiteError(trouble[node.name])
-                # a read still hangs
+                # the stall has no upper bound while a read still hangs, so wait for that
                 while math.isinf((stall := timed_reads.stall(node, observer.incident.broken_at)).high):
                     if patience.expired():
                         break
@@ -73,5 +73,6 @@ def _files(node: Node, storage: Served) -> tuple[list[str], list[str]]:
     for lun in luns:
         if lun.device:
             used += [path for path in lun.working if path.in_use]
+    # LUNs share paths, so keep one disk for each
     paths = {(path.source, path.port or path.device): f"/dev/{path.device}" for path in used}
     return [f"/dev/{lun.device or lun.paths[0].device}" for lun in luns[:LUNS]], list(paths.values())

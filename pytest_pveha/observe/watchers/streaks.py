@@ -100,7 +100,7 @@ class Streaks:
         if (
             streak is not None
             and (streak.answer, streak.saw) == (answer, saw)
-            and (answer != "good" or asked - streak.last <= self._apart)
+            and (answer != "good" or asked - streak.last <= self._apart)  # a gap must not pass for good answers
         ):
             streak.add(asked, ended)
             return

@@ -112,6 +112,7 @@ class VmCounters:
         if qemu is not None and qemu.read_at > asked:  # the other thread has a newer answer
             return
         if qemu is None or counts.age < qemu.age + (asked - qemu.read_at) / SECOND - SLACK:  # another process
+            # a QEMU that is older than the test may have failures and a halt that aren't the test's
             predates_watch = qemu is None and counts.age >= (asked - self._since) / SECOND - SLACK
             qemu = self._qemus[sid, node] = _Qemu(counts.failed if predates_watch else 0, asked)
             qemu.halted = counts.state if predates_watch and counts.state in HALTED else ""

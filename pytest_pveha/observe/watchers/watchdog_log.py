@@ -56,9 +56,9 @@ class WatchdogLog:
             if line in self._noted or (match := _LINE.search(line.text)) is None:
                 continue
             self._noted.add(line)
-            ours = now.mono + round((line.at - offset.offset) * SECOND) - now.utc
+            logged_at = now.mono + round((line.at - offset.offset) * SECOND) - now.utc
             error = round((offset.error + 0.001) * SECOND)
-            word, low, high = _WORDS[match["what"]], max(0, ours - error), max(0, ours + error)
+            word, low, high = _WORDS[match["what"]], max(0, logged_at - error), max(0, logged_at + error)
             seen = Seen(f"{word}/{name}", None, match["pid"] or "unnamed", low, high, f"journal {name}")
             seen.write_to(self._observer.write)
             if word == "expired":

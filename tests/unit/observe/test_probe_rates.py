@@ -51,7 +51,7 @@ def test_the_sampler_keeps_the_rates_evenly_and_no_change_leaves_a_gap(monkeypat
 
     def play(ticks: range) -> list[int]:
         """Return how many questions each tick has."""
-        turns = {tick: asking._turn(tick) for tick in ticks}
+        turns = {tick: asking._probes_for_tick(tick) for tick in ticks}
         for tick, (period, probes) in turns.items():
             assert period == FAST
             for probe in probes:
