@@ -139,6 +139,10 @@ def started_from(replicas: Replicas) -> Condition:
     return Condition("what each guest started from is known", ask, limit=limits.ASKING)
 
 
+def _unmanaged(sid: str) -> Answer:
+    return cant_tell(f"HA no longer manages {sid}, so it doesn't say where that guest runs")
+
+
 @expectation(
     "replication-not-reversed",
     "the replication jobs did not reverse their direction within {within:duration}",
@@ -153,6 +157,8 @@ def turned_round(replicas: Replicas) -> Condition:
             return view.unseen()
         problems = []
         for guest in replicas:
+            if guest.sid not in manager.services:
+                return _unmanaged(guest.sid)
             present_node, home = manager.services[guest.sid].node, replicas.homes[guest.sid]
             vmid = GuestId.of(guest.sid).vmid
             jobs = observer.site.replication.on(present_node).values()
@@ -187,6 +193,8 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
         late: list[str] = []
         queued: list[str] = []
         for guest in replicas:
+            if guest.sid not in manager.services:
+                return _unmanaged(guest.sid)
             node = observer.site.nodes[manager.services[guest.sid].node]
             offset = node.clock_offset().offset
             since = first_asked_at + offset + 1  # a job's times are whole seconds, rounded down

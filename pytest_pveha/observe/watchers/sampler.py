@@ -124,7 +124,6 @@ class Sampler:
         self._stopping = False
         self._task: Task | None = None
         self._lock = threading.Lock()
-        self._flushed: set[str] = set()
 
     def watch(self, probes: list[PortTarget]) -> None:
         """Ask these probes from now on. One that is asked already may get another host, but never becomes slow."""

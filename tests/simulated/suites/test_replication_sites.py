@@ -11,7 +11,7 @@ from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.storage.replication import Replication
-from pytest_pveha.observe.replication import synced, too_rare
+from pytest_pveha.observe.replication import synced, too_rare, turned_round
 from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.scenario.site_guests import replicas_on
 from tests.support.api_kit import FIRST, PlayedApi, observer_of
@@ -84,6 +84,9 @@ def test_jobs_are_triggered_once_and_each_replica_has_its_own_time(schedule: str
     assert typed == ["101-0", "101-1"]
     epoch = world.replication.copies[101, "pve2"].epoch
     assert replicas.last_sync("vm:101", "pve2") == epoch == replicas.last_sync("vm:101", "pve3") - 50
+
+    without_ha = observer_of(world, FIRST, nodes=[node], cluster=cluster | dict(manager=manager({}, on=world.nodes)))
+    assert [wait(replicas).ask(without_ha).verdict for wait in (synced, turned_round)] == ["cant_tell"] * 2
 
 
 @pytest.mark.parametrize(
