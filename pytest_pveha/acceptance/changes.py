@@ -68,7 +68,7 @@ class Versions:
         return software_of({"pve": self.pve, "software": self.software})
 
     def updates_since(self, earlier: Versions, proofs: Proofs = Proofs.ALL) -> list[str]:
-        """Return the updates that reopen any of these proofs, in words. What wasn't read both times isn't compared."""
+        """Return the updates that make any of these proofs stale, in words. Unread versions aren't compared."""
         then = earlier.by_part()
         now = Versions(_known(self.pve, earlier.pve), _known(self.software, earlier.software)).by_part()
         now = {part: version for part, version in now.items() if proofs & _reopened_by(part)}

@@ -48,8 +48,8 @@ def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed
     rows = []
     # the present inventory's objectives come last, and have no run
     objectives = [*map(_objectives, runs), as_json(inventory)]
-    for run, (before, after) in zip([*runs[1:], None], pairwise(objectives), strict=True):
-        for change in _changes(before, after):
+    for run, (older, newer) in zip([*runs[1:], None], pairwise(objectives), strict=True):
+        for change in _changes(older, newer):
             if change.relaxes:
                 rows.append(Relaxed(change.name, change.old, change.new, _UNITS.get(change.key, "s"), **stamp(run)))
     # a claim with the same two limits would repeat one of these rows
@@ -86,7 +86,10 @@ def other_drills(result: Result, objectives: Mapping[str, Any]) -> list[str]:
 
 
 def _of_test_guests(result: Result, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[ObjectiveChange]:
-    """Return how the test guests' limits differ. They take the strictest tier, which may be another one now."""
+    """Return how the test guests' limits differ between the run's objectives and the present ones.
+
+    Test guests take the strictest tier, which may be another one now.
+    """
     guests, scenario = result.run.test_guests, without_target(result.id).rpartition("::test_")[2]
     if not guests:
         return []
@@ -112,17 +115,19 @@ def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Lowered
         levels = ChangedLevel.each(inventory.levels.to_json())
         if run:
             levels = StoredVerdict.from_json(run.verdict).levels_of_site
+        # the codes that this run's inventory raised to failures
         failing = {row.code for row in levels if row.level == "fail"}
         lowered_now = dict.fromkeys(ever_raised - failing, "An earlier inventory had raised it to a failure.")
         lowered_now |= {row.code: row.reason for row in levels if row.level == "warning"}
         ever_raised |= failing
         for code, reason in lowered_now.items():
-            first = rows.get(code, Lowered(code, reason, in_force=True, **stamp(run)))
-            rows[code] = replace(first, reason=reason)
+            first_row = rows.get(code, Lowered(code, reason, in_force=True, **stamp(run)))
+            rows[code] = replace(first_row, reason=reason)
     return [replace(rows[code], in_force=code in lowered_now) for code in sorted(rows)]
 
 
 def _objectives(run: SourceRun) -> Mapping[str, Any]:
+    """Return the objectives that the run recorded, without the tiers of its test guests."""
     recorded = run.objectives
     guests = {guest: tier for guest, tier in mapping(recorded.get("guests")).items() if guest not in run.test_guests}
     return {**recorded, "guests": guests} if "guests" in recorded else recorded
@@ -149,16 +154,18 @@ def _changes_of_tier(tier: str, before: Mapping[str, Any], after: Mapping[str, A
     """Yield how the tier's limits differ, and then its limits in single scenarios."""
     old, new = before["tiers"][tier], after["tiers"][tier]
     members = frozenset(guest for guest, its_tier in mapping(after.get("guests")).items() if its_tier == tier)
-    for key, was, now in _differing(old, new):
-        yield ObjectiveChange(f"objectives.tiers.{tier}.{key}", key, was, now, members)
+    for key, old_limit, new_limit in _differing(old, new):
+        yield ObjectiveChange(f"objectives.tiers.{tier}.{key}", key, old_limit, new_limit, members)
     if "scenarios" not in before or "scenarios" not in after:
         return
     for scenario in sorted({*before["scenarios"], *after["scenarios"]}):
         old_overrides = before["scenarios"].get(scenario, {}).get(tier, {})
         new_overrides = after["scenarios"].get(scenario, {}).get(tier, {})
-        for key, was, now in _differing(old | old_overrides, new | new_overrides):
+        for key, old_limit, new_limit in _differing(old | old_overrides, new | new_overrides):
             if key in old_overrides or key in new_overrides:
-                yield ObjectiveChange(f"objectives.scenarios.{scenario}.{tier}.{key}", key, was, now, members, scenario)
+                yield ObjectiveChange(
+                    f"objectives.scenarios.{scenario}.{tier}.{key}", key, old_limit, new_limit, members, scenario
+                )
 
 
 def _changes_of_guests(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
@@ -215,6 +222,7 @@ def _claims_with_limits(run: SourceRun) -> dict[_ClaimKey, Claim]:
 
 
 def _is_relaxed(old: Claim, new: Claim) -> bool:
+    """Return whether the limit became looser, and either claim's figure may miss the old limit."""
     if old.objective is None or new.objective is None:
         return False
     is_looser = new.objective < old.objective if new.is_minimum else new.objective > old.objective

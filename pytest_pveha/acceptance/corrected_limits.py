@@ -33,7 +33,7 @@ _OF_THE_SITE: Final = {
     **{key: key for key in ("rebuild_time", "host_rebuild_time")},
 }
 """Measure → the key of ``objectives`` that limits it in our suites."""
-_FORECAST: Final = "power_loss_of_one_node"
+_FORECAST_SCENARIO: Final = "power_loss_of_one_node"
 
 _Limits = Mapping[tuple[str, str, str, float | None], float]
 """A claim's test, measure, subject and former limit → its present limit; infinite if it has none now."""
@@ -49,6 +49,7 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
         return run
     limits, rtos = _met_limits(run, objectives), _raised_rtos(run, objectives)
     late = [forecast for forecast in run.forecasts.values() if forecast.in_time in (InTime.NO, InTime.MAYBE)]
+    # no missed claim and no late forecast would meet its present limit
     if not limits and not any((forecast.latest or inf) <= rtos.get(forecast.sid, 0) for forecast in late):
         return run
     extended = extended_by_heal(run.path)  # lines that a heal appended after the seal don't count
@@ -76,7 +77,10 @@ def _met_limits(run: SourceRun, objectives: Json) -> _Limits:
 
 
 def _present_limit(run: SourceRun, objectives: Json, claim: Claim, scenario: str) -> float | None:
-    """Return today's value of the objective that limited the claim: infinite if removed, None if unknown."""
+    """Return today's value of the objective that limited the claim: infinite if removed, None if unknown.
+
+    An objective counts as the claim's limit only if it had the same value in that run.
+    """
     if claim.objective is None:
         return None
     if key := _OF_THE_SITE.get(claim.measure):
@@ -102,6 +106,7 @@ def _tiers(run: SourceRun, objectives: Json, claim: Claim) -> list[str]:
 
 
 def _of_tier(objectives: Json, tier: str, scenario: str, key: str) -> float | None:
+    """Return the tier's limit with that key. The scenario's own value overrides it."""
     of_scenario = objectives["scenarios"].get(scenario, {}).get(tier, {})
     limits: dict[str, float | None] = objectives["tiers"][tier] | of_scenario
     return limits.get(key)
@@ -112,7 +117,7 @@ def _raised_rtos(run: SourceRun, objectives: Json) -> dict[str, float]:
     rtos = {}
     for sid, forecast in run.forecasts.items():
         if sid in objectives["guests"] and forecast.rto is not None:
-            rto = _of_tier(objectives, objectives["guests"][sid], _FORECAST, "rto")
+            rto = _of_tier(objectives, objectives["guests"][sid], _FORECAST_SCENARIO, "rto")
             if rto is not None and rto > forecast.rto:
                 rtos[sid] = rto
     return rtos

@@ -120,7 +120,7 @@ def _about(record: Record) -> RecordTable:
     software = record.software
     versions = ", ".join(f"{part.removeprefix(PACKAGE)} {software[part]}" for part in _SOFTWARE if part in software)
     unselected = {without_target(test.id) for test in record.never_tested}
-    # a test was selected if any of its targets was
+    # a test counts as selected if it was for any of its targets
     unselected -= set(map(without_target, [*record.unfinished_tests, *(row.id for row in record.results)]))
     facts = {
         "Nodes": _some([node for node in record.nodes if node not in record.unseen_nodes], 32),
@@ -237,7 +237,10 @@ def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
 
 
 def _classic(record: Record, row: ClassicRow) -> list[str]:
-    """Return the cells of a classic test: name, result, objective, worst figure, and date."""
+    """Return the cells of a classic test: name, result, objective, worst figure, and date.
+
+    For a guest that waited for its node's reboot, the figure is its whole downtime (``felt``).
+    """
     claim, objective, measured = row.claim, "", ""
     if claim:
         objective = claim.objective_text
@@ -263,7 +266,7 @@ def _node_times(record: Record) -> RecordTable:
 
 
 def _worst_time(worst_first: Sequence[ProofRow]) -> str:
-    """Return the cell with the first proof's downtime, and remarks on how that was measured."""
+    """Return the cell with the worst proof's downtime, and remarks on how that was measured."""
     if not worst_first:
         return "not tested"
     proof = worst_first[0]
@@ -341,6 +344,7 @@ def _unless_ended(text: str, in_force: bool) -> str:
 
 
 def _when(*rows: OfRun) -> str:
+    """Return the cell with the day and run of the first row, which is the newest, and the number of older runs."""
     older = len({row.run for row in rows}) - 1
     first = f"{rows[0].day} {rows[0].run}" if rows[0].run else ""
     return _lines(first, f"{older} more since {rows[-1].day}" if older else "")

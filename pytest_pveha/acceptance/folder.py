@@ -118,8 +118,8 @@ def _written(site: Path, record: Record, stamp: str) -> Iterator[Path]:
     """Yield the new folder with its files, to be sealed. An error removes it, so that nobody prints half a record."""
     files = _files(site, record)
     (site / RECORDS).mkdir(mode=0o700, exist_ok=True)
-    taken = len(list((site / RECORDS).glob(f"{stamp}*")))
-    folder = site / RECORDS / (f"{stamp}-{taken + 1}" if taken else stamp)
+    same_name_count = len(list((site / RECORDS).glob(f"{stamp}*")))
+    folder = site / RECORDS / (f"{stamp}-{same_name_count + 1}" if same_name_count else stamp)
     folder.mkdir(mode=0o700)
     try:
         for name, content in files.items():

@@ -85,24 +85,25 @@ class Requirement:
     """The oldest run that it can't do without. It expires with that run."""
 
     def proven(self, since: SourceRun, limits: str = "") -> Requirement:
-        return replace(self._in(State.PROVEN, limits), since=since)
+        return replace(self._with_state(State.PROVEN, limits), since=since)
 
     def missing(self, why: str, way: ProvingRun | None = None, remedy: str = "") -> Requirement:
-        return self._in(State.MISSING, why, remedy, way)
+        return self._with_state(State.MISSING, why, remedy, way)
 
     def failed(self, why: str, way: ProvingRun | None = None, remedy: str = "") -> Requirement:
-        return self._in(State.FAILED, why, remedy, way)
+        return self._with_state(State.FAILED, why, remedy, way)
 
     def unprovable(self, why: str, remedy: str, retry: ProvingRun | None = None) -> Requirement:
-        return replace(self._in(State.UNPROVABLE, why, remedy), retry=retry)
+        return replace(self._with_state(State.UNPROVABLE, why, remedy), retry=retry)
 
     def ruled_out(self, obstacle: Finding, retry: ProvingRun | None = None) -> Requirement:
+        """Return it as unprovable, with the obstacle's text and remedy."""
         return self.unprovable(as_sentence(obstacle.text), as_sentence(obstacle.remedy or "Remove that cause"), retry)
 
     def excepted(self, why: str) -> Requirement:
-        return self._in(State.EXCEPTED, why)
+        return self._with_state(State.EXCEPTED, why)
 
-    def _in(self, state: State, why: str, remedy: str = "", way: ProvingRun | None = None) -> Requirement:
+    def _with_state(self, state: State, why: str, remedy: str = "", way: ProvingRun | None = None) -> Requirement:
         return Requirement(self.kind, self.id, self.name, state, why, remedy, way, proofs=self.proofs)
 
     @property

@@ -80,8 +80,8 @@ def _short(path: Path) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class _Run:
-    """A command that may have to be typed several times."""
+class _AdvisedRun:
+    """A command to advise: the sentence above it, its options, and what its consent must grant."""
 
     text: str
     options: Sequence[str]
@@ -95,6 +95,7 @@ class _Run:
 def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     """Yield what is left to do: repairs, runs, and at last the signer's decision."""
     site, due = status.evidence, status.due
+    # no run can prove a node on which inventory and cluster disagree
     if any(needed.kind is Kind.NODE and needed.way is None for needed in due):
         yield NextStep("The inventory doesn't have the cluster's nodes. Bring it up to date:", (commands.init(),))
         return
@@ -115,9 +116,9 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
 
 
 def _waiting_for_a_person(status: Status) -> list[Requirement]:
-    """Return the due requirements that need a repair and another look, and no run."""
+    """Return the due requirements that need no run, but a repair and then a new reading of the cluster."""
     waiting = [needed for needed in status.due if needed.way is None and needed.remedy]
-    if any(needed.retry for needed in status.unprovable):  # another look wouldn't see what only those runs can
+    if any(needed.retry for needed in status.unprovable):  # then only a retry can give “At least one proof”
         return [needed for needed in waiting if needed.id != ANYTHING]
     return waiting
 
@@ -186,7 +187,7 @@ def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> Ne
     return NextStep(text, (commands.plan(*options, "--consent"), commands.run(*options, "--if-due")))
 
 
-def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_Run]:
+def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
     """Yield the runs that prove the due requirements.
 
     One run of the preset ``acceptance`` replaces several commands, even if it needs another consent.
@@ -202,36 +203,36 @@ def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_Run]:
     yield from _separate_runs(site, due)
 
 
-def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]:
+def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
     """Yield one command for each proving run, those for failures first, and one for all restores.
 
     The quick preset tests one node at a time, so it must be run once for each due node.
     """
     by_way = _by_way(due)
-    preset_runs = 0
+    quick_runs = 0
     if any(needed.way == QUICK for needed in due):
-        preset_runs = max(1, len(_ids(by_way[QUICK], Kind.NODE)))
-    restores = {}
+        quick_runs = max(1, len(_ids(by_way[QUICK], Kind.NODE)))
+    restores_by_guest = {}
     for way in list(by_way):
         if way.restore:
-            restores[way.restore] = by_way.pop(way)
-    need_a_restore = list(chain(*restores.values()))
-    if 0 < len(restores) <= preset_runs and all(map(_only_lacks_a_run, need_a_restore)):
+            restores_by_guest[way.restore] = by_way.pop(way)
+    need_a_restore = list(chain(*restores_by_guest.values()))
+    if 0 < len(restores_by_guest) <= quick_runs and all(map(_only_lacks_a_run, need_a_restore)):
         by_way[QUICK] += need_a_restore  # each run of the preset restores one of them
-        restores = {}
+        restores_by_guest = {}
     for way, requirements in by_way.items():
-        yield _run(site, way, requirements, preset_runs if way == QUICK else 1)
-    if restores:
-        yield _restores(restores)
+        yield _run(site, way, requirements, quick_runs if way == QUICK else 1)
+    if restores_by_guest:
+        yield _restores(restores_by_guest)
 
 
 def _by_way(due: Sequence[Requirement]) -> dict[ProvingRun, list[Requirement]]:
     """Group the requirements by the run that proves them, the failed ones first."""
-    has_preset = any(needed.way == QUICK for needed in due)
+    has_quick_run = any(needed.way == QUICK for needed in due)
     by_way: dict[ProvingRun, list[Requirement]] = {}
     for needed in sorted(due, key=lambda needed: needed.state is not State.FAILED):
         way = needed.way or QUICK
-        if way.restore and has_preset and needed.kind is Kind.TEST and _only_lacks_a_run(needed):
+        if way.restore and has_quick_run and needed.kind is Kind.TEST and _only_lacks_a_run(needed):
             way = QUICK  # the preset has a restore
         by_way.setdefault(way, []).append(needed)
     return by_way
@@ -244,7 +245,7 @@ def _wants_one_run(site: Evidence) -> bool:
 
 
 def _is_in_acceptance(site: Evidence, way: ProvingRun) -> bool:
-    """Return whether the preset ``acceptance`` has that run's tests."""
+    """Return whether the preset ``acceptance`` has that run's tests. A single test must have been in a preset's run."""
     if way.production or way.scope:
         return False
     return not way.test or any(run.is_preset and way.test in map(without_file, run.selected) for run in site.runs)
@@ -264,11 +265,11 @@ def _job_would_start(status: Status) -> bool:
     preset_runs = [run for run in site.runs if run.is_preset]
     if not preset_runs:
         return True
-    tests = set(due_tests(status))
+    likely_selected = set(due_tests(status))
     for run in preset_runs:
-        tests.update(run.selected)
+        likely_selected.update(run.selected)
     nodes = [node.id for node in status.of(Kind.NODE) if node.is_due or node.state is State.PROVEN]
-    due = due_steps(status, sorted(tests), (), nodes)
+    due = due_steps(status, sorted(likely_selected), (), nodes)
     return bool(due.reasons) and (_wants_one_run(site) or not due.given_up)
 
 
@@ -280,20 +281,21 @@ def _ids(requirements: Sequence[Requirement], kind: Kind) -> list[str]:
     return [requirement.id for requirement in requirements if requirement.kind is kind]
 
 
-def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], times: int) -> _Run:
+def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], times: int) -> _AdvisedRun:
     """Return the command for that proving run, with the purpose, targets and faults that its consent must grant."""
     model = site.inventory.model
     text, options = _instruction(requirements, times), _options(way)
     if model.standby is not None:
-        return _Run(text, options, purposes.QUICK, list(model.standby.guests), ["restore"], way)
+        return _AdvisedRun(text, options, purposes.QUICK, list(model.standby.guests), ["restore"], way)
     if not never_crashes(way.production or model.production):
         text += ". It crashes the production guests of the tested node"
     targets = [way.node] if way.node else _ids(requirements, Kind.NODE)
     if way.test:
-        return _Run(text, options, purposes.NIGHT, targets, (), way)
+        return _AdvisedRun(text, options, purposes.NIGHT, targets, (), way)
+    # a run that isn't for one node may also restore these guests
     if not way.node:
         targets += [sid for sid in _ids(requirements, Kind.GUEST) if model.guest(sid)]
-    return _Run(text, options, purposes.QUICK, targets, _families_of_preset(site, way), way)
+    return _AdvisedRun(text, options, purposes.QUICK, targets, _families_of_preset(site, way), way)
 
 
 def _options(way: ProvingRun) -> list[str]:
@@ -331,19 +333,19 @@ def _families_of_preset(site: Evidence, way: ProvingRun) -> list[str]:
     return families
 
 
-def _restores(by_guest: Mapping[str, Sequence[Requirement]]) -> _Run:
+def _restores(by_guest: Mapping[str, Sequence[Requirement]]) -> _AdvisedRun:
     """Return one command that restores these guests. For many, it selects every guest's restore."""
     selection, requirements = "test_restored_beside", list(chain(*by_guest.values()))
     if len(by_guest) <= _MOST_NAMED:
         selection += f" and ({' or '.join(f'[{sid}]' for sid in by_guest)})"
     text = f"Restore {words.count(len(by_guest), 'guest')} to prove {_names(requirements)}. No guest goes down"
-    if need_a_repair := [needed for needed in requirements if not _only_lacks_a_run(needed)]:
-        text = f"{need_a_repair[0].remedy or 'Correct the cause of the rejection.'} {text}"
+    if with_a_cause := [needed for needed in requirements if not _only_lacks_a_run(needed)]:
+        text = f"{with_a_cause[0].remedy or 'Correct the cause of the rejection.'} {text}"
     purpose = purposes.QUICK if len(by_guest) == 1 else purposes.NIGHT
-    return _Run(text, ["-k", selection, RESTORE_ALL], purpose, list(by_guest), ["restore"])
+    return _AdvisedRun(text, ["-k", selection, RESTORE_ALL], purpose, list(by_guest), ["restore"])
 
 
-def _with_consent(site: Evidence, run: _Run, commands: NextCommands) -> NextStep:
+def _with_consent(site: Evidence, run: _AdvisedRun, commands: NextCommands) -> NextStep:
     """Return the run as a step, with what its consent needs first: a grant, a signed plan, or its window."""
     options = [*run.options, "--if-due"] if run.only_due else run.options
     command, consent = commands.run(*options), site.inventory.model.consent
@@ -358,7 +360,7 @@ def _with_consent(site: Evidence, run: _Run, commands: NextCommands) -> NextStep
     return NextStep(f"{run.text}:", (command,))
 
 
-def _lack_of_consent(site: Evidence, run: _Run) -> str:
+def _lack_of_consent(site: Evidence, run: _AdvisedRun) -> str:
     """Return why the inventory's consent wouldn't grant the run, even in its next window; empty if it would."""
     inventory, consent = site.inventory, site.inventory.model.consent
     if consent is None:
@@ -371,7 +373,7 @@ def _lack_of_consent(site: Evidence, run: _Run) -> str:
     return ""
 
 
-def _is_granted(site: Evidence, consent: Consent, run: _Run, at: datetime) -> bool:
+def _is_granted(site: Evidence, consent: Consent, run: _AdvisedRun, at: datetime) -> bool:
     """Return whether the consent allows the run at that time: its purpose, production mode, targets and faults."""
     inventory, nodes = site.inventory, sorted(site.members)
     if consent_refusal(inventory, now=at, cluster_name=None, node_names=nodes, fault=None, target=None):

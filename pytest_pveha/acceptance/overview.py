@@ -44,7 +44,7 @@ def standing(reports: Path, inventory: InventoryFile, now: datetime) -> SiteStat
 
 
 def _as_signed(status: Status, site: Path) -> Status:
-    """Return the status with what the signer of the newest record accepted without proof."""
+    """Return the status in which the gaps that the newest record accepted without proof are accepted again."""
     with suppress(OSError, ValueError, LookupError, TypeError):  # there may be no record
         newest = max((site / RECORDS).glob(f"*/{RECORD}"))
         signed = Completeness.from_json(json.loads(newest.read_bytes())["completeness"])

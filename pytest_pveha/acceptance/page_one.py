@@ -88,10 +88,10 @@ def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
 
 
 def _words_of_tests(record: Record) -> Iterator[str]:
-    """Yield the word for each test's result, for the count on page one.
+    """Yield the word for each test's result, such as "proven", for the count on page one.
 
-    An open test follows its classic test: it is excepted with it, and left out once that is proven. An unfinished
-    test stays open until the acceptance is complete.
+    A test without a clear result is excepted if its classic test is, and isn't counted once that is proven. But a
+    selected test that never ran is counted until the acceptance is complete.
     """
     progress = record.completeness
     tests = [(row.id, word(row)) for row in record.results]
@@ -127,12 +127,12 @@ def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.F
 
 def _harm(record: Record) -> scope.Harm:
     """Return what the runs did to production, and how many hit it without recording which guests they stopped."""
-    stops, hit_production = GuestStops.each(record.stops), set()
+    stops, runs_on_production = GuestStops.each(record.stops), set()
     for row in record.results:
         if not row.test_guests and any(target in record.nodes for target in row.targets):
-            hit_production.add(row.run)
-    uncounted = hit_production - {row.run for row in stops}
-    return scope.Harm(stops, Outage.each(record.downtime), Stall.each(record.stalls), len(uncounted))
+            runs_on_production.add(row.run)
+    runs_without_stops = runs_on_production - {row.run for row in stops}
+    return scope.Harm(stops, Outage.each(record.downtime), Stall.each(record.stalls), len(runs_without_stops))
 
 
 def _verdict(record: Record) -> str:
@@ -145,22 +145,22 @@ def _verdict(record: Record) -> str:
 
 def _sentence(record: Record, reasons: Sequence[VerdictReason]) -> str:
     """Return the sentence that explains the verdict."""
-    progress = record.completeness
+    completeness = record.completeness
     if reasons and reasons[0].verdict == record.outcome:
         return summary.what_failed(reasons[0], [_as_test(row) for row in record.results])
-    if any(needed.kind is Kind.OTHER and needed.id == READY for needed in progress.open):
+    if any(needed.kind is Kind.OTHER and needed.id == READY for needed in completeness.open):
         if record.outcome.is_failure:
             return "The cluster is not ready for a failure."
         return "The cluster may not be ready."
-    if failed := [needed.name for needed in progress.open if needed.state is State.FAILED]:
+    if failed := [needed.name for needed in completeness.open if needed.state is State.FAILED]:
         return f"As the cluster is now, {listed(failed)} would not come back as promised."
     if record.standby:
-        return words.joined(standby.headline(record), summary.how_complete(progress))
+        return words.joined(standby.headline(record), summary.how_complete(completeness))
     if record.outcome is Outcome.ACCEPTED:
-        nodes = [node.name for node in progress.of(Kind.NODE) if node.state is State.PROVEN]
-        passed = summary.classics_passed(record.classic, progress, nodes, test_guests=record.test_guests)
-        return words.joined(passed, *record.undescribed.values(), summary.how_complete(progress))
-    tests = progress.of(Kind.TEST)
+        nodes = [node.name for node in completeness.of(Kind.NODE) if node.state is State.PROVEN]
+        passed = summary.classics_passed(record.classic, completeness, nodes, test_guests=record.test_guests)
+        return words.joined(passed, *record.undescribed.values(), summary.how_complete(completeness))
+    tests = completeness.of(Kind.TEST)
     if missing := sum(test.state is State.MISSING for test in tests):
         return f"Nothing failed, but {missing} of {words.count(len(tests), 'classic test')} must still be proven."
     return "Nothing failed, but the acceptance is not complete."

@@ -36,7 +36,7 @@ _SHORT: Final = 6
 _FONT, _BOLD = "Vera", "VeraBd"
 _BODY, _NOTE = 8.0, 7.0
 _SIZE, _PADDING = 7.0, 2
-_AROUND: Final = 53
+_TABLE_FRAME: Final = 53
 """The height of a table's title, head and last line."""
 
 
@@ -45,12 +45,12 @@ def pdf(document: AcceptanceDocument, footer: str) -> bytes:
     _register_fonts()
     guests_height = sum(_height(table, table.rows) for table in document.tables if table.whole)
     most_pages = MOST_PAGES + round(guests_height / _HEIGHT)
-    room = (most_pages - 1) * _HEIGHT - guests_height - _AROUND * len(document.tables)
+    room = (most_pages - 1) * _HEIGHT - guests_height - _TABLE_FRAME * len(document.tables)
     while True:
         content, pages = _laid_out(document, footer, _fitting(document.tables, room))
         if pages <= most_pages or room < 0:
             return content
-        room -= _HEIGHT / 8  # page breaks waste some
+        room -= _HEIGHT / 8  # page breaks have wasted some height, so try again with fewer rows
 
 
 def _height(table: RecordTable, rows: Sequence[Sequence[str]]) -> float:
@@ -68,7 +68,7 @@ def _fitting(tables: Sequence[RecordTable], room: float) -> list[int]:
     turns = []
     for index, table in enumerate(tables):
         stride = 4 if table.background and len(table.rows) > _SHORT else 1
-        turns += [(place * stride, index) for place in range(counts[index], len(table.rows))]
+        turns += [(row_number * stride, index) for row_number in range(counts[index], len(table.rows))]
     for _, index in sorted(turns):
         table = tables[index]
         room -= _height(table, [table.rows[counts[index]]])
@@ -115,6 +115,7 @@ def _first_page(document: AcceptanceDocument) -> list[Any]:
     page += [*_answer(summary), *_failover(summary), *_measured(summary), *_scope(summary)]
     page += [_heading(NEXT), *_next(summary), *_notes(summary)]
     page.append(_text(document.attestation, _BODY, spaceBefore=8))
+    # a line to write on above each label; the odd columns are gaps
     lines = [("LINEABOVE", (column, 0), (column, 0), 0.6, _INK) for column in (0, 2, 4)]
     for role, name in document.signers.items():
         labels = (f"{role}: {name}" if name else f"{role} (name)", "", "Place and date", "", "Signature")

@@ -63,5 +63,6 @@ def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
 
 
 def _against(question: Question, finding: Finding) -> Question:
+    """Return the question as answered by this finding. A mere warning leaves it not proven."""
     word = results.word(finding.verdict if finding.counts else Outcome.NOT_PROVEN)
     return replace(question, word=word, note=as_sentence(finding.headline))

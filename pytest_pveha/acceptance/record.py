@@ -113,6 +113,7 @@ def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:
 
 
 def _used_runs(site: Evidence) -> list[SourceRun]:
+    """Return the runs that have a result which counts, oldest first."""
     used = {result.run for result in (*site.tests.counted, *site.passes)}
     return [run for run in site.runs if run in used]
 
@@ -162,22 +163,28 @@ def _tickets(runs: list[SourceRun]) -> list[str]:
 
 def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
     """Return the row of a classic test. If it has passed, that shows its worst figure on any node."""
-    taken, note = result.taken, result.note
+    outcome_of_judge, note = result.taken, result.note
     source = result.sources[0] if result.sources else None
-    shown = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(taken.shown)
+    shown_outcome = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(outcome_of_judge.shown)
     requirement = next(
-        (requirement for requirement in status.of(Kind.TEST) if requirement.id == taken.classic.id), None
+        (requirement for requirement in status.of(Kind.TEST) if requirement.id == outcome_of_judge.classic.id), None
     )
-    if requirement is not None and result.outcome is Outcome.ACCEPTED and shown is not Outcome.WARNING:
+    if requirement is not None and result.outcome is Outcome.ACCEPTED and shown_outcome is not Outcome.WARNING:
         worst = requirement.proofs[0] if requirement.proofs else None
         if worst and worst.result and worst.figure:
             source = worst.result
-            taken = replace(taken, tests=(source.stored, *taken.tests), claim=worst.figure.stored)
-            if taken.worst is not taken.claim:  # a related test took longer, so the row names that one's run
-                source = next((other for other in result.sources if taken.worst in other.stored["claims"]), source)
-        if shown is Outcome.ACCEPTED and requirement.state is not State.PROVEN:  # a pass alone may not prove it
-            shown, note = Outcome.IN_PART, requirement.why
-    row = vars(replace(ClassicTest.of(taken), verdict=result.outcome, shown=shown, note=note))
+            outcome_of_judge = replace(
+                outcome_of_judge, tests=(source.stored, *outcome_of_judge.tests), claim=worst.figure.stored
+            )
+            if (
+                outcome_of_judge.worst is not outcome_of_judge.claim
+            ):  # a related test took longer, so the row names that one's run
+                source = next(
+                    (other for other in result.sources if outcome_of_judge.worst in other.stored["claims"]), source
+                )
+        if shown_outcome is Outcome.ACCEPTED and requirement.state is not State.PROVEN:  # a pass alone may not prove it
+            shown_outcome, note = Outcome.IN_PART, requirement.why
+    row = vars(replace(ClassicTest.of(outcome_of_judge), verdict=result.outcome, shown=shown_outcome, note=note))
     if source is None:
         return rows.ClassicRow(**row, test_guests=False, checked="")
     checked = " ".join(source.content_checks[:1])
@@ -236,10 +243,10 @@ def _never_proven(site: Evidence) -> list[rows.UnprovenFault]:
 
 def _of_verdicts(key: str, runs: list[SourceRun]) -> list[Json]:
     """Return the rows that the runs' verdicts have under that key, each with its run."""
-    found: list[Json] = []
+    all_rows: list[Json] = []
     for run in runs:
-        found += [{**row, **stamp(run)} for row in run.verdict.get(key, ())]
-    return found
+        all_rows += [{**row, **stamp(run)} for row in run.verdict.get(key, ())]
+    return all_rows
 
 
 def _warnings(site: Evidence) -> list[rows.WarningRow]:
@@ -252,15 +259,17 @@ def _warnings(site: Evidence) -> list[rows.WarningRow]:
                 warnings = of_checks if result.id == GATE else of_tests
                 warnings[finding.code] = rows.WarningRow(finding.code, finding.headline, **stamp(result.run))
     if site.present.is_live and site.present.checks:  # today's checks replace the runs', but keep a known one's date
-        known = {warning.headline: warning for warning in of_checks.values()}
-        of_checks = {warning.code: known.get(warning.headline, warning) for warning in _todays_warnings(site)}
+        earlier_by_headline = {warning.headline: warning for warning in of_checks.values()}
+        of_checks = {
+            warning.code: earlier_by_headline.get(warning.headline, warning) for warning in _todays_warnings(site)
+        }
     observed = [of_tests[code] for code in sorted(of_tests.keys() - of_checks.keys())]
     # a warning that no run has had yet comes before the known ones
     return [*observed, *sorted(of_checks.values(), key=lambda warning: (warning.run is not None, warning.code))]
 
 
 def _todays_warnings(site: Evidence) -> Iterator[rows.WarningRow]:
-    """Yield what the checks found or couldn't tell, unless the record has it elsewhere."""
+    """Yield the newest checks' findings, except those that the record lists as questions or objections."""
     questioned, objections = (
         {question.id for question in questions(site)},
         {objection.finding for objection in site.objections},

@@ -57,7 +57,7 @@ def due_run(status: Status, tests: Collection[str], nodes: Collection[str], refu
     reasons = _reasons(job)
     due = _due_run(job, reasons)
     due_nodes = {reason.node for reason in reasons if not reason.is_given_up}
-    if all(due_nodes):  # nothing but nodes is due
+    if all(due_nodes):  # each reason names a node, so nothing else is due
         return replace(due, nodes=sorted(due_nodes.intersection(nodes)))
     return due
 
@@ -89,7 +89,7 @@ def due_steps(
 
 
 def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence[str]) -> tuple[set[str], set[str]]:
-    """Return the ids of the tests that answer these reasons, and the nodes that the run must take down.
+    """Return the ids of the tests that these reasons ask for, and the nodes that the run must take down.
 
     ``losses`` are the tests that judge a power loss.
     """
@@ -108,6 +108,7 @@ def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence
         is_covered = one_target_suffices and without_target(name) in map(without_target, tests)
         if without_target(name) in due_functions and not is_covered:
             tests.add(name)
+    # a reason that names neither a test nor a restore is about a node, a step or a guest's failover
     needs_a_loss = any(not reason.test and not reason.restore for reason in reasons)
     if needs_a_loss and losses and not nodes:  # any node's turn will do
         tests.add(same_id(losses[0]))
@@ -147,6 +148,7 @@ def _due_run(job: _Job, reasons: Sequence[_Reason]) -> DueRun:
     status = job.record
     pursued = [reason for reason in reasons if not reason.is_given_up]
     restores = {reason.restore for reason in pursued}
+    # a reason that needs more than a restore has an empty one
     only_restores = all(restores)
     waiting = [due for due in status.due if due.remedy or due.state is State.FAILED]
     return DueRun(
@@ -233,7 +235,10 @@ class _Job:
                 yield _Reason(why, restore=restore, test=name)
 
     def _only_restore(self, name: str) -> str:
-        """Return the id of the one restore that would suffice; empty if the test is no restore, or any will do."""
+        """Return the id of the restore that this test must repeat: that of the guest with a remedy, or the only one.
+
+        Returns an empty string if the test is no restore, or if several selected ones would do.
+        """
         if name != _ANY_RESTORE:
             return ""
         classic = _classic_of(self.status, name)
@@ -245,6 +250,7 @@ class _Job:
         return selected[0] if len(selected) == 1 else ""
 
     def _has_proven(self, run: SourceRun, name: str) -> bool:
+        """Return whether that run failed nowhere, and each of its results of this test is a pass that still counts."""
         if run.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
             return False
         results = [result for result in run.results if without_target(result.id) == name and result.id in run.selected]
@@ -259,6 +265,7 @@ class _Job:
         if not self.status.is_complete and (unpassed := self._unpassed(run, name)):
             return f"Run {run.id} was {unpassed.outcome}."
         classic = _classic_of(self.status, name)
+        # no run can prove its classic test, and no pass of it expires
         if classic is not None and classic.state in (State.UNPROVABLE, State.EXCEPTED) and classic.since is None:
             return ""
         if why := self._why_renew([result for result in counted if result.run is run]):
@@ -277,7 +284,7 @@ class _Job:
         return None
 
     def _may_prove(self, classic: Requirement, passed_in: SourceRun) -> bool:
-        """Return whether this run may add what an open classic test lacked when it last passed."""
+        """Return whether this job may prove a classic test whose pass in ``passed_in`` wasn't enough."""
         way = classic.way or QUICK
         if way.node:
             return way.node in self.reached and sum(run.has_tried(way.node) for run in self.site.tries) < TRIES
@@ -328,6 +335,7 @@ class _Job:
         expiring = self.status.expiring
         for guest in self.status.of(Kind.GUEST):
             way = guest.retry if guest in expiring else guest.way
+            # ``way`` is the run that would prove or renew the guest
             if way is None or way.test or way.only_reads:  # a failed test has a reason of its own
                 continue
             if self.site.inventory.model.standby is not None:
@@ -340,6 +348,7 @@ class _Job:
                 yield _Reason(_text(guest), node=way.node)
 
     def _restore(self, guest: Requirement) -> Iterator[_Reason]:
+        """Yield the guest's restore as a reason if it is selected, or as given up after ``TRIES`` runs in vain."""
         test = restore_test(guest.id)
         if restores_in_vain(self.site, guest.id) >= TRIES:
             if without_target(test) in self._attempts:
@@ -360,21 +369,21 @@ def _classic_of(status: Status, test: str) -> Requirement | None:
 
 def restores_in_vain(site: Evidence, sid: str) -> int:
     """Return how many runs have tried to restore the guest since it, the cluster or the inventory last changed."""
-    return sum(restore_test(sid) in _attempted(run) and _has_seen(site, run, sid) for run in site.tries)
+    return sum(restore_test(sid) in _attempted(run) and _saw_guest_as_now(site, run, sid) for run in site.tries)
 
 
 def _was_tried(site: Evidence, sid: str, node: str) -> bool:
-    """Return whether a test of ``node`` has already seen the guest as it is now. If that is empty, any node counts."""
+    """Return whether another test of ``node`` would show nothing new about the guest. Empty means any node."""
     node_tests = [run for run in site.tries if (run.has_tried(node) if node else run.tested_nodes)]
     answer = site.answers.get(sid)
     if answer is not None and site.is_repaired_since(sid, answer.run):
         # the repair is worth a new try, unless the last runs kept finding a defect that today's checks don't see
         in_vain = [run for run in node_tests[-TRIES:] if site.is_repaired_since(sid, run) and run.forecasts[sid].ha]
         return len(in_vain) >= TRIES
-    return any(_has_seen(site, run, sid) for run in node_tests)
+    return any(_saw_guest_as_now(site, run, sid) for run in node_tests)
 
 
-def _has_seen(site: Evidence, run: SourceRun, sid: str) -> bool:
+def _saw_guest_as_now(site: Evidence, run: SourceRun, sid: str) -> bool:
     """Return whether the run found that guest with its present needs, hardware, place in the start order and RTO."""
     if sid not in run.production or site.was_different(sid, run) or site.setback_since(sid, run):
         return False

@@ -141,7 +141,7 @@ def _classic_tests(site: Evidence, nodes: _Nodes, guests: Sequence[Requirement])
 
 
 def _new_timing(result: ClassicResult, guests: Sequence[Requirement]) -> ProvingRun | None:
-    """Return the run that times a late guest again, if only the forecast has failed. That run renews the forecast."""
+    """Return the run that times a late guest's boot again, if only the forecast has failed the classic test."""
     failures = [source for source in result.sources if source.outcome.is_failure]
     if any(failure.id != verdicts.COME_BACK for failure in failures):
         return None
@@ -182,8 +182,8 @@ def _classic(site: Evidence, result: ClassicResult, nodes: _Nodes) -> Requiremen
 def _untested_classic(site: Evidence, test: Requirement, result: ClassicResult, nodes: _Nodes) -> Requirement:
     """Return a classic test without a fresh result: unprovable if something rules it out, and else missing."""
     classic = result.taken.classic
-    if limited := _limited_by_design(site, test, nodes):
-        return limited
+    if unprovable := _limited_by_design(site, test, nodes):
+        return unprovable
     if obstacle := _obstacle_of_classic(site, classic):
         return test.ruled_out(obstacle, retry=QUICK)
     # a plan that can test a node overrules earlier runs
@@ -197,24 +197,26 @@ def _untested_classic(site: Evidence, test: Requirement, result: ClassicResult, 
 
 
 def _passed_classic(site: Evidence, test: Requirement, result: ClassicResult, nodes: _Nodes) -> Requirement:
-    """Return the state of a classic test that has passed. A pass alone doesn't prove it."""
+    """Return the requirement of a classic test that has passed. It is proven only with a figure and without a gap."""
     classic, caveat = result.taken.classic, result.taken.note
     since = _oldest_needed_run(result)
-    again = _run_of_classic(site, classic)
+    repeating_run = _run_of_classic(site, classic)
     if classic.id == "restore" and (error := site.why_backups_are_unseen(since)):
         why = f"The backups can no longer be listed: {words.sentence(words.short(error, 240))}"
-        return test.missing(why, again, "Make the backup storage reachable again; `pvesm status` shows its state.")
+        return test.missing(
+            why, repeating_run, "Make the backup storage reachable again; `pvesm status` shows its state."
+        )
     if result.taken.shown == Outcome.WARNING:
         if sid := result.taken.unseen_guest:
-            return test.ruled_out(PROCESS_ONLY(sid), retry=again)
+            return test.ruled_out(PROCESS_ONLY(sid), retry=repeating_run)
         why = "It missed its objective, and the inventory makes that only a warning."
-        return test.unprovable(why, "Remove the cause, or agree on another limit in `objectives`.", retry=again)
+        return test.unprovable(why, "Remove the cause, or agree on another limit in `objectives`.", retry=repeating_run)
     if caveat == caveats.PARTLY_WAIVED:
         return replace(test.excepted(caveat), since=since)
     if caveat in ("", caveats.MAYBE_LATE):  # each of those guests is a requirement of its own
         if any(proof.figure for proof in test.proofs):
             return test.proven(since)
-        return test.unprovable("Its main figure wasn't measured.", _MEASURE_GUESTS, retry=again)
+        return test.unprovable("Its main figure wasn't measured.", _MEASURE_GUESTS, retry=repeating_run)
     return _passed_in_part(site, test, result, nodes)
 
 
@@ -238,13 +240,13 @@ def _passed_in_part(site: Evidence, test: Requirement, result: ClassicResult, no
                 return test.missing(caveat, way)
     if caveats.NO_CONTENT in caveat and (forbidden := _forbidden_programs(result)):
         return test.ruled_out(forbidden, retry=ProvingRun(restore=forbidden.subject))
-    since, again = _oldest_needed_run(result), _run_of_classic(site, classic)
+    oldest_run, repeating_run = _oldest_needed_run(result), _run_of_classic(site, classic)
     # another inventory or version may check the restored copy's content
-    may_differ = since.entry.inventory != site.inventory.sha256 or since.version != __version__
+    may_differ = oldest_run.entry.inventory != site.inventory.sha256 or oldest_run.version != __version__
     if _lacks_a_test(site, classic) or (caveats.NO_CONTENT in caveat and may_differ):
-        return test.missing(caveat, again)
+        return test.missing(caveat, repeating_run)
     remedies = [remedy for known, remedy in _REMEDIES.items() if known in caveat]
-    return test.unprovable(caveat, words.joined(*remedies) or _MEASURE_GUESTS, retry=again)
+    return test.unprovable(caveat, words.joined(*remedies) or _MEASURE_GUESTS, retry=repeating_run)
 
 
 def _forbidden_programs(result: ClassicResult) -> Finding | None:
@@ -272,10 +274,11 @@ def _limited_by_design(site: Evidence, test: Requirement, nodes: _Nodes) -> Requ
 
 
 def _without_power_cut(site: Evidence, test: Requirement, nodes: _Nodes) -> Requirement | None:
-    """Return the power cut as unprovable if the nodes that can be tested can only be isolated."""
+    """Return the power cut as unprovable if no node that can be tested has power control; else None."""
     switched, remedy = _switched_nodes(site), _REMEDIES[caveats.NO_POWER_CUT]
     if not switched:
         return test.unprovable("Nothing can switch a node's power, so the test only isolates the node.", remedy)
+    # either no node at all can be tested, which is another cause, or a switched one can
     if nodes.are_all_ruled_out or any(nodes.requirements[name].state is not State.UNPROVABLE for name in switched):
         return None
     why = f"We can switch only the power of {listed(switched)}, which can't be tested. Other nodes are only isolated."
@@ -386,6 +389,7 @@ class _Nodes:
             return node.unprovable("The consent protects it from all tests.", "Remove it from `consent.never_touch`.")
         obstacle = self._obstacle(name)
         if obstacle is None:
+            # after a vain try, name the node, so that the run doesn't choose another
             return node.missing(why, ProvingRun(node=name) if self.site.tries_in_vain(name) else QUICK)
         if rules_out_a_node(obstacle) and name not in self.foreseen:
             return node.ruled_out(obstacle, retry=_retry_after(obstacle, name))
@@ -467,7 +471,7 @@ def _guests(site: Evidence, nodes: _Nodes) -> Iterator[Requirement]:
 
 
 def _taken_out_of_ha(site: Evidence) -> dict[str, str]:
-    """Return the names of the guests that got their RTO from ``find_guests``, and run without HA now."""
+    """Return id → name of the unlisted guests that had an RTO in a recent run, and run without HA now."""
     inventory = site.inventory
     names = {}
     for sid, guest in (inventory.found or {}).items():
@@ -511,14 +515,15 @@ class _Guest:
     nodes: _Nodes
     sid: str
     present: HaGuest
+    """The guest as it was seen last. Its ``outlook`` says what would become of it if its node failed now."""
 
     def requirement(self) -> Requirement:
-        guest = self._by_present_state()
-        if guest.state is State.MISSING and self._failover_in is None and self.nodes.are_all_ruled_out:
+        guest = self._by_configuration()
+        if guest.state is State.MISSING and self._failover_measured_in is None and self.nodes.are_all_ruled_out:
             return guest.unprovable("No node can be tested, so no failover is measured.", "Prove a node first.")
         return guest
 
-    def _by_present_state(self) -> Requirement:
+    def _by_configuration(self) -> Requirement:
         """Judge the guest by its present configuration, its failed tests and its RTO, and then by its forecast."""
         guest, outlook, answer = self._guest, self.present.outlook, self._answer
         if outlook is not None and outlook.why:
@@ -542,7 +547,7 @@ class _Guest:
             return self._needs_a_run(f"Its last answer no longer counts. {stale}")
         if doubt := forecast.doubt or self._earlier_doubt():
             return guest.missing(f"A test failed: {words.sentence(doubt)}", self._repetition_of(doubt))
-        # ``why`` is what would keep it down; today's outlook had none
+        # ``why`` is what would keep it down; a present outlook has no such cause, or the caller had returned
         if forecast.why and self.present.outlook is not None:
             return self._needs_a_run("What could have kept it down in the last run is gone.")
         if forecast.why or forecast.latest is None:
@@ -551,10 +556,10 @@ class _Guest:
             return self._needs_a_run("It had no RTO in the last run.")
         if forecast.boot is not None and forecast.boot.unfinished:
             why = f"It was still booting when we stopped waiting, after {length(forecast.boot.high)}."
-            return guest.unprovable(why, _FINISH_BOOT, retry=self._timing)
+            return guest.unprovable(why, _FINISH_BOOT, retry=self._timing_run)
         if forecast.in_time is InTime.MAYBE:
             why = f"Its recovery may take {length(forecast.latest)}, and its RTO is {limit(forecast.rto)}."
-            return guest.unprovable(why, _SPEED_UP, retry=self._timing)
+            return guest.unprovable(why, _SPEED_UP, retry=self._timing_run)
         return self._by_measurements(answer)
 
     def _late_in_a_test(self) -> Requirement | None:
@@ -586,19 +591,21 @@ class _Guest:
         """Check that the forecast rests on a timed boot, a measured failover, and recovery nodes that were tried."""
         forecast = answer.forecast
         if self._changed_since_boot:
-            return self._untimed(f"Its boot was timed before a change of its {listed(self._changed_since_boot)}.")
+            return self._with_untimed_boot(
+                f"Its boot was timed before a change of its {listed(self._changed_since_boot)}."
+            )
         if why := self._why_untried(forecast):
-            return self._guest.missing(why, self._timing) if self._can_be_restored else self._needs_a_run(why)
+            return self._guest.missing(why, self._timing_run) if self._can_be_restored else self._needs_a_run(why)
         if forecast.boot is None:
-            return self._untimed("Its boot was never timed.")
-        if self._timed_in and (old := self.site.why_old(self._timed_in)):
-            return self._untimed(f"The time of its boot no longer counts. {old}")
-        if setback := self.site.setback_since(self.sid, self._timed_in or answer.run):
-            untimed = self._untimed("")
+            return self._with_untimed_boot("Its boot was never timed.")
+        if self._boot_timed_in and (old := self.site.why_old(self._boot_timed_in)):
+            return self._with_untimed_boot(f"The time of its boot no longer counts. {old}")
+        if setback := self.site.setback_since(self.sid, self._boot_timed_in or answer.run):
+            untimed = self._with_untimed_boot("")
             return replace(untimed, why=words.joined(setback, _FIND_CAUSE, untimed.why))
-        failover = self._failover_in
+        failover = self._failover_measured_in
         if forecast.in_time is InTime.UNKNOWN or failover is None:
-            return self._after_a_turn("No run that counts has measured a failover.", "Prove a node first.")
+            return self._awaiting_node_test("No run that counts has measured a failover.", "Prove a node first.")
         if setback := self.site.setback_since(self.sid, failover):
             return self._guest.missing(f"{setback} No run has measured a failover since.", QUICK)
         if forecast.unseen:
@@ -606,8 +613,8 @@ class _Guest:
             why = f"No run saw its {needs} work on {nodes}, where HA would start it."
             if not answer.run.tested_nodes:
                 return self._guest.missing(why, QUICK)
-            return self._after_a_turn(why, "That takes test guests, and a consent that grants their trials.")
-        # this comes last, so that runs measure the rest, and room alone closes the gap
+            return self._awaiting_node_test(why, "That takes test guests, and a consent that grants their trials.")
+        # memory is checked last, so that runs measure everything else meanwhile
         if lack := self.site.lack_of_memory(self.sid):
             return self._guest.ruled_out(lack)
         return self._proven(answer, failover)
@@ -615,11 +622,11 @@ class _Guest:
     def _proven(self, answer: GuestAnswer, failover: SourceRun) -> Requirement:
         """Return the guest as proven until the oldest of its runs expires: forecast, boot time or failover."""
         forecast = answer.forecast
-        runs = dict.fromkeys([answer.run, answer.since, self._timed_in or answer.run, failover])
+        runs = dict.fromkeys([answer.run, answer.since, self._boot_timed_in or answer.run, failover])
         proven = self._guest.proven(_oldest(runs), ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
         settings = (*map(str, OF_A_FORECAST), *forecast.uses, *(f"its {name}" for name in forecast.settings))
         proofs = tuple(Proof(run, settings=settings) for run in runs)
-        return replace(proven, proofs=proofs, retry=self._timing if proven.since is self._timed_in else QUICK)
+        return replace(proven, proofs=proofs, retry=self._timing_run if proven.since is self._boot_timed_in else QUICK)
 
     def _why_untried(self, forecast: Forecast) -> str:
         """Return what has changed for the guest since that forecast; empty if nothing has."""
@@ -635,14 +642,14 @@ class _Guest:
 
     @cached_property
     def _changed_since_boot(self) -> list[str]:
-        if self._timed_in is None:
+        if self._boot_timed_in is None:
             return []
-        return self.site.changed_hardware(self.sid, self._timed_in.entry.times.boots[self.sid].settings)
+        return self.site.changed_hardware(self.sid, self._boot_timed_in.entry.times.boots[self.sid].settings)
 
     @property
     def _may_need_a_backup(self) -> bool:
         """Whether its newest backup may have other hardware. The copy of such a backup passes, but times no boot."""
-        if self._timed_in is not None:
+        if self._boot_timed_in is not None:
             return bool(self._changed_since_boot)
         if self._answer is None or not self._answer.forecast.settings:
             return False
@@ -663,12 +670,12 @@ class _Guest:
         return None if answer is None or self.site.is_another_guest(self.sid, answer.run) else answer
 
     @cached_property
-    def _timed_in(self) -> SourceRun | None:
+    def _boot_timed_in(self) -> SourceRun | None:
         """The newest run that timed the guest's boot."""
         return next((run for run in reversed(self.site.runs) if self.sid in run.entry.times.boots), None)
 
     @property
-    def _failover_in(self) -> SourceRun | None:
+    def _failover_measured_in(self) -> SourceRun | None:
         """The newest fresh run that measured a failover with the present settings."""
         for run in reversed(self.site.fresh_runs):
             if run.entry.times.failovers and not self.site.why_reconfigured(run, map(Setting, OF_A_FAILOVER)):
@@ -676,6 +683,7 @@ class _Guest:
         return None
 
     def _meets_present_rto(self, forecast: Forecast) -> bool:
+        """Return whether the RTO has changed since the forecast, and the forecast meets the new one."""
         rto = self.site.rtos.get(self.sid)
         if forecast.boot is not None and forecast.boot.unfinished:
             return False
@@ -710,59 +718,60 @@ class _Guest:
         else:
             why = f"A trial failed on {' or '.join(forecast.nodes)}, where HA would start it."
             remedy = "Correct what the trial found."
+            # a failed trial fails a result, unless the inventory has lowered its level
             is_lowered = not any(result.outcome.is_failure for result in self.site.fresh)
         if is_lowered:
             why = f"{why} The inventory makes that only a warning."
-            return self._guest.unprovable(why, remedy, retry=self._timing or QUICK)
-        return self._guest.failed(why, self._timing or QUICK, remedy)
+            return self._guest.unprovable(why, remedy, retry=self._timing_run or QUICK)
+        return self._guest.failed(why, self._timing_run or QUICK, remedy)
 
     def _needs_a_run(self, why: str) -> Requirement:
         """Return the guest as missing. Any run will do, unless its boot must be timed too."""
         is_timed = self._answer is not None and self._answer.forecast.boot is not None and not self._changed_since_boot
-        if is_timed and not (self._timed_in and self.site.why_old(self._timed_in)):
+        if is_timed and not (self._boot_timed_in and self.site.why_old(self._boot_timed_in)):
             return self._guest.missing(why, QUICK)
-        return self._untimed(why)
+        return self._with_untimed_boot(why)
 
-    def _after_a_turn(self, why: str, remedy: str) -> Requirement:
+    def _awaiting_node_test(self, why: str, remedy: str) -> Requirement:
         """Return the guest as missing while a node is left to test, and as unprovable after that."""
         if any(node.way is not None for node in self.nodes.requirements.values()):
             return self._guest.missing(why, QUICK)
         retry = self.nodes.first_retry if self.nodes.are_all_ruled_out else QUICK
         return self._guest.unprovable(why, remedy, retry=retry)
 
-    def _untimed(self, why: str) -> Requirement:
+    def _with_untimed_boot(self, why: str) -> Requirement:
         """Return a guest whose boot must be timed: missing if a restore or restart can do that, else unprovable."""
         guest, home = self._guest, self.present.node or "its node"
         if self._can_be_restored and self._may_need_a_backup:
-            return guest.missing(why, self._timing, _BACK_UP)
-        if self._timing is not None:
-            return guest.missing(why, self._timing)
-        if GuestId.of(self.sid).is_vm and not self._restarts and (ruled_out := self._without_restore):
+            return guest.missing(why, self._timing_run, _BACK_UP)
+        if self._timing_run is not None:
+            return guest.missing(why, self._timing_run)
+        if GuestId.of(self.sid).is_vm and not self._may_restart and (ruled_out := self._unrestorable):
             why = f"Only a restore can time its boot without stopping it. {ruled_out.why}"
             other_way = _OR_RESTART if self.present.has_agent or self._is_probed else _OR_PROBE
             return replace(ruled_out, why=why, remedy=words.joined(ruled_out.remedy, other_way))
-        if self._without_restore is None and not self._was_restored:  # a container's copy times its boot too
+        if self._unrestorable is None and not self._was_restored:  # a container's copy times its boot too
             return guest.missing(why, ProvingRun(restore=self.sid))
-        if self._has_had_its_turn:
+        if self._node_test_timed_no_boot:
             why = "It was restarted, but we couldn't see when it was ready."
             remedy = "Give it a probe that reaches it, under `guests` in the inventory."
             return guest.unprovable(why, remedy, retry=ProvingRun(node=self.present.node))
-        why = f"Only a test of {home} restarts this {'VM' if self._restarts else 'container'}, and times its boot."
+        why = f"Only a test of {home} restarts this {'VM' if self._may_restart else 'container'}, and times its boot."
         return guest.unprovable(why, "Move it to a node that can be tested.")
 
     @cached_property
-    def _timing(self) -> ProvingRun | None:
+    def _timing_run(self) -> ProvingRun | None:
         """The run that would time its boot: a restore, or else a test of its node that restarts it; None if neither."""
         if self._can_be_restored:
             return ProvingRun(restore=self.sid)
         migrates_live = GuestId.of(self.sid).is_vm and never_crashes(self.site.inventory.model.production)
-        if (migrates_live and not self._restarts) or self._has_had_its_turn:
+        if (migrates_live and not self._may_restart) or self._node_test_timed_no_boot:
             return None
         home = self.present.node
         return self.nodes.way_to_test(home) if home in self.nodes.requirements else QUICK
 
     @cached_property
-    def _has_had_its_turn(self) -> bool:
+    def _node_test_timed_no_boot(self) -> bool:
         """Whether its node was last tested while it ran there, and that didn't time its boot."""
         for run in reversed(self.site.fresh_runs):
             is_tested = run.loss_of(run.node_of(self.sid)) is Outcome.ACCEPTED
@@ -771,27 +780,27 @@ class _Guest:
         return False
 
     def _may_be_timed_now(self, run: SourceRun) -> bool:
-        """Return whether it may have got a probe since that run, or the permission to restart."""
+        """Return whether its boot may be timed now: it may have got a probe or the permission to restart since."""
         inventory = self.site.inventory
         if self.sid in inventory.asked_for.restart:
             return True
-        return (self._is_probed or self._restarts) and run.entry.inventory != inventory.sha256
+        return (self._is_probed or self._may_restart) and run.entry.inventory != inventory.sha256
 
     @property
     def _is_probed(self) -> bool:
         return any(entry.id == self.sid and entry.probes for entry in self.site.inventory.listed)
 
     @cached_property
-    def _restarts(self) -> bool:
+    def _may_restart(self) -> bool:
         """Whether the consent has this VM restart when its node is tested, in place of a restore."""
         return GuestId.of(self.sid).is_vm and self.sid in self.site.inventory.may_restart
 
     @property
     def _can_be_restored(self) -> bool:
-        return GuestId.of(self.sid).is_vm and not self._restarts and self._without_restore is None
+        return GuestId.of(self.sid).is_vm and not self._may_restart and self._unrestorable is None
 
     @cached_property
-    def _without_restore(self) -> Requirement | None:
+    def _unrestorable(self) -> Requirement | None:
         """The guest as unprovable, with the reason why no restore can time its boot; None if one can."""
         inventory, unprovable = self.site.inventory, self._guest.unprovable
         backup, entry = inventory.model.backup, inventory.model.guest(self.sid)
@@ -832,16 +841,19 @@ _RESTORE_TEST: Final = _Key(Kind.TEST, "restore")
 def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> list[Requirement]:
     """Return the requirements with each objection applied to its guest, to the restore, or to the whole site."""
     by_key = {_Key(requirement.kind, requirement.id): requirement for requirement in requirements}
-    held: dict[_Key, list[Objection]] = {}
+    objections_by_key: dict[_Key, list[Objection]] = {}
     for objection in site.objections:
         if key := _held_against(objection, by_key):
-            held.setdefault(key, []).append(objection)
+            objections_by_key.setdefault(key, []).append(objection)
     # while the cluster itself isn't ready for a failover, no guest is proven
-    if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in held.get(_WHOLE_SITE, ())):
+    if any(
+        objection.blocks and not _is_guest(objection.finding.subject)
+        for objection in objections_by_key.get(_WHOLE_SITE, ())
+    ):
         for key, guest in by_key.items():
             if guest.kind is Kind.GUEST and guest.state is State.PROVEN:
                 by_key[key] = guest.missing("Its proof counts again once the cluster is ready.")
-    for key, objections in held.items():
+    for key, objections in objections_by_key.items():
         requirement = by_key.get(key, Requirement(key.kind, key.id, "Readiness of the cluster"))
         by_key[key] = _objected(site, requirement, objections)
     return list(by_key.values())
@@ -855,7 +867,7 @@ def _held_against(objection: Objection, requirements: Collection[_Key]) -> _Key 
     if _Key(Kind.GUEST, subject) in requirements:
         return _Key(Kind.GUEST, subject)
     if _is_guest(subject) and objection.finding.level == "unsafe":
-        return None  # nothing is promised for that guest
+        return None  # a refusal about a guest that is no requirement
     return _WHOLE_SITE
 
 
@@ -864,7 +876,7 @@ def _is_guest(subject: str) -> bool:
 
 
 def _objected(site: Evidence, requirement: Requirement, objections: Sequence[Objection]) -> Requirement:
-    """Return the requirement as failed if an objection is a failure, and else as missing."""
+    """Return the requirement as failed if an objection is a failure, and else as missing, with up to three causes."""
     failures = [objection for objection in objections if objection.is_failure]
     if not failures and requirement.state in (State.FAILED, State.EXCEPTED):
         return requirement
@@ -874,19 +886,19 @@ def _objected(site: Evidence, requirement: Requirement, objections: Sequence[Obj
     remedy = words.joined(*dict.fromkeys(as_sentence(finding.remedy) for finding in findings))
     if failures:
         return requirement.failed(why, remedy=remedy)
-    if refused := objections[0].restore:
+    if refused := objections[0].restore:  # only another restore can see that the cause is gone
         return requirement.missing(f"Run {refused.run.id} was refused. {why}", repetition(site, refused), remedy)
     return requirement.missing(why, remedy=remedy)
 
 
 def _other_tests(site: Evidence) -> Iterator[Requirement]:
-    """Yield each result that counts and wasn't accepted, unless another requirement has it."""
+    """Yield a requirement for each unaccepted result that counts, unless another requirement covers it."""
     of_classics = set[Result]().union(*(classic.sources for classic in site.classics))
     results = {result.id: result for result in site.fresh if not result.is_accepted and result not in of_classics}
     for result in results.values():
         if result.takeovers and not result.outcome.is_failure:  # each guest of a drill has its own result
             continue
-        if result.id == verdicts.GATE and site.objections:
+        if result.id == verdicts.GATE and site.objections:  # the objections already tell its findings
             continue
         test = Requirement(Kind.OTHER, without_file(result.id), _name_of(result))
         why = words.joined(as_sentence(result.reason), site.tests.counted[result])
@@ -910,7 +922,7 @@ def repetition(site: Evidence, result: Result) -> ProvingRun:
     target, model, run = target_of(result.id), site.inventory.model, result.run
     if "::" not in result.id:  # a step or a check of the whole run, such as return[pve1]
         return ProvingRun(node=target if target in model.nodes else "")
-    if not run.checks or words.is_readiness_check(result.id):
+    if not run.checks or words.is_readiness_check(result.id):  # a run without a gate has only read
         return READINESS
     if model.standby is not None:  # the preset has all its drills
         return QUICK
@@ -920,6 +932,7 @@ def repetition(site: Evidence, result: Result) -> ProvingRun:
     is_in_preset = run.is_preset or any(classic.is_in_preset(result.id) for classic in CLASSICS)
     if is_in_preset and target in ("", "other-1"):  # the quick preset has only these targets
         return same_fault
+    # a smaller scope might not have this target
     needs_scope = run.scope in ("all", "one-per-room") and not same_fault.node and target not in run.production
     return replace(same_fault, test=without_file(result.id), scope=run.scope if needs_scope else "")
 
@@ -944,7 +957,10 @@ def _production_to_repeat(site: Evidence, result: Result) -> str:
 
 
 def _with_exceptions(requirements: Sequence[Requirement], accepted: Collection[str]) -> list[Requirement]:
-    """Return the requirements with the ``accepted`` unprovable ones as excepted. Add one if none can be proven."""
+    """Return the requirements with the ``accepted`` unprovable ones as excepted.
+
+    If none is proven or due, this adds one for “At least one proof”.
+    """
     chosen = [by_name(name, requirements) for name in accepted]
     decided = []
     for requirement in requirements:
@@ -1032,6 +1048,7 @@ def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | Non
 
 
 def _with_guest_names(site: Evidence, requirements: Sequence[Requirement]) -> list[Requirement]:
+    """Return the requirements with guests' names in place of their ids. The requirements' own names win."""
     names = {sid: answer.forecast.name for sid, answer in site.answers.items()}
     names |= {guest.id: guest.name for guest in site.inventory.model.guests if guest.name}
     names |= {guest.id: guest.name for guest in requirements if guest.kind is Kind.GUEST and guest.name != guest.id}

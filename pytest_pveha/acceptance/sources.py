@@ -91,6 +91,7 @@ class SourceRun:
 
     @property
     def outcome(self) -> Outcome:
+        """The run's verdict; dirty if it was accepted although it left a difference that no result reports."""
         outcome = Outcome.of(self.entry.past.verdict)
         if outcome is Outcome.ACCEPTED and self.entry.targets and mapping(self.verdict.get("left")).get("differences"):
             # Earlier versions accepted a run without a word about a difference that appeared after its last test.
@@ -253,7 +254,10 @@ class SourceRun:
         return any(fault["verdict"] == "accepted" for fault in dicts(mapping(self.verdict.get("alerts")).get("faults")))
 
     def loss_of(self, node: str) -> Outcome:
-        """Return the verdict about that node's sudden loss, without tests that a bug in their own code left unclear."""
+        """Return the verdict about that node's sudden loss.
+
+        If it is inconclusive only by mistakes in the code of the site's own tests, the other tests decide.
+        """
         outcome = Outcome.of(self.entry.nodes.get(node, Outcome.NOT_PROVEN))
         if outcome is not Outcome.INCONCLUSIVE:
             return outcome
@@ -498,12 +502,12 @@ def read_sources(
     folder = reports / site.site
     site_history = history(reports, site.site, site.cluster, simulated=site.simulated, tell=tell)
     entries = site_history.entries if every else _without_repeated(site_history.entries)
-    digests = {line.run: line.journal_sha256 for line in listed if line.journal_sha256}
-    runs, uncounted = [], list(site_history.uncounted)
+    listed_digests = {line.run: line.journal_sha256 for line in listed if line.journal_sha256}
+    runs, unusable = [], list(site_history.uncounted)
     for entry in entries:
         run = SourceRun.read(folder, entry)
-        if run.id in digests and digests[run.id] != _sealed_digest(run):
-            uncounted.append((run.folder, "the list of runs has another digest for it"))
+        if run.id in listed_digests and listed_digests[run.id] != _sealed_digest(run):
+            unusable.append((run.folder, "the list of runs has another digest for it"))
         else:
             runs.append(run)
 
@@ -511,7 +515,7 @@ def read_sources(
     stored_of_site = {name: entry for name, entry in stored.items() if _is_of_site(entry, site)}
     remembered = _remembered_runs(folder, site_history.entries, stored_of_site, listed)
     gaps = [_gap_of_killed(SourceRun.read(folder, entry)) for entry in site_history.killed]
-    for name, why in uncounted:
+    for name, why in unusable:
         if name in stored and name not in stored_of_site:  # another site's run says nothing about this one
             gaps.append(MissingRun(name, why))
         else:
@@ -560,6 +564,7 @@ def _without_repeated(entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
     kept, later_results = [], set()
     for entry in reversed(entries):
         result = entry.past.verdict, entry.tried, entry.accepted
+        # only a destructive run has a gate
         only_read = entry.is_accepted and GATE not in entry.accepted and not (entry.targets or entry.watched)
         if not only_read or result not in later_results:
             kept.append(entry)

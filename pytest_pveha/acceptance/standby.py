@@ -69,7 +69,7 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
 
 
 def _why_steps_differ(site: Evidence, drill: Result, in_drill: GuestInDrill, tier: str) -> str:
-    """Return why a proven guest's time may not hold for today's runbook; empty if nothing says so."""
+    """Return why a proven guest's time may not hold for the runbook as it was read after the drill; else empty."""
     if not in_drill.is_proven or not site.present.is_newer_than(drill.run.folder):
         return ""
     assert in_drill.turn is not None

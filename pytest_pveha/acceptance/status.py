@@ -64,7 +64,7 @@ def read_status(
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, tell, every=every_run)
     if present.is_live and present.checks and runs:  # store this look for the commands that don't connect
         present = _with_open_failures(present, _last_look(reports, inventory), runs)
-        _keep(reports, inventory, replace(present, after=runs[-1].folder))
+        _store_look(reports, inventory, replace(present, after=runs[-1].folder))
     return evaluate(_evidence(reports, inventory, runs, gaps, present, now), accepted)
 
 
@@ -90,7 +90,7 @@ def _evidence(
 ) -> Evidence:
     """Return the evidence with the newest knowledge of the site, and with the runs judged by the present limits."""
     if newer_runs := [run for run in runs if not present.is_newer_than(run.folder)]:
-        # Runs are newer than the look, so keep only what they may lack: checks, and guests if none has forecasts.
+        # These runs know nodes, versions and settings better than ``present``, and the guests if they have forecasts.
         guests = None if any(run.forecasts for run in newer_runs) else present.guests
         present = PresentSite(
             runs=present.runs,
@@ -115,13 +115,14 @@ def _identity(inventory: InventoryFile) -> list[object]:
     return [inventory.model.cluster.name, inventory.simulated]
 
 
-def _keep(reports: Path, inventory: InventoryFile, look: PresentSite) -> None:
+def _store_look(reports: Path, inventory: InventoryFile, look: PresentSite) -> None:
     content = json.dumps({"of": _identity(inventory), "look": look.to_json()})
     with contextlib.suppress(OSError):  # an archive of runs may be read-only
         write_whole(reports / inventory.name / LAST_LOOK, content.encode(), 0o600)
 
 
 def _or_last_look(reports: Path, inventory: InventoryFile, present: PresentSite | None) -> PresentSite:
+    """Return ``present`` if the site was just read. Otherwise prefer the stored look, with both lists of runs."""
     present = present or PresentSite(runs=run_list.on_this_machine(inventory))
     last = _last_look(reports, inventory)
     if last is None or present.is_live:
@@ -139,11 +140,11 @@ def _with_open_failures(present: PresentSite, last: PresentSite | None, runs: Se
     if any(run.checks for run in runs if not last.is_newer_than(run.folder)):
         return present
     unanswered = {check.id for check in map(lasting_answer, present.checks) if not check.is_answered}
-    kept = [check for check in last.checks if check.id in unanswered and _objects(lasting_answer(check))]
+    kept = [check for check in last.checks if check.id in unanswered and _is_failure(lasting_answer(check))]
     return replace(present, checks=[*present.checks, *kept])
 
 
-def _objects(check: CheckAnswer) -> bool:
+def _is_failure(check: CheckAnswer) -> bool:
     return check.is_answered and any(finding.counts for finding in check.findings)
 
 

@@ -20,7 +20,7 @@ _HARMLESS: Final = frozenset(
 _SETTLED_BY_COMMAND: Final = ("standby-boot-unfinished", "standby-units-failed")
 NO_MEMORY: Final = "standby-too-little-memory"
 NO_SPACE: Final = "standby-too-little-space"
-_OF_SEVERAL: Final = ("standby-sync-stopped", NO_MEMORY, NO_SPACE)
+_OF_SOME_GUESTS: Final = ("standby-sync-stopped", NO_MEMORY, NO_SPACE)
 _LASTING: Final = (
     "copy-command-failed", "copy-not-booting", "restore-denied", "restore-filled-storage", "restore-no-memory",
     "restore-no-space", "restore-not-isolated", "standby-no-backup", NO_SPACE,
@@ -52,11 +52,11 @@ class GuestInDrill:
 
 
 def guest_in_drill(drill: Result, sid: str, tier: str) -> GuestInDrill:
-    """Return the guest's part of the drill's result."""
+    """Return the guest's part of the drill's result. A finding about no single guest is a mishap for each."""
     order = [turn.guest for turn in drill.takeovers]
     its_findings = [finding for finding in drill.findings if finding.subject == sid]
     of_no_guest = [finding for finding in drill.findings if finding.counts and finding.subject not in order]
-    mishap = next((finding for finding in of_no_guest if finding.code not in _OF_SEVERAL), None)
+    mishap = next((finding for finding in of_no_guest if finding.code not in _OF_SOME_GUESTS), None)
     if sid not in order:
         return GuestInDrill(failure=_failure(its_findings), mishap=mishap)
 
@@ -126,9 +126,11 @@ def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequen
             return f"The runbook now restores {now.guest} on {now.node}, where the drill restored nothing."
         if now.guest == sid and now.crowded:
             return f"Node {now.node} now has too little memory for it beside the guests before it."
-        moved_back = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
-        if moved_back and then.command_passed:
-            return f"The runbook no longer restores {min(moved_back)} before {now.guest}, whose command may need it."
+        no_longer_before = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
+        if no_longer_before and then.command_passed:
+            return (
+                f"The runbook no longer restores {min(no_longer_before)} before {now.guest}, whose command may need it."
+            )
         if now.guest != sid:
             extra_seconds += max(0.0, now.delay - then.delay)
         extra_seconds += _longer_restore(then, now)

@@ -178,10 +178,13 @@ class GuestAnswer:
     """The oldest of those runs."""
 
     def completed_by(self, earlier: Forecast, run: SourceRun) -> GuestAnswer:
-        """Return the answer with the needs that an earlier run saw work on the same recovery nodes."""
+        """Return a copy in which the guest's unseen needs, such as a network, count if an earlier run saw them work.
+
+        That run must have seen them on all of the guest's recovery nodes.
+        """
         forecast, main_run, since = self.forecast, self.run, self.since
         if not self.run.entry.targets and earlier.ha and earlier.latest is not None:
-            # our run injected no fault, so the earlier run's recovery nodes still count
+            # the newest run injected no fault, so the answer rests on the earlier run and its recovery nodes
             main_run = run
             forecast = replace(forecast, nodes=earlier.nodes)
         passed_needs = [need for need in forecast.unseen if earlier.shown.get(need) == shown_on_nodes.PASSED]
@@ -215,8 +218,9 @@ class Evidence:
 
     @cached_property
     def _history(self) -> _TestHistory:
+        """Each test's results from all runs but watched updates."""
         history = _TestHistory()
-        # a run injects no fault until the earlier ones are healed
+        # no run injects a fault before the earlier ones are healed, so all runs before this one are
         last_fault = max((run.folder for run in self.runs if run.entry.targets and not run.watched), default="")
         for run in self.runs:
             if not run.watched:
@@ -245,7 +249,11 @@ class Evidence:
                 tests.end_rejections(results, f"no longer applies: {reason}")
             elif not results:
                 tests.never[name] = history.absent[name]
-            elif _is_in_a_look(name) and not results[-1].is_accepted and self._was_looked_at_after(results[-1].run):
+            elif (
+                _is_repeated_by_a_look(name)
+                and not results[-1].is_accepted
+                and self._was_looked_at_after(results[-1].run)
+            ):
                 tests.end_rejections(results, "the readiness checks were repeated for this record")
             elif everywhere := history.later_trial(results[-1]):
                 tests.end_rejections(results, f"accepted for all nodes in run {everywhere.run.id}")
@@ -266,7 +274,7 @@ class Evidence:
                     yield result
 
     def _count(self, results: Sequence[Result], tests: SiteResults) -> None:
-        """Count a test's newest result, and each older rejection that no later result has answered."""
+        """Add a test's newest result to ``tests.counted``, and each older rejection that no later one replaces."""
         *older, newest = results
         tests.counted[newest] = ""
         for result in older:
@@ -279,15 +287,16 @@ class Evidence:
                 tests.earlier[result] = f"{newest.outcome} in run {newest.run.id}"
 
     def _why_unanswered(self, failure: Result, later: Sequence[Result]) -> str:
-        """Return why the later results don't replace this rejection; empty if they do."""
+        """Return why the later results of the same test don't replace this rejection; empty if they do."""
         if not later:
             return "No later run has a clear result."
-        if later[-1].takeovers:
+        if later[-1].takeovers:  # a standby's drill
             still_down = _not_taken_over_since(failure, later)
             return f"No later drill has brought {_listed(still_down)} back." if still_down else ""
-        if failure.id == COME_BACK and (late := failure.harmed & _late_unremarked(later[-1])):
+        if failure.id == COME_BACK and (late := failure.harmed & _late_without_finding(later[-1])):
             return f"No later run measured {_listed(late)} again."
-        harmed = failure.harmed & self._targets
+        harmed = failure.harmed & self._present_targets
+        # a fault has harmed production, so only results that measured production replace it
         if harmed and failure.targets and not failure.run.spared:
             later = [result for result in later if not result.run.spared]
             if not later:
@@ -309,18 +318,18 @@ class Evidence:
             return f"No later run measured {_listed(untimed)} in this test."
         if slow and failure.failed_subjects <= slow:  # only these guests failed, so the node doesn't matter
             return ""
-        if untested := (failure.targets & self._targets) - hit_later:
+        if untested := (failure.targets & self._present_targets) - hit_later:
             return f"No later run repeated this test on {_listed(untested)}."
         return ""
 
     @cached_property
-    def _targets(self) -> set[str]:
+    def _present_targets(self) -> set[str]:
         """The nodes and guests that the inventory has now."""
         return {*self.inventory.model.nodes, *(guest.id for guest in self.inventory.model.guests)}
 
     @cached_property
     def _former_targets(self) -> set[str]:
-        return set[str]().union(*(run.nodes | run.production for run in self.runs)) - self._targets
+        return set[str]().union(*(run.nodes | run.production for run in self.runs)) - self._present_targets
 
     def _is_retired(self, test: str) -> bool:
         """Return whether the test's target is no longer in the inventory."""
@@ -402,7 +411,7 @@ class Evidence:
         return ""
 
     def _change_of_versions(self, run: SourceRun, proofs: Proofs = Proofs.ALL) -> str:
-        """Return a sentence about the updates since the run that reopen these proofs; empty if there are none."""
+        """Return a sentence if a known or possible update since the run makes these proofs stale; else empty."""
         if updates := self.versions.updates_since(self._proven_versions(run), proofs):
             return f"Updated since: {'; '.join(updates)}."
         declared, tested = self.inventory.model.site.version, run.entry.past.versions.values()
@@ -465,7 +474,7 @@ class Evidence:
         return changed_settings(then, now.settings) if now else []
 
     def waits_too_long(self, forecast: Forecast) -> bool:
-        """Return whether start tasks, its own and those before it, now take so long that it may miss its RTO."""
+        """Return whether the forecast was in time, but today's longer wait for start tasks exceeds the RTO."""
         now, rto = self._guest_now(forecast.sid), self.rtos.get(forecast.sid)
         if now is None or now.waits is None or forecast.waits is None or forecast.latest is None or rto is None:
             return False
@@ -543,7 +552,7 @@ class Evidence:
         return bool(self.present.checks) and self.present.is_newer_than(run.folder)
 
     def _objections_of(self, refused: Result) -> list[Objection]:
-        """Return the causes of a refused test that still speak against the site."""
+        """Return the causes for which a test was refused, as far as they still speak against the site."""
         if refused.id in self.tests.left_out or self._is_retired(refused.id):
             return []
         causes = [finding for finding in refused.findings if _is_caused_by_cluster(finding)]
@@ -551,9 +560,9 @@ class Evidence:
             lasting = [cause for cause in causes if self._still_refuses(refused, cause)]
             return [Objection(cause, blocks=False, restore=refused) for cause in lasting]
         if classic.named_like(refused.id) is None and _has_answer(refused.run.checks, INTERLOCK):
-            return []  # only this test's own fault was too much
+            return []  # the safety check allowed a node's loss, so it refused only this test's own fault
         if any(_has_answer(checks, INTERLOCK) for checks in self._rounds_of_checks(after=refused.run)):
-            return []  # the newer answer counts instead
+            return []  # a later safety check has answered, and counts instead
         return [Objection(cause, blocks=True) for cause in causes]
 
     def _still_refuses(self, restore: Result, cause: Finding) -> bool:
@@ -578,7 +587,7 @@ class Evidence:
     def obstacle(self, is_meant: Callable[[str], bool]) -> Finding | None:
         """Return why the site rules out the tests whose ids ``is_meant`` matches; None if nothing does.
 
-        The newest fresh run decides that has either met an obstacle or made such a test.
+        The answer comes from the newest fresh run that either met an obstacle or ran such a test.
         """
         for run in reversed(self.fresh_runs):
             obstacle = None
@@ -638,7 +647,10 @@ class Evidence:
         return [run for run in self.runs if run.has_disturbed and self.would_repeat(run)]
 
     def tries_in_vain(self, node: str) -> int:
-        """Return how many of the ``tries`` since the node's last proof tried it, found it unfit, or found no victim."""
+        """Return how many runs have failed to prove the node since its last proof, with the site as it is now.
+
+        A run counts if it hit or began to empty the node, found it unfit, or found no node for its power cut.
+        """
         is_unfit = self.why_untestable(node) is not None
         tries = 0
         for run in self.tries:
@@ -737,12 +749,15 @@ class Evidence:
     def lack_of_memory(self, sid: str) -> Finding | None:
         """Return why the guest may not fit where HA would start it; None if it fits, or was seen to come back."""
         now = self._guest_now(sid)
-        if now is None or not (size := self._lacks_memory(sid, now)):
+        if now is None or not (size := self._missing_bytes(sid, now)):
             return None
         return may_lack_memory(sid, now.nodes, size)
 
-    def _lacks_memory(self, sid: str, now: GuestOutlook | Forecast) -> int:
-        """Return the bytes that its recovery node lacks; 0 if a failover has brought it back with about as little."""
+    def _missing_bytes(self, sid: str, now: GuestOutlook | Forecast) -> int:
+        """Return the bytes of memory that the guest's recovery node lacks now.
+
+        Returns 0 if a failover has brought the guest back on these nodes despite about the same lack.
+        """
         for run in self.fresh_runs:
             then = run.forecasts.get(sid)
             if then is None or not then.came_back_lacking or self.is_another_guest(sid, run):
@@ -813,7 +828,7 @@ class Evidence:
         return classics
 
     def _excused(self, fresh: Sequence[Result]) -> list[Result]:
-        """Return the waived and inapplicable tests, except those that never ran and still have an untested target."""
+        """Return the waived and inapplicable tests, unless their function has no result and a target still to test."""
         untested = set(map(without_target, self.tests.never)) - {without_target(result.id) for result in fresh}
         return [result for name, result in self.tests.left_out.items() if without_target(name) not in untested]
 
@@ -836,10 +851,10 @@ class Evidence:
         """Return the answer with the memory that its recovery node lacks today."""
         forecast, guest = answer.forecast, (self.present.guests or {}).get(answer.forecast.sid)
         now = guest.outlook if guest is not None and guest.outlook is not None else forecast
-        return replace(answer, forecast=forecast.lacking(self._lacks_memory(forecast.sid, now)))
+        return replace(answer, forecast=forecast.lacking(self._missing_bytes(forecast.sid, now)))
 
     def _with_present_starts(self, answer: GuestAnswer) -> GuestAnswer:
-        """Return the answer with what today's start tasks add. If that is too much, the guest needs a run instead."""
+        """Return the forecast with today's wait for start tasks. If that would miss the RTO, it keeps its old wait."""
         forecast, guest = answer.forecast, (self.present.guests or {}).get(answer.forecast.sid)
         if guest is None or guest.outlook is None:
             return answer
@@ -856,15 +871,15 @@ class Evidence:
             return self._answer(sid, earlier)
         answer = GuestAnswer(newest.forecasts[sid], run=newest, since=newest)
         for run in _of_the_same_guest(sid, runs)[1:]:
-            now, then = answer.forecast, run.forecasts.get(sid)
-            if now.outcome is Outcome.REJECTED or now.why or not now.unseen:  # nothing to add
+            completed, earlier_forecast = answer.forecast, run.forecasts.get(sid)
+            if completed.outcome is Outcome.REJECTED or completed.why or not completed.unseen:  # nothing to add
                 break
-            if then is None or self.stale_runs[run]:
+            if earlier_forecast is None or self.stale_runs[run]:
                 continue
-            if shown_on_nodes.FAILED in then.shown.values():  # passes before a failure don't count
+            if shown_on_nodes.FAILED in earlier_forecast.shown.values():  # passes before a failure don't count
                 break
-            if not _gained(then, now):
-                answer = answer.completed_by(then, run)
+            if not _gained(earlier_forecast, completed):
+                answer = answer.completed_by(earlier_forecast, run)
         return answer
 
 
@@ -904,9 +919,9 @@ class _TestHistory:
         self.selected.add(name)
         self._ruled_out.pop(name, None)
         has_run = result.outcome is not Outcome.NOT_PROVEN and not result.outcome.is_left_out
-        if result.is_accepted and not result.is_pass:
+        if result.is_accepted and not result.is_pass:  # it has a classic test's name, but not its fault
             self.absent[name] = classic.WITHOUT_ITS_FAULT
-        elif result.has_a_slip:
+        elif result.has_a_slip:  # a mistake in the test's own code
             self.absent[name] = result.explanation
         elif has_run or result.has_found(left_out.UNPROVABLE):
             self._add_result(result)
@@ -928,7 +943,7 @@ class _TestHistory:
                 self.healed.append(result)
 
     def finish(self, outdated: set[str]) -> None:
-        """Settle which tests are excused. One whose reason is ``outdated`` by the present inventory becomes absent."""
+        """Settle which tests don't apply. If the reason is among the ``outdated`` ones, the test is absent instead."""
         excused = self._ruled_out | self.excused
         self.excused = {}
         for name, why in excused.items():
@@ -1035,12 +1050,12 @@ def _found_no_victim(run: SourceRun) -> bool:
 
 def _of_the_same_guest(sid: str, runs: Sequence[SourceRun]) -> Sequence[SourceRun]:
     """Return the runs, which are given newest first, up to the first that saw another guest under that number."""
-    later = ""
+    newer_identity = ""
     for place, run in enumerate(runs):
         identity = run.entry.identities.get(sid, "")
-        if is_replaced(identity, later):
+        if is_replaced(identity, newer_identity):
             return runs[:place]
-        later = identity or later
+        newer_identity = identity or newer_identity
     return runs
 
 
@@ -1092,7 +1107,7 @@ def _is_caused_by_cluster(finding: Finding) -> bool:
     return finding.code in _BROKEN_PARTS or CAUSES.get(finding.code) is ObjectionKind.SITE
 
 
-def _is_in_a_look(test: str) -> bool:
+def _is_repeated_by_a_look(test: str) -> bool:
     """Return whether each look at the site repeats the checks of that test."""
     return test == GATE or without_target(test) == "suites/readiness/test_readiness.py::test_standby_is_ready"
 
@@ -1120,7 +1135,7 @@ def _is_removed(results: Sequence[Result], newest: SourceRun) -> bool:
     return not newest.has_test(last.id)
 
 
-def _late_unremarked(result: Result) -> set[str]:
+def _late_without_finding(result: Result) -> set[str]:
     """Return the guests that would still miss their RTO, but have no finding because that run didn't time them."""
     late = {sid for sid, forecast in result.run.forecasts.items() if forecast.in_time is InTime.NO}
     return late - {finding.subject for finding in result.findings}

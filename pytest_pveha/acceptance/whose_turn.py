@@ -70,10 +70,10 @@ def _node_turns(status: Status) -> dict[str, int]:
     """
     site, turns = status.evidence, {}
     needed_nodes = {way.node for way in (*_proving_runs(status, Kind.TEST), *_proving_runs(status, Kind.GUEST))}
-    runs = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
+    runs_and_killed = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
     for node in status.of(Kind.NODE):
         name = node.id
-        its_runs = [run for run in runs if name in run.tested_nodes or name in run.entry.not_emptied]
+        its_runs = [run for run in runs_and_killed if name in run.tested_nodes or name in run.entry.not_emptied]
         last_run = max(its_runs, key=lambda run: run.folder, default=None)
         is_given_up = site.tries_in_vain(name) >= TRIES
         turns[name] = _Turn(
