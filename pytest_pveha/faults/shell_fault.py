@@ -19,6 +19,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.handle_arguments import takes_handles
 from pytest_pveha.terms.refusals import TEST_INCOMPLETE, refusal
 
 TYPE_PREFIX = "shell-"
@@ -204,7 +205,8 @@ def shell_fault(kind: str, *, family: str, inject: str, undo: str, healthy: str,
         fault = fault_class(node.name, undo, healthy, resets_node)
         return in_force(faults, fault, [node.name], at_most, dies=resets_node)
 
-    setattr(Faults, method, break_node)
+    break_node.__name__ = method
+    setattr(Faults, method, takes_handles(break_node))
 
 
 def commands_of(fault: type[Fault]) -> Commands | None:

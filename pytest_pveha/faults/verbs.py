@@ -12,6 +12,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.handle_arguments import takes_handles
 
 Broken = AbstractContextManager[None]
 """Injects a fault when it is entered, and heals it at the end."""
@@ -74,7 +75,7 @@ def verb(function: Verb) -> Verb:
     name = function.__name__
     if hasattr(Faults, name):
         raise ValueError(f"{function.__module__}.{name}: there is a faults.{name} already")
-    setattr(Faults, name, function)
+    setattr(Faults, name, takes_handles(function))
     return function
 
 

@@ -99,6 +99,11 @@ def assert_counts(test: SuiteTest, journal: Sequence[Line]) -> bool:
     """Return whether an assert that passes now is a claim. A test's event has happened before the test is called."""
     if test.only_looks or test.event:
         return True
+    return has_injected(test, journal)
+
+
+def has_injected(test: SuiteTest, journal: Sequence[Line]) -> bool:
+    """Return whether the test has injected a fault."""
     return any(line.kind == FaultInject.KIND and line.test == test.id for line in reversed(journal))
 
 

@@ -143,8 +143,8 @@ class Outcomes:
                 test.footprint,
                 lambda: target_nodes(test.footprint, run.cast.of_test.get(test.id, ()), run.found_by_test),
             )
-            if test.typo:
-                raise UsageError(f"{test.typo}. Nothing was broken for this test")
+            if test.typos:
+                raise UsageError(f"{'. '.join(test.typos)}. Nothing was broken for this test")
             if declared is not None and not event_has_begun:
                 self._prepare_on_any_node(run, test, expected_seconds)
             return (yield)

@@ -96,6 +96,22 @@ def suite_tests(items: list[pytest.Item]) -> list[SuiteTest]:
     return [test for item in items if (test := suite_test(item)) is not None]
 
 
+def _mistakes(tests: list[SuiteTest]) -> Iterator[str]:
+    """Yield what is wrong in the marks and the code of each test function, so that one attempt shows it all."""
+    seen = set()
+    for test in tests:
+        name = without_target(test.id)
+        if name in seen:
+            continue
+        seen.add(name)
+        try:
+            _ = test.needs, test.declared
+        except pytest.UsageError as error:
+            yield str(error)
+        for typo in test.typos:
+            yield f"{name}: {typo}"
+
+
 def _take_places(items: list[pytest.Item], old: list[SuiteTest], new: list[SuiteTest]) -> None:
     """Put the new tests, which may be fewer, into the places of the old ones. Other items stay where they are."""
     places = {test.item for test in old}
@@ -315,7 +331,11 @@ class SelectedTests:
     ) -> Generator[None, object, object]:
         """Mark the suite tests before ``-m`` and ``-k`` select. Then narrow, order and pin those that are left."""
         _ = self._rest  # a wrong folder is an error of the command line
-        self._interpret(config, items)
+        tests = suite_tests(items)
+        try:
+            self._interpret(config, items)
+        except pytest.UsageError as error:
+            raise pytest.UsageError(*dict.fromkeys([*error.args, *_mistakes(tests)])) from None
         with pytest.MonkeyPatch.context() as patch:
             if acceptance.is_chosen(config) and config.option.markexpr == "destructive":  # it needs readiness tests too
                 patch.setattr(config.option, "markexpr", "destructive or readiness")
@@ -754,8 +774,9 @@ class SelectedTests:
 
     def own_tests_left_out(self, selected: list[SuiteTest]) -> Iterator[str]:
         """Yield a sentence for each of the site's own tests that won't run, although no option has deselected it."""
-        for name, typo in {without_target(test.id): test.typo for test in selected if test.typo}.items():
-            yield f"your test {name} will be refused: {typo}"
+        for name, test in {without_target(test.id): test for test in selected}.items():
+            for typo in test.typos:
+                yield f"your test {name} will be refused: {typo}"
         missing = self._own_tests - {without_target(test.id) for test in selected}
         for rows in self._left_out.values():
             for row in rows:

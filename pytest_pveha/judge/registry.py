@@ -11,6 +11,7 @@ from typing import Any, Final, ParamSpec, Protocol
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.terms.finding import CODES, Code, Level, Premise
+from pytest_pveha.terms.handle_arguments import takes_handles
 
 P = ParamSpec("P")
 
@@ -105,11 +106,11 @@ class Definition:
 
         @wraps(claimed)
         def named(*args: Any, **kwargs: Any) -> Measure:
-            if takes_guests and args and hasattr(args[0], "sid"):  # one guest, as run.watch accepts it
+            if takes_guests and args and hasattr(args[0], "sid"):  # also a site's measure takes one guest
                 args = ([args[0]], *args[1:])
             return replace(claimed(*args, **kwargs), measure=name, unit=self.unit)
 
-        return named
+        return takes_handles(named)
 
 
 def names(things: Iterable[HasName]) -> list[str]:

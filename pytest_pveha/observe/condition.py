@@ -18,6 +18,7 @@ from pytest_pveha.passes import no_pass
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.expectations import NOT_MET, never_met, not_met, not_seen
 from pytest_pveha.terms.finding import Code, Premise, carrying, define
+from pytest_pveha.terms.handle_arguments import takes_handles
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -90,9 +91,19 @@ def expectation(
             call.apply_defaults()
             return replace(condition, code=code, fields=_finding_fields(placeholders, call.arguments))
 
-        return make_with_code
+        return of_handles(make_with_code)
 
     return decorate
+
+
+def of_handles(make_condition: Callable[P, Condition]) -> Callable[P, Condition]:
+    """Let a condition take guests, nodes and OSDs in any form. Given several for one, it must hold for each."""
+
+    def all_hold(conditions: list[Condition]) -> Condition:
+        name = " and ".join(condition.name for condition in conditions)
+        return each_of(conditions, lambda condition: condition, name)
+
+    return takes_handles(make_condition, all_hold)
 
 
 def _placeholders(template: str) -> list[str]:

@@ -15,7 +15,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
-from pytest_pveha.observe.condition import Condition, each_of, expectation
+from pytest_pveha.observe.condition import Condition, each_of, expectation, of_handles
 from pytest_pveha.observe.ha_journals import HaRefusals as HaRefusals
 from pytest_pveha.observe.ha_journals import find_in_journals as find_in_journals
 from pytest_pveha.observe.observer import Observer
@@ -60,6 +60,7 @@ def membership_lost(victim: Node) -> Condition:
     )
 
 
+@of_handles
 def shut_down(victim: Node) -> Condition:
     """The node has left the cluster in a clean shutdown, which first moves or stops its guests."""
     # Allow the time of the node's earlier reboots, which includes unmounting and powering off.

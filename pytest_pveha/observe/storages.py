@@ -16,7 +16,7 @@ from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.condition import Condition, expectation
+from pytest_pveha.observe.condition import Condition, expectation, of_handles
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
@@ -157,6 +157,7 @@ def _working(luns: Iterable[multipath.Lun]) -> Counter[tuple[str, str]]:
     return Counter((lun.wwid, path.port) for lun in luns for path in lun.working)
 
 
+@of_handles
 def left_on(guests: Guests, node: Node) -> Condition:
     """Write what HA has done with the guests of a node that has no storage. Any answer is right."""
 
@@ -175,6 +176,7 @@ def left_on(guests: Guests, node: Node) -> Condition:
     return Condition(f"what HA does with the guests of {node.name} is on record", ask, limit=limits.ASKING)
 
 
+@of_handles
 def errors_read(guests: Guests) -> Condition:
     """Write for each VM how many requests to its disks have failed, as its QEMU counts them."""
 

@@ -49,6 +49,8 @@ PASSES = 60.0
 ENDS = 600.0
 """Seconds to wait before a fault for a backup or migration to end. While another fault is active, ``PASSES``."""
 
+_TAKE_TEST_GUEST = "Break the fixture `guest`, which then is a test guest, or have `production: all` granted"
+
 
 def _nobody_works(terms: Terms, observer: Observer) -> Answer:
     """Check that no backup, migration or similar task is running."""
@@ -166,6 +168,8 @@ class Guard:
             why = f"{fault.kind} would reach {guests}, and {MODES[inventory.production]} in this run"
             if self.emptied in nodes and protected <= running_there:
                 why += f" ({who_brought(self._observer, protected)})"
+            if fault.hits == "sid":
+                raise refusal(replace(PRODUCTION_THERE, remedy=_TAKE_TEST_GUEST), why)
             raise refusal(PRODUCTION_THERE, why)
         self._crashed |= reached
 

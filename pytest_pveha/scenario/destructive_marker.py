@@ -13,6 +13,7 @@ from pytest_pveha.faults.ceph_load import CephLoad
 from pytest_pveha.faults.means import injected
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import Inventory, parse_duration
+from pytest_pveha.terms.similar_names import closest
 
 WORDS = ("blast", "expected", "breaks", "may", "site_reset", "combined", "in_a_row")
 
@@ -92,6 +93,12 @@ def _kinds(name: str, value: Any) -> tuple[str, ...]:
         raise UsageError(f'{name}={value!r}: expected kinds of fault, as in {name}=("power-cut",)')
     kinds = (value,) if isinstance(value, str) else tuple(value)
     known = by_kind()
-    if unknown := [str(kind) for kind in kinds if kind not in known]:
-        raise UsageError(f"{name}={', '.join(unknown)}: no such fault; known are {', '.join(sorted(known))}")
+    mistakes = []
+    for kind in kinds:
+        if kind not in known:
+            meant = closest(str(kind), known)
+            instead = f"write {' or '.join(meant)}" if meant else f"known are {', '.join(sorted(known))}"
+            mistakes.append(f"{name}={kind}: no such fault; {instead}")
+    if mistakes:
+        raise UsageError(". ".join(mistakes))
     return kinds

@@ -54,6 +54,7 @@ from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.terms.finding import Finding, carried_by
+from pytest_pveha.terms.handle_arguments import methods_take_handles
 
 HOLD_INTERVAL = 5.0
 """Seconds between two polls of the cluster while a test lets time pass."""
@@ -64,6 +65,7 @@ FAULT_HOLD_INTERVAL = 2.0
 Thing = TypeVar("Thing")
 
 
+@methods_take_handles
 class Scenario:
     """One test on the site. The test's observations, actions and claims all go into the journal."""
 

@@ -19,8 +19,10 @@ from pytest_pveha.inventory import Inventory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.scenario.ceph import Outlook, osds_on, outlook
 from pytest_pveha.scenario.ruled_out import rule_out
+from pytest_pveha.terms.handle_arguments import methods_take_handles
 
 
+@methods_take_handles
 class SiteCeph(Ceph):
     """Ceph by the API of the cluster, and by its own tools on the nodes."""
 

@@ -22,8 +22,10 @@ from pytest_pveha.observe.failover.mobility import against_migration, against_re
 from pytest_pveha.observe.failover.model import suitable
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.handle_arguments import methods_take_handles
 
 
+@methods_take_handles
 class SiteGuests(Guests):
     """Some HA guests, and the site that runs them."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Mapping, Set
+from collections.abc import Callable, Collection, Iterator, Mapping, Set
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -26,10 +26,10 @@ from pytest_pveha.run.selection.needs import (
 from pytest_pveha.run.selection.stopped_units import names_vital_unit
 from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.targets import ROLE
-from pytest_pveha.run.selection.typos import typo_in
 from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint, footprint_of
+from pytest_pveha.scenario.mistakes.typos import typos_in
 from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event
 from pytest_pveha.scenario.roles import LED, is_single, place_of
 from pytest_pveha.scenario.target_needs import Need
@@ -37,6 +37,7 @@ from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.similar_names import closest
 
 FIXTURES = frozenset({"pytest_pveha.hooks.fixtures", "pytest_pveha.hooks.released_fixtures"})
 """The modules of our fixtures. A test that uses one of these fixtures is a suite test."""
@@ -48,6 +49,8 @@ NODE_OPTION = "--pveha-node"
 
 _OF_FAULTS = frozenset({"faults", "victim", "minority", "room", "standby_drill", "operator"})
 """The fixtures that only a test with a fault needs."""
+
+_COMMON_FIXTURES = (*_OF_FAULTS, "run", "cluster", "node", "nodes", "guest", "guests", "residents", "objectives")
 
 _STEP = re.compile(r"step-\d+(?=\]$)")
 
@@ -115,12 +118,23 @@ class SuiteTest:
         return only_reads(self.item)
 
     @cached_property
-    def typo(self) -> str | None:
-        """A mistake in a destructive test of the site's own that would show only after its fault."""
+    def typos(self) -> list[str]:
+        """The certain mistakes in a test of the site's own. They would show only after a migration or a fault."""
         function = getattr(self.item, "function", None)
-        if self.only_looks or function is None or is_built_in(self.item.path):
-            return None
-        return typo_in(function, self._inventory, _our_fixtures(self.item))
+        may_not_count = any(map(self.item.get_closest_marker, ("skip", "skipif", "xfail")))
+        if function is None or may_not_count or is_built_in(self.item.path):
+            return []
+        fixtures = _fixture_functions(self.item)
+        return [*self._unknown_fixtures(fixtures), *typos_in(function, self._inventory, fixtures)]
+
+    def _unknown_fixtures(self, found: Collection[str]) -> Iterator[str]:
+        """Name each fixture that doesn't exist. pytest would do so only after the test's node was emptied."""
+        manager = self.item.session._fixturemanager
+        for name in sorted(self.fixtures - {"request", *found}):
+            if not self.only_looks and not manager.getfixturedefs(name, self.item):
+                meant = " or ".join(closest(name, _COMMON_FIXTURES))
+                instead = f"write {meant}" if meant else "docs/reference/fixtures.md lists ours"
+                yield f"there is no fixture {name}; {instead}"
 
     @cached_property
     def declared(self) -> Declared | None:
@@ -332,7 +346,7 @@ def _our_fixtures(test: pytest.Item) -> set[str]:
     return {name for name, function in _fixture_functions(test).items() if function.__module__ in FIXTURES}
 
 
-def _fixture_functions(test: pytest.Item) -> dict[str, object]:
+def _fixture_functions(test: pytest.Item) -> dict[str, Callable[..., Any]]:
     info = getattr(test, "_fixtureinfo", None)
     definitions = info.name2fixturedefs if info is not None else {}
     return {name: same_name[-1].func for name, same_name in definitions.items() if same_name}

@@ -64,3 +64,9 @@ def test_pytest_counts_the_tests_that_it_lists(here):
     done = whole_run.ended(here.inventory(), here, "-k", "power_loss_of_one_node", "--collect-only", "-q")
     listed = re.findall(r"::test_|<Function ", done.output)
     assert int(re.search(r"(\d+) tests? collected", done.output)[1]) == len(listed) > 0
+
+
+def test_wrong_marks_and_wrong_code_are_named_together(here):
+    done = run(here, TYPO.replace("power-cut", "network-cut") + "def test_other(cluster):\n    cluster.quorate\n")
+    assert done.returncode == 4, done.output
+    assert [word for word in ("isolation", "vm:110", "cluster.is_quorate") if word not in done.output] == []

@@ -411,7 +411,7 @@ def test_a_fault_that_was_not_declared(bench: Bench) -> None:
 @pytest.mark.parametrize(
     ("mark", "message"),
     [
-        ('breaks=("powercut",)', "breaks=powercut: no such fault; known are "),
+        ('breaks=("powercut",)', "breaks=powercut: no such fault; write power-cut"),
         ("brakes=()", "the mark destructive has no brakes"),
     ],
 )

@@ -16,8 +16,9 @@ from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.hooks.asserts import assert_counts
-from pytest_pveha.hooks.first_guesses import OF_GUESTS, OF_NODES, OF_PDUS, advice
+from pytest_pveha.hooks.first_guesses import advice
 from pytest_pveha.hooks.pinned_tests import only_restores
+from pytest_pveha.scenario.mistakes.corrections import OF_GUESTS, OF_NODES, OF_PDUS
 from pytest_pveha.scenario.node_bmc import NodeBmc
 
 
@@ -105,9 +106,14 @@ def test_only_restores_of_production_do_without_test_guests() -> None:
         ("node.reboot", "faults.clean_reboot(node)"),
         ("faults.power_off", "faults.power_cut(node)"),
         ("guest.migrate", "faults.guest_moved(guest, node)"),
-        ("faults.power_cutt", "`faults.power_cut`"),
+        ("faults.power_cutt", "`faults.power_cut(victim)`"),
         ("faults.xyz", "`shell_fault`"),
-        ("node.colour", ""),
+        ("faults.network_cut", "Write `faults.isolation(victim)`"),
+        ("faults.kill_vm", "Write `faults.guest_killed(guest)`"),
+        ("faults.stopOSD", "Write `faults.osd_lost(osd)`"),
+        ("faults.reboot_node", "Write `faults.clean_reboot(victim)`"),
+        ("guest.sid.is_running", 'guests["vm:100"].is_running'),
+        ("node.colour", "check_output, "),
         ("node.operator.power_off", ""),
         ("node.name.power_off", ""),
     ],
