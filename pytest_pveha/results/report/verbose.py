@@ -10,7 +10,6 @@ from pytest_pveha.results.report.statements import further, statements
 from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, TimeSpent
 from pytest_pveha.results.report.values import Claim, worst_claims
 from pytest_pveha.terms import durations
-from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.left_out import UNASKED
 from pytest_pveha.terms.pytest_ids import target_of
 from pytest_pveha.terms.verdicts import GATE, RUN
@@ -86,8 +85,8 @@ def _figures(test: JudgedTest) -> Iterator[str]:
     if len(missed) > _SHOWN:
         yield f"and {len(missed) - _SHOWN} more, see the report"
     for claim, count in worst_claims(claim for claim in test.claims if claim.verdict == "accepted"):
-        if claim.measure == "violations":
-            yield counted(count, "assert or check has passed", "asserts and checks have passed")
+        if claim.op == "none":
+            yield f"{words.measure(claim.measure)}: none"
         else:
             yield f"{_claim(claim)}; the worst of {count}" if count > 1 else _claim(claim)
 
