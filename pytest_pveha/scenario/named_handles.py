@@ -44,7 +44,9 @@ class NamedHandles:
         kinds = {kind_of(type(handle)) for handle in handles} or set(wanted.kinds)
         if kinds == {GUEST}:
             return Guests(handles)
-        return Nodes(handles) if kinds == {NODE} else handles
+        if kinds == {NODE} and len(set(handles)) == len(handles):  # Nodes would drop a repetition
+            return Nodes(handles)
+        return handles
 
     def _handle(self, member: object, wanted: Wanted) -> Any:
         if not isinstance(member, str | int):
@@ -128,7 +130,7 @@ def _listed(guess: str, names: Collection[str]) -> str:
 
 
 def _flattened(argument: object) -> Iterator[object]:
-    if isinstance(argument, _LISTS):
+    if isinstance(argument, _LISTS) and not hasattr(argument, "_fields"):  # a named tuple is one thing
         for member in argument:
             yield from _flattened(member)
     else:

@@ -192,7 +192,11 @@ def lacks(cls: type, name: str) -> bool:
         constructor = getattr(vars(base).get("__init__"), "__code__", None)
         if name in inspect.get_annotations(base) or (constructor is not None and name in constructor.co_names):
             return False
-    return all(lacks(subclass, name) for subclass in type.__subclasses__(cls))
+    return all(lacks(subclass, name) for subclass in _subclasses(cls))
+
+
+def _subclasses(cls: type) -> list[type]:
+    return cls.__subclasses__()
 
 
 def _known(value: object) -> Known:
@@ -213,7 +217,7 @@ def _attribute_of(owner: Known, name: str) -> Known:
         return _result_of(member.fget)
     if not inspect.isfunction(member):
         return None
-    for subclass in type.__subclasses__(owner.cls):
+    for subclass in _subclasses(owner.cls):
         override = inspect.getattr_static(subclass, name)
         if not inspect.isfunction(override) or inspect.signature(override) != inspect.signature(member):
             return None

@@ -4,7 +4,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.api import Guest, Guests, Node, Nodes, ceph_state, collateral_resets, ha, recovery_time
+from pytest_pveha.api import (
+    Guest,
+    Guests,
+    Node,
+    Nodes,
+    ceph_state,
+    collateral_resets,
+    ha,
+    recovery_in_turn,
+    recovery_time,
+)
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import Faults
@@ -39,6 +49,10 @@ def test_a_condition_about_one_node_must_hold_for_each_of_several():
     assert ha.fenced(["pve1"]).code == ha.fenced(PVE1).code
     assert ha.fenced(NODES).name == "node pve1 is fenced and node pve2 is fenced"
     assert collateral_resets(NODES) == collateral_resets("pve1", PVE2)
+
+
+def test_a_node_that_fails_twice_counts_twice():
+    assert recovery_in_turn(GUESTS, "pve1", PVE1) == recovery_in_turn.__wrapped__(GUESTS, PVE1, PVE1)
 
 
 @pytest.mark.parametrize(
