@@ -39,6 +39,7 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
     site, gaps = status.evidence, dict(foreseen)
     for guest in status.of(Kind.GUEST):
         answer = site.answers.get(guest.id)
+        # ``QUICK`` means that any run would prove it
         has_boot_time = guest.way == QUICK and answer is not None and answer.forecast.boot is not None
         if has_boot_time and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
             del gaps[guest.id]  # the plan can't time its boot, but an earlier run has
@@ -107,7 +108,7 @@ def conclude_with_record(
 
 
 def _left(status: Status) -> list[Part]:
-    """Return what the record lacks. Requirements with the same reason share a part with their remedy."""
+    """Return what the record lacks, as one part of the screen for each reason, with its remedy."""
     by_reason: dict[str, list[Gap]] = {}
     for needed in status.requirements:
         if not needed.is_settled:

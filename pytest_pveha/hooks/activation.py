@@ -78,8 +78,8 @@ def _with_guests(config: pytest.Config, inventory: InventoryFile) -> InventoryFi
     offline = config.getoption("--pveha-no-connect") if only_plans(config) else option.collectonly
     if not offline:
         return with_found_guests(inventory)
-    earlier = history(reports(config), inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
-    return as_last_seen(inventory, earlier)
+    earlier_runs = history(reports(config), inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
+    return as_last_seen(inventory, earlier_runs)
 
 
 def _takes_preset_of_consent(config: pytest.Config, inventory: InventoryFile) -> bool:

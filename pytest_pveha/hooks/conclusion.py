@@ -196,7 +196,7 @@ def _how_to_sign(run: Run, arguments: Sequence[str]) -> NextStep:
 
 
 def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folder: Path) -> list[NextStep]:
-    """Return the command for the selected tests that aren't accepted, if there are any."""
+    """Return the step that continues with the selected tests that weren't accepted; nothing if there are none."""
     selected = {row["id"] for row in run.asked.selected}
     open_verdicts = [word for test, word in rest.left(verdict.to_json()).items() if test in selected]
     if run.declared.updating or run.asked.draw is not None or not open_verdicts:  # ``draw`` is a random campaign

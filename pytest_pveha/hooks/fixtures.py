@@ -105,7 +105,7 @@ def ways(site: Site) -> RoomConnections:
 @pytest.fixture
 def homes(site: Site, request: pytest.FixtureRequest) -> Homes:
     """The nodes to which HA's rules bring each guest back."""
-    return _as_before(request, "homes", lambda: homes_of(site))
+    return _once_per_event(request, "homes", lambda: homes_of(site))
 
 
 # --- the targets of a test: it runs once for each that the scope takes ----------------------------------------------
@@ -210,20 +210,20 @@ def served_node(served: Served, nodes: SiteNodes, request: pytest.FixtureRequest
 @pytest.fixture
 def victim(site: Site, pytestconfig: pytest.Config, request: pytest.FixtureRequest) -> Node:
     """The node that the test breaks."""
-    (name,) = _cast(site, pytestconfig, request)
+    (name,) = _nodes_for_role(site, pytestconfig, request)
     return site.nodes[name]
 
 
 @pytest.fixture
 def minority(site: Site, pytestconfig: pytest.Config, request: pytest.FixtureRequest) -> Nodes:
     """The nodes that the test cuts off. The others stay quorate."""
-    return Nodes(site.nodes[name] for name in _cast(site, pytestconfig, request))
+    return Nodes(site.nodes[name] for name in _nodes_for_role(site, pytestconfig, request))
 
 
 @pytest.fixture
 def room(site: Site, pytestconfig: pytest.Config, request: pytest.FixtureRequest) -> Nodes:
     """All nodes of one room: the CRM master's, or the other one."""
-    return Nodes(site.nodes[name] for name in _cast(site, pytestconfig, request))
+    return Nodes(site.nodes[name] for name in _nodes_for_role(site, pytestconfig, request))
 
 
 @pytest.fixture
@@ -236,11 +236,11 @@ def pair(nodes: SiteNodes, pytestconfig: pytest.Config) -> tuple[Node, Node]:
     return nodes.last_neighbours() if open_run(pytestconfig).asked.scope == "covering" else nodes.neighbours()
 
 
-def _cast(site: Site, config: pytest.Config, request: pytest.FixtureRequest) -> tuple[str, ...]:
+def _nodes_for_role(site: Site, config: pytest.Config, request: pytest.FixtureRequest) -> tuple[str, ...]:
     """Return the nodes that play the test's role, and journal them. Skip the test if they don't suit it."""
     test = suite_test(request.node)
     assert test is not None
-    cast, skip_reasons = _as_before(request, "cast", lambda: _choose(site, test, request))
+    cast, skip_reasons = _once_per_event(request, "cast", lambda: _choose(site, test, request))
     run = open_run(config)
     run.cast.of_test[test.id] = cast
     run.begin(test.id, test.title, run.expected, {str(request.param): ", ".join(cast)})
@@ -256,43 +256,47 @@ def _choose(
 
     Returns the nodes, and for each test that judges the same fault why it must be skipped on them, or None.
     """
+    # a pinned test has only one candidate, whatever the number of its role
     role: str = "other-1" if test.pin.node and place_of(request.param) else request.param
     run, manager = open_run(request.config), site.cluster.leading()
-    known, tests = before_a_test(run), suite_tests(request.session.items)
-    judging, turns = judging_with(test, tests), turns_for(tests, known)
-    names, rooms, master, fit = site.nodes.names, site.layout.rooms, manager.master, known.fits(judging)
-    busy, replicated = manager.having(site.guests.sids), None
+    facts, tests = before_a_test(run), suite_tests(request.session.items)
+    judging, turns = judging_with(test, tests), turns_for(tests, facts)
+    names, rooms, master, fit = site.nodes.names, site.layout.rooms, manager.master, facts.fits(judging)
+    ha_guests_by_node, replicated_by_node = manager.having(site.guests.sids), None
     if "procedure" in request.fixturenames and (replication := run.declared.model.replication):
-        replicated = manager.having(replication.guests)  # the runbook is about the loss of their room
+        replicated_by_node = manager.having(replication.guests)  # the runbook is about the loss of their room
     with run.deciding.open():
-        new_masters = leaders(role, names, master, replicated or {}, rooms, fit, turns)
+        new_masters = leaders(role, names, master, replicated_by_node or {}, rooms, fit, turns)
     why_not_moved = None
     if new_masters:
         why_not_moved = _make_master(site.nodes.only(*(site.nodes[name] for name in new_masters)), request)
         master = site.cluster.leading().master
     footprint = test.footprint
-    hits = run.cast.hits(test.of_all_roles, footprint.families, turns, waits_for_watchdog=footprint.waits_for_watchdog)
+    earlier_choices = run.cast.hits(
+        test.of_all_roles, footprint.families, turns, waits_for_watchdog=footprint.waits_for_watchdog
+    )
     with run.deciding.open():
-        cast = cast_side(role, names, master, busy, rooms, hits, fit)
+        cast = cast_side(role, names, master, ha_guests_by_node, rooms, earlier_choices, fit)
+        # without the hand-over, the test goes on only if another node can play its role
         needs_exact_node = test.pin.node or role not in LED
         if why_not_moved and (
-            needs_exact_node or (ha_guests in test.needs and cast and known.lacks(ha_guests, cast[0]))
+            needs_exact_node or (ha_guests in test.needs and cast and facts.lacks(ha_guests, cast[0]))
         ):
             raise skip_for(MASTER_NOT_MOVED(master, why_not_moved, role=role, why=why_not_moved))
         if cast is None:
             raise SiteError(f"no node of the inventory plays {role}; the CRM master is {master or '(none)'}")
         run.cast.note(test.of_all_roles, footprint.families, cast, tries_watchdog=footprint.tries_watchdog)
-        return cast, {judge.id: known.skips(judge, cast[0]) for judge in judging if is_single(role)}
+        return cast, {judge.id: facts.skips(judge, cast[0]) for judge in judging if is_single(role)}
 
 
-def _as_before(request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:
+def _once_per_event(request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:
     """Return ``compute()``. The tests that judge one event share its first result, from before the fault."""
     event = happening(request)
     return compute() if event is None else event.once(name, compute)
 
 
 def _make_master(to: Nodes, request: pytest.FixtureRequest) -> str | None:
-    """Make one of these nodes CRM master; return why that is impossible or not allowed, if it is."""
+    """Make one of these nodes CRM master. Return why that was refused or failed; None if it worked."""
     whole_run, in_event = open_run(request.config), happening(request) is not None
     # the fixture run of a test that judges an event can only claim, and the event needs its victim first
     run: Scenario = whole_run.run(request.getfixturevalue("objectives")) if in_event else request.getfixturevalue("run")
@@ -301,6 +305,7 @@ def _make_master(to: Nodes, request: pytest.FixtureRequest) -> str | None:
         run.hand_over(to)
     except (UnsafeTarget, PreflightRefused, SiteError) as error:
         refused = str(error)
+    # end the scenario that was made only for this hand-over
     if in_event:
         whole_run.finish()
     return refused
@@ -312,7 +317,7 @@ def _make_master(to: Nodes, request: pytest.FixtureRequest) -> str | None:
 @pytest.fixture
 def lost(site: Site, guests: Guests, victim: Node, request: pytest.FixtureRequest) -> Guests:
     """The HA guests that run on ``victim`` before it is broken. There may be none."""
-    return _as_before(request, "lost", lambda: SiteGuests(site, guests).placed_on(victim))
+    return _once_per_event(request, "lost", lambda: SiteGuests(site, guests).placed_on(victim))
 
 
 @pytest.fixture

@@ -88,5 +88,5 @@ def seconds_of(test: str, lines: Sequence[Line]) -> int:
     """Return how long the test's event took by the site's clock, or the test itself if it judges none."""
     its_lines = [line for line in lines if line.test == test]
     events = {judges.event for _, judges in of_kind(its_lines, EventLine)}
-    timed = [line for line in lines if line.test in events] or its_lines
-    return round((timed[-1].mono - timed[0].mono) / SECOND) if timed else 0
+    timed_lines = [line for line in lines if line.test in events] or its_lines
+    return round((timed_lines[-1].mono - timed_lines[0].mono) / SECOND) if timed_lines else 0

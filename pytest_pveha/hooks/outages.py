@@ -56,7 +56,7 @@ class Outages:
 
     def now(self, run: Run) -> list[LiveOutage]:
         """Update the outages from the new journal lines and the guests' responses. Return those of the present test."""
-        now, answers = run.clock.now().mono, run.observer.guest_answers
+        now, responses = run.clock.now().mono, run.observer.guest_answers
         if run.journal.test != self._test:
             self._test, self._outages, self._updated_at = run.journal.test, {}, now
             self._lines, self._last_good = [], {}
@@ -67,7 +67,7 @@ class Outages:
         self._lines += probe_lines
         self._last_good |= {row.subject: row.last for _, row in of_kind(probe_lines, Samples) if row.answer == "good"}
         for guest in (*run.site.guests, *run.site.without_ha):
-            outage, silent = self._outages.get(guest.sid), answers.silent(guest)
+            outage, silent = self._outages.get(guest.sid), responses.silent(guest)
             if outage is None or outage.is_over:
                 if silent:
                     rto = self._objectives(run).rto.of(guest) if guest.sid in run.site.guests.sids else None
@@ -75,10 +75,10 @@ class Outages:
                     self._outages[guest.sid] = LiveOutage(_label(run, guest.sid), rto, since, now)
             elif silent:
                 outage.until, outage.state = now, "down for"
-            elif (back := answers.good_since(guest)) is not None:
-                outage.until, outage.state = back, "back after"
-                if (measured := longest_outage(self._lines, guest.sid)) is not None:
-                    outage.since = back - measured  # show the same length as the report will
+            elif (back_at := responses.good_since(guest)) is not None:
+                outage.until, outage.state = back_at, "back after"
+                if (judged_length := longest_outage(self._lines, guest.sid)) is not None:
+                    outage.since = back_at - judged_length  # show the same length as the report will
             else:
                 outage.state = "unknown after"
         self._updated_at, self._read = now, self._read + len(new_lines)

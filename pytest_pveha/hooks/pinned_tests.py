@@ -79,6 +79,7 @@ class PinnedTests:
 
     @property
     def _may_break(self) -> bool:
+        """Whether the session may plan or run faults: it neither only lists nor only reads, and it may connect."""
         option = self._config.option
         lists = option.help or option.showfixtures or (option.collectonly and not only_plans(self._config))
         return not (lists or option.markexpr == "readiness" or self._config.getoption("--pveha-no-connect"))
@@ -146,7 +147,7 @@ class PinnedTests:
         return tuple({why.subject: why for why in (*earlier, *pins.without_turn)}.values())
 
     def _affordable(self, pins: Pins, tests: Sequence[SuiteTest], site: Site) -> Pins:
-        """Return the pins without the nodes whose downtime exceeds the consent's ``max_downtime``, if that applies."""
+        """Return pins that avoid the nodes whose downtime exceeds the consent's ``max_downtime``, if that applies."""
         consent = self.inventory.model.consent
         if self._new_consent or consent is None or consent.max_downtime is None:
             return pins
@@ -167,21 +168,21 @@ class PinnedTests:
         try:
             turns.require_trials(self.staging)
             with studied(self.inventory, history, self.staging.guests) as (site, known):
-                present, rebalances = due.read(site), held_settings.rebalances(site)
-                self.turns = turns.decide(known, present, update, new_consent=self._new_consent)
-                chosen = turns.with_nodes(tests, self.turns.nodes, known, update, new_consent=self._new_consent)
-                pins = replace(self._pins(site, known), chosen=chosen)
-                pins.give(list(chosen))
+                software, rebalances = due.read(site), held_settings.rebalances(site)
+                self.turns = turns.decide(known, software, update, new_consent=self._new_consent)
+                node_of_test = turns.with_nodes(tests, self.turns.nodes, known, update, new_consent=self._new_consent)
+                pins = replace(self._pins(site, known), chosen=node_of_test)
+                pins.give(list(node_of_test))
         except PvehaError as error:
             self._trouble = error
             return list(tests)
-        kept = [test for test in chosen if test not in pins.left_out]
+        kept = [test for test in node_of_test if test not in pins.left_out]
         turns.refuse_together(kept)
-        fenced = [chosen[test] for test in kept if not turns.is_update(test)]
+        fenced = [node_of_test[test] for test in kept if not turns.is_update(test)]
         self.staging = replace(
             self.staging,
             emptied=tuple(pins.emptied),
-            update=tuple(turns.announcement(self.turns, present, update, fenced, rebalances=rebalances)),
+            update=tuple(turns.announcement(self.turns, software, update, fenced, rebalances=rebalances)),
             taken_over=update.earlier.left,
             awaits_repair=update.earlier.awaits_repair,
             wait=turns.wait_after_first(self.turns, update),
@@ -201,12 +202,12 @@ class PinnedTests:
         evacuations = Evacuations(
             self.inventory, site, test_guests, assume_shutdowns=asks_for_shutdowns or not self._new_consent
         )
-        asking = self._new_consent or self.inventory.model.consent is None
+        consent_is_open = self._new_consent or self.inventory.model.consent is None
         return Pins(
             known,
             evacuations,
             partial(homes_on, site, test_guests),
-            asking,
+            consent_is_open,
             asks_for_shutdowns=asks_for_shutdowns,
             master_last=acceptance.is_chosen(self._config),
         )

@@ -41,7 +41,7 @@ _KEPT_FREE: Final = 8
 """Lines of the terminal that outages leave to the last results, or to a question."""
 _WORD: Final = len(results.OPEN) + 2
 """The width of the column of results."""
-_PACED: Final = 60.0
+_MEASURE_PACE: Final = 60.0
 """Seconds of site time needed to estimate the time left, because a simulated clock runs faster than ours."""
 
 _ERASE_BELOW, _DOWN, _UP = "\x1b[J", "\x1bD", "\x1b[A"
@@ -78,22 +78,22 @@ class Progress:
         self._present = ""
         self._number = 0
         self._ended = False
-        self._ahead = 0.0
+        self._seconds_ahead = 0.0
         """Seconds that the tests after the present one will take."""
-        self._begun: set[str] = set()
+        self._begun_events: set[str] = set()
         """The events whose time is no longer ahead."""
         self._start, self._expected = 0.0, 0.0
-        self._opened: tuple[float, float] | None = None
+        self._first_test_at: tuple[float, float] | None = None
         """When the first test began, in the site's time and in ours."""
         self._waiting_for, self._printed_at = "", 0.0
         self._broken = ""
-        self._count_again = 0.0
+        self._next_count_at = 0.0
         """When a count is shown next."""
         self._title = ""
         self.step = ""
         """What the run does before or after the present test itself, such as a trial. It replaces the test's title."""
         self._outages = outages.Outages()
-        self._live = False
+        self._has_live_lines = False
         """Whether the terminal ends with lines that change."""
         self._only_looks = False
         self._held_title = ""
@@ -110,11 +110,11 @@ class Progress:
 
     def expect(self, tests: Sequence[str], seconds: float) -> None:
         """Note the ids of the tests that will run, and how long all of them will take."""
-        self._tests, self._ahead = frozenset(tests), seconds
+        self._tests, self._seconds_ahead = frozenset(tests), seconds
 
     def correct(self, seconds: float, present: float) -> None:
-        """Note how long all tests will take after all, and the present one, which is the first that takes time."""
-        self._expected, self._ahead = present, max(0.0, seconds - present)
+        """Replace the estimate: ``seconds`` for all tests, of which the current one takes ``present``."""
+        self._expected, self._seconds_ahead = present, max(0.0, seconds - present)
 
     def leave_out(self, test: str) -> None:
         """Stop counting a test, because it doesn't apply to the site."""
@@ -122,8 +122,8 @@ class Progress:
             self._number -= 1
         self._uncounted.add(test)
 
-    def _count_present(self) -> None:
-        """Count the present test after all: the site has changed since the plan."""
+    def _count_current_test(self) -> None:
+        """Include the current test in ``test N of M`` again, if the plan had left it out as not applicable."""
         if self._present in self._uncounted:
             self._uncounted.remove(self._present)
             self._number += 1
@@ -150,17 +150,17 @@ class Progress:
         if test not in self._uncounted:
             self._number += 1
         self._present, self._title, self._shown_verdict = test, title, ""
-        self._opened = self._opened or (now, self._real())
+        self._first_test_at = self._first_test_at or (now, self._real())
         self._start, self._expected, self._waiting_for, self._broken = now, expected, "", ""
-        if event not in self._begun:
-            self._ahead = max(0.0, self._ahead - expected)
+        if event not in self._begun_events:
+            self._seconds_ahead = max(0.0, self._seconds_ahead - expected)
         if event is not None:
-            self._begun.add(event)
+            self._begun_events.add(event)
         self._printed_at = now if self.verbose else self._real()
-        heading = f"{self._place(now)}: {title}"
+        heading = f"{self._position(now)}: {title}"
         if self.verbose:
             self.line(heading)
-        elif self._can_change:
+        elif self._can_redraw:
             self._draw([(heading, "bold")])
         elif only_looks:
             self._held_title = heading
@@ -172,7 +172,7 @@ class Progress:
         if test.verdict == "not applicable":
             self.leave_out(self._present)
         else:
-            self._count_present()
+            self._count_current_test()
         if self.verbose or (self._present_is_update and test.verdict == "accepted"):
             return
         verdict, result = test.verdict, results.of_test(test)
@@ -188,7 +188,7 @@ class Progress:
         self._print_held_title()
         details = ", ".join(filter(None, [result.figure, "with a warning" if warned else ""]))
         details = ". ".join(filter(None, [details, result.note]))
-        if self._can_change:
+        if self._can_redraw:
             text = f"{result.word:<{_WORD}}{result.name}{f': {details}' if details else ''}"
             self.prose(text, colour(result.word), indent=_WORD)
             self._shown_verdict = verdict
@@ -225,16 +225,16 @@ class Progress:
         """
         if saw == waiting_for:
             saw = ""
-        if broken:
-            self._count_present()
+        if broken:  # a test with an active fault applies to the site, whatever the plan has said
+            self._count_current_test()
         if not waiting_for:
             self.prose(f"  {saw}")
         elif self._prompt:  # the question stays the last line, unless guests may be down meanwhile
-            if broken and self._can_change and not self.verbose:
+            if broken and self._can_redraw and not self.verbose:
                 self._show(now, "waiting for your answer", "", broken)
         elif self.verbose:
-            self._tell_all(now, waiting_for, saw)
-        elif self._can_change:
+            self._print_verbose(now, waiting_for, saw)
+        elif self._can_redraw:
             self._show(now, waiting_for, saw, broken)
         else:
             self._log(now, waiting_for, saw, broken)
@@ -242,7 +242,7 @@ class Progress:
     @contextlib.contextmanager
     def busy(self, text: str) -> Iterator[None]:
         """Show the text on a terminal while the block runs, outside of any test."""
-        if self._can_change:
+        if self._can_redraw:
             self._draw([(text, "")])
         try:
             yield
@@ -250,24 +250,24 @@ class Progress:
             self.clear()
 
     def count(self, what: str, done: int, of: int) -> None:
-        """Show the progress of a step before the first test, unless it takes less than a second."""
+        """Show how far a step before the first test has come: not in its first second, and in a log only seldom."""
         now = self._real()
         if done == 0:
-            self._count_again = now + 1
-        if now < self._count_again:
+            self._next_count_at = now + 1
+        if now < self._next_count_at:
             return
         text = f"{what}: {done} of {of}"
-        if self._can_change:
+        if self._can_redraw:
             self._draw([(text, "")])
         else:
             self.line(text)
-            self._count_again = now + HEARTBEAT
+            self._next_count_at = now + HEARTBEAT
 
     def _show(self, now: float, waiting_for: str, saw: str, broken: str) -> None:
         """Draw the present test, what is broken, the wait, and the guests' outages."""
         run = self._config.stash.get(OPEN_RUN, None)
         title = self.step or self._title
-        lines = [(f"{self._place(now)}{f': {title}' if title else ''}", "bold")]
+        lines = [(f"{self._position(now)}{f': {title}' if title else ''}", "bold")]
         if broken:  # a recovery time counts from the fault, and a guest that is cut off still responds for a minute
             incident = run.observer.incident if run is not None else None
             age = f", {length(now - incident.broken_at / SECOND)} ago" if incident and incident.in_force else ""
@@ -275,7 +275,7 @@ class Progress:
         lines += [(f"  {waiting_for}", ""), *([(f"  last seen: {saw}", "light")] if saw else [])]
         self._draw(lines, self._outages.now(run) if run is not None else ())
 
-    def _tell_all(self, now: float, waiting_for: str, saw: str) -> None:
+    def _print_verbose(self, now: float, waiting_for: str, saw: str) -> None:
         """Print each new step, and once a minute what has not changed."""
         if waiting_for == self._waiting_for and now - self._printed_at < REPEAT:
             return
@@ -285,8 +285,8 @@ class Progress:
         self.line(f"  [{elapsed / 60:4.1f} min{of}] {waiting_for}{f': {saw}' if saw else ''}")
 
     def _log(self, now: float, waiting_for: str, saw: str, broken: str) -> None:
-        """Log a new fault at once. Otherwise log the wait every five minutes, or the time left if it is unchanged."""
-        self._past_capture(_check_output)
+        """Print a new fault at once. Otherwise print the wait every five minutes, or the time left if it repeats."""
+        self._uncaptured(_check_output)
         if broken and broken != self._broken:
             self.line(f"  broken: {broken}")
         elif self._real() - self._printed_at < HEARTBEAT:
@@ -294,21 +294,21 @@ class Progress:
             return
         else:
             text = f"  {waiting_for}{f': {saw}' if saw else ''}"
-            self.line(f"  {self._place(now)}" if text == self._waiting_for else text)
+            self.line(f"  {self._position(now)}" if text == self._waiting_for else text)
             self._waiting_for = text
         self._broken, self._printed_at = broken, self._real()
 
-    def _place(self, now: float) -> str:
+    def _position(self, now: float) -> str:
         """Return the run's position, such as ``test 12 of 46, 31 min left``."""
         if self._ended:
             return "after the last test"
         if self._present in self._uncounted:
             return "checking whether this test applies"
         place = f"test {self._number} of {max(self._number, len(self._tests - self._uncounted))}"
-        site_start, real_start = self._opened or (now, 0.0)
-        if now - site_start < _PACED:
+        site_start, real_start = self._first_test_at or (now, 0.0)
+        if now - site_start < _MEASURE_PACE:
             return place
-        site_seconds_left = self._ahead + max(0.0, self._expected - (now - self._start))
+        site_seconds_left = self._seconds_ahead + max(0.0, self._expected - (now - self._start))
         # in real time, at the pace so far
         minutes = site_seconds_left * (self._real() - real_start) / (now - site_start) / 60
         return f"{place}, {length(round(minutes) * 60) if minutes >= 1 else 'less than 1 min'} left"
@@ -330,7 +330,7 @@ class Progress:
     @property
     def width(self) -> int | None:
         """The terminal's width; None for a log."""
-        return shutil.get_terminal_size().columns if self._can_change else None
+        return shutil.get_terminal_size().columns if self._can_redraw else None
 
     def line(self, text: str, **markup: bool) -> None:
         """Print one line. Control characters in it, such as those in a guest's name, are spelled out."""
@@ -362,7 +362,7 @@ class Progress:
         self._print_held_title()
         self.clear()
         self._prompt = printable(question).replace("\n", " ")
-        self._past_capture(self._print_prompt)
+        self._uncaptured(self._print_prompt)
 
     def _print_prompt(self, reporter: Any) -> None:
         _end_line(reporter)
@@ -374,13 +374,13 @@ class Progress:
             return
         self._prompt = ""
         if not (entered and getattr(self._reporter, "isatty", False)):
-            self._past_capture(lambda reporter: _print_raw(reporter, "\n"))
+            self._uncaptured(lambda reporter: _print_raw(reporter, "\n"))
         self.clear()
 
     def path(self, path: Path) -> Path:
         """Return the path as short as a terminal's user would type it. A log may be read elsewhere, so it gets all."""
         here = self._config.invocation_params.dir
-        if self._can_change and path.is_relative_to(here):
+        if self._can_redraw and path.is_relative_to(here):
             return path.relative_to(here)
         return path
 
@@ -391,7 +391,7 @@ class Progress:
             self._reporter.section(heading)
 
     def _draw(self, lines: Sequence[tuple[str, str]], down: Sequence[outages.LiveOutage] = ()) -> None:
-        """Replace the lines that change by these, each with its style, and as many outages as the terminal holds."""
+        """Replace the live lines by these pairs of text and style, and by as many outages as the terminal holds."""
 
         def replace(reporter: Any) -> None:
             # while output is captured, every terminal seems to have 80 × 24 characters
@@ -401,19 +401,19 @@ class Progress:
                 writer.markup(short(printable(text).replace("\n", " "), width - 1), **({style: True} if style else {}))
                 for text, style in fitting
             ]
-            if not self._live:
+            if not self._has_live_lines:
                 _end_line(reporter)
             writer._file.write(_live_lines(styled))  # not by the reporter, which would count the characters
             writer._file.flush()
 
-        self._past_capture(replace)
-        self._live = True
+        self._uncaptured(replace)
+        self._has_live_lines = True
 
     def clear(self) -> None:
         """Remove the lines that change, so that another can be printed."""
-        if self._live:
-            self._past_capture(lambda reporter: _print_raw(reporter, _ERASE_LIVE_LINES))
-            self._live = False
+        if self._has_live_lines:
+            self._uncaptured(lambda reporter: _print_raw(reporter, _ERASE_LIVE_LINES))
+            self._has_live_lines = False
 
     def _write(self, act: Callable[[Any], None]) -> None:
         """Call ``act`` with pytest's reporter to print lasting lines, and repeat an open question below them."""
@@ -427,11 +427,11 @@ class Progress:
             act(reporter)
             reporter.flush()  # a log must name a fault while it is active
 
-        self._past_capture(on_new_line)
+        self._uncaptured(on_new_line)
         if question:
             self.open_prompt(question)
 
-    def _past_capture(self, act: Callable[[Any], None]) -> None:
+    def _uncaptured(self, act: Callable[[Any], None]) -> None:
         reporter, capture = self._reporter, self._config.pluginmanager.get_plugin("capturemanager")
         if reporter is None:
             return
@@ -439,7 +439,7 @@ class Progress:
             act(reporter)
 
     @property
-    def _can_change(self) -> bool:
+    def _can_redraw(self) -> bool:
         """Whether the output is a terminal that can replace a line."""
         return bool(getattr(self._reporter, "isatty", False)) and os.environ.get("TERM", "dumb") != "dumb"
 
@@ -508,7 +508,10 @@ class Progress:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:
-        """Count a judged test by its verdict, without a letter or a failure section: the summary has its cause."""
+        """Count a judged test by its verdict, without a letter or a failure section: the summary has its cause.
+
+        pytest expects three strings: the category to count under, a letter, and a word for ``-v``.
+        """
         if not isinstance(report, pytest.TestReport) or not self._is_ours(report.nodeid) or not _judged(report):
             return None
         if report.failed:

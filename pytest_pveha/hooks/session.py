@@ -89,7 +89,7 @@ class RunSession:
         unfound: str = "",
     ) -> None:
         """``unfound`` says why the guests that the inventory's rules select aren't known."""
-        self._unfound = unfound
+        self._why_no_guests = unfound
         self._config = config
         self._inventory = inventory
         self._progress = progress
@@ -120,6 +120,7 @@ class RunSession:
     def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:
         """Print a plan without pytest's tree of the collected tests, and let pytest count as the run does."""
         option = self._config.option
+        # a plan only collects, but pytest must not print its tree meanwhile
         option.collectonly = option.collectonly and not only_plans(self._config)
         if self._inventory is not None and suite_tests(session.items):
             self._progress.count_only(session.items)
@@ -133,7 +134,7 @@ class RunSession:
         """Before pytest's loop, refuse the session, print the plan, or open the run on the site."""
         option, tests = session.config.option, suite_tests(session.items)
         collection_failed = session.testsfailed and not option.continue_on_collection_errors
-        if self._inventory and not option.collectonly and (tests or self._unfound):
+        if self._inventory and not option.collectonly and (tests or self._why_no_guests):
             self._refuse_after_crash(self._inventory)
         if self._inventory:
             self._end_if_hindered(session, tests, self._inventory)
@@ -194,8 +195,8 @@ class RunSession:
     def _hindrance(self, session: pytest.Session, tests: list[SuiteTest]) -> str:
         """Return why these tests can neither be planned nor run; empty if they can."""
         only_other_tests = session.items and not tests
-        if self._unfound and not only_other_tests:
-            return self._unfound
+        if self._why_no_guests and not only_other_tests:
+            return self._why_no_guests
         return self._selected.unstaged if any(test.declared for test in tests) else ""
 
     def _refuse_unsigned(self, inventory: InventoryFile) -> None:
@@ -274,6 +275,7 @@ class RunSession:
         self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")
         if not due.is_finished:
             self._progress.prose(incomplete_note)
+        # no run opens, so warn here of an expiring token, consent or certificate
         self._renewals = list(present.renewals)
         if warnings := self._tell_renewals():
             self._notify(inventory, "renewal", self._exit_code_with_renewals(0), warnings)
@@ -337,8 +339,8 @@ class RunSession:
             known = DecisionFacts(inventory, asked.history, scene)
             run_folder.plan = planner.priced(planned, tests, known, self._outcomes.pace, {}, asked.staging)
             run.announce(run_folder.plan.price or Price())
-        expected = estimate(tests, asked.history.seconds, self._outcomes.pace, scene, run_folder.plan)
-        self._outcomes.estimate = expected
+        run_estimate = estimate(tests, asked.history.seconds, self._outcomes.pace, scene, run_folder.plan)
+        self._outcomes.estimate = run_estimate
         if run_folder.approved is not None:
             try:
                 run_folder.approved.store(run.folder)
@@ -353,10 +355,10 @@ class RunSession:
             for answer in missing:
                 self._progress.prose(f"  {'' if answer.warns else 'NO  '}{answer}", "yellow")
         self._progress.prose(f"site {inventory.name}: run {run.id}, evidence in {self._progress.path(run.folder)}")
-        self._progress.expect([test.id for test in tests], expected.seconds)
-        if not expected.tests:
+        self._progress.expect([test.id for test in tests], run_estimate.seconds)
+        if not run_estimate.tests:
             return
-        self._progress.prose(f"estimate: {expected}")
+        self._progress.prose(f"estimate: {run_estimate}")
         for line in not_granted(planned.not_granted):
             self._progress.prose(line)
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
@@ -472,7 +474,7 @@ class RunSession:
     def _write_other_reports(
         self, session: pytest.Session, run: Run, run_folder: RunFolder
     ) -> Generator[None, None, None]:
-        """Let every other plugin write its report.
+        """Yield inside pytest's hook, so that the other plugins write their reports, and handle their errors.
 
         Raises:
             Unrecorded: the disk is full or read-only.

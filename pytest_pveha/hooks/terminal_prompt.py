@@ -59,7 +59,7 @@ class Prompt:
         self._input_line.close_prompt(entered=False)
 
     def typed(self) -> str | None:
-        """Return the typed line, or None without blocking. An empty one answers only ``ask``."""
+        """Return the typed line, or None without blocking. A bare Enter counts only as the answer to ``ask``."""
         terminal = self._readable()
         if terminal is None or not select.select([terminal], [], [], 0)[0]:
             return None

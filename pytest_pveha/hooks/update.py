@@ -31,7 +31,7 @@ from pytest_pveha.terms.updates import USUAL_COMMAND
 
 _FENCE = "the fence"
 
-_LAST_LOOK = 120.0
+_WINDOW_MARGIN = 120.0
 """Seconds before the window's end at which a wait ends, so that the run isn't stopped."""
 
 
@@ -71,7 +71,7 @@ class UpdateSession(Steering):
             self._turn_takes = (
                 longest(takes + self._rollout.run.asked.staging.proof_seconds(test.pin.node)) + command_seconds
             )
-            # ``when_staged`` checks the first node
+            # there are no steps before the first node, whose time ``when_staged`` checks
             self._window_is_over = bool(self._steps) and not self._fits(self._turn_takes)
         if self._window_is_over:
             pytest.skip("not applicable: the window has no time for another node, so it is left for --continue")
@@ -86,6 +86,7 @@ class UpdateSession(Steering):
         return True
 
     def when_ready(self) -> None:
+        """Begin the update's record, and check that the user's command can reach each node."""
         turns, site = self._turns(), self._rollout.run.site
         self._rollout.inherit_rebalancing()
         self._rollout.begin(turns.current)
@@ -172,9 +173,9 @@ class UpdateSession(Steering):
     def _watch_first(self, node: str) -> None:
         """Watch production on the first updated node before the others follow, as far as the window allows."""
         run, self._has_watched = self._rollout.run, True
-        seconds, left = run.asked.staging.wait, run.time_left
-        if seconds and left is not None and left - _LAST_LOOK < seconds:
-            seconds, self._window_is_over = max(0.0, left - _LAST_LOOK), True
+        seconds, time_left = run.asked.staging.wait, run.time_left
+        if seconds and time_left is not None and time_left - _WINDOW_MARGIN < seconds:
+            seconds, self._window_is_over = max(0.0, time_left - _WINDOW_MARGIN), True
         if seconds:
             self._progress.line(f"watching the guests of {node} for {length(seconds)}")
             run.stage.watch(seconds)
