@@ -163,28 +163,22 @@ def _tickets(runs: list[SourceRun]) -> list[str]:
 
 def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
     """Return the row of a classic test. If it has passed, that shows its worst figure on any node."""
-    outcome_of_judge, note = result.taken, result.note
+    judged, note = result.taken, result.note
     source = result.sources[0] if result.sources else None
-    shown_outcome = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(outcome_of_judge.shown)
+    shown = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(judged.shown)
     requirement = next(
-        (requirement for requirement in status.of(Kind.TEST) if requirement.id == outcome_of_judge.classic.id), None
+        (requirement for requirement in status.of(Kind.TEST) if requirement.id == judged.classic.id), None
     )
-    if requirement is not None and result.outcome is Outcome.ACCEPTED and shown_outcome is not Outcome.WARNING:
+    if requirement is not None and result.outcome is Outcome.ACCEPTED and shown is not Outcome.WARNING:
         worst = requirement.proofs[0] if requirement.proofs else None
         if worst and worst.result and worst.figure:
             source = worst.result
-            outcome_of_judge = replace(
-                outcome_of_judge, tests=(source.stored, *outcome_of_judge.tests), claim=worst.figure.stored
-            )
-            if (
-                outcome_of_judge.worst is not outcome_of_judge.claim
-            ):  # a related test took longer, so the row names that one's run
-                source = next(
-                    (other for other in result.sources if outcome_of_judge.worst in other.stored["claims"]), source
-                )
-        if shown_outcome is Outcome.ACCEPTED and requirement.state is not State.PROVEN:  # a pass alone may not prove it
-            shown_outcome, note = Outcome.IN_PART, requirement.why
-    row = vars(replace(ClassicTest.of(outcome_of_judge), verdict=result.outcome, shown=shown_outcome, note=note))
+            judged = replace(judged, tests=(source.stored, *judged.tests), claim=worst.figure.stored)
+            if judged.worst is not judged.claim:  # a related test took longer, so the row names that one's run
+                source = next((other for other in result.sources if judged.worst in other.stored["claims"]), source)
+        if shown is Outcome.ACCEPTED and requirement.state is not State.PROVEN:  # a pass alone may not prove it
+            shown, note = Outcome.IN_PART, requirement.why
+    row = vars(replace(ClassicTest.of(judged), verdict=result.outcome, shown=shown, note=note))
     if source is None:
         return rows.ClassicRow(**row, test_guests=False, checked="")
     checked = " ".join(source.content_checks[:1])

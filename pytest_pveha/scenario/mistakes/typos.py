@@ -1,6 +1,7 @@
 """Find the mistakes in a test's source before the run, so that they cost no fault and no migration.
 
 We report only what is certain to raise: a name that doesn't exist, a call that doesn't fit, a wrong id or duration.
+We also report what does nothing, and so gives a wrong verdict: a condition in an ``assert``, a fault without ``with``.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Any, Final
 from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.inventory import InventoryFile, parse_duration
+from pytest_pveha.observe.condition import Condition
 from pytest_pveha.scenario.mistakes.certain_code import PLAIN_TYPES, CertainCode, Function, Instance, lacks
 from pytest_pveha.scenario.mistakes.corrections import correction, is_ours, parameters_of
 from pytest_pveha.scenario.named_handles import id_in_inventory, not_in_inventory, require_kind
@@ -51,7 +53,23 @@ def typos_in(
     for node in code.nodes():
         for problem in reader.problems_with(node):
             first_lines.setdefault(problem, first_line + node.lineno - 1)
+    for node in ast.walk(definition):
+        if isinstance(node, ast.stmt) and (problem := _why_idle(node, code)):
+            first_lines.setdefault(problem, first_line + node.lineno - 1)
     return [f"line {line}: {problem}" for problem, line in first_lines.items()]
+
+
+def _why_idle(statement: ast.stmt, code: CertainCode) -> str | None:
+    """Return the correction of a statement that looks like a check or a fault, but is neither."""
+    if isinstance(statement, ast.Assert) and code.meaning(statement.test) == Instance(Condition):
+        condition = ast.unparse(statement.test)
+        return f"`assert {condition}` checks nothing, and is always true. Write `run.expect({condition})`"
+    if not isinstance(statement, ast.Expr) or not isinstance(statement.value, ast.Call):
+        return None
+    called, call = code.meaning(statement.value.func), ast.unparse(statement.value)
+    if isinstance(called, Function) and called.function.__annotations__.get("return") == "Broken":
+        return f"`{call}` alone breaks nothing. Write `with {call}:`"
+    return None
 
 
 def _needed_value(node: ast.expr | ast.stmt) -> ast.expr | None:

@@ -41,6 +41,15 @@ def wrong_hold(run):
     run.hold("5")
 
 
+def asserts_a_condition(victim, site):
+    if site.name == "annex":
+        assert ha.fenced(victim)
+
+
+def forgets_with(faults, victim):
+    faults.power_cut(victim)
+
+
 def many_mistakes(cluster, ceph, victim, residents, faults, run):
     guest = residents[0]
     with faults.network_cut(victim), faults.ceph_network_cut(victim), faults.osd_killed(victim):
@@ -99,7 +108,14 @@ def not_our_guests(guests, cluster):
 
 @pytest.mark.parametrize(
     ("function", "named"),
-    [(wrong_constant, "vm:110"), (wrong_node, "pv1"), (wrong_limit, "5 sekunden"), (wrong_hold, '"5"')],
+    [
+        (wrong_constant, "vm:110"),
+        (wrong_node, "pv1"),
+        (wrong_limit, "5 sekunden"),
+        (wrong_hold, '"5"'),
+        (forgets_with, "with faults.power_cut(victim):"),
+        (asserts_a_condition, "run.expect(ha.fenced(victim))"),
+    ],
 )
 def test_a_typo_is_named(function, named):
     (typo,) = typos_in(function, SITE, OURS)
