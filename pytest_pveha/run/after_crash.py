@@ -59,7 +59,7 @@ class CrashedRuns:
         """The folders that this heal has sealed."""
 
     def close(self, inventory: InventoryFile, site: Site | None) -> None:
-        """Make up for each run's last checks, and end its journal. ``site`` is None if a simulated one is gone.
+        """Make each crashed run's final checks, and end its journal. ``site`` is None if a simulated one is gone.
 
         Raises:
             SiteError: the site can't be read.
@@ -198,6 +198,7 @@ def _last_look(inventory: InventoryFile, observer: Observer, lines: list[Line]) 
         checks = closing.ask_again(RepeatedChecks(observer, inventory.levels, recorded=_gate(lines)), patient=True)
     left = take_with_retries(observer, settings_too=True)
     comparison = at_the_end.compare(observer, found, left, hit=closing.blamed_nodes(lines))
+    # such differences only count as unexplained, so they don't make the site dirty
     comparison = replace(comparison, unhealed=[], unexplained=[*comparison.unhealed, *comparison.unexplained])
     if not has_changed_site:
         comparison = closing.as_work_of_others(comparison)
@@ -208,7 +209,7 @@ def _last_look(inventory: InventoryFile, observer: Observer, lines: list[Line]) 
 
 
 def _gate(lines: Sequence[Line]) -> dict[str, list[Finding]]:
-    """Return what each readiness check had found before the first fault."""
+    """Return check id → its findings at the run's first gate, before any fault."""
     findings: dict[str, list[Finding]] = {}
     for _, gate in of_kind(lines, GateLine):
         for check in (*gate.checks, *gate.others):

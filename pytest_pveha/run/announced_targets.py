@@ -74,6 +74,7 @@ class AnnouncedTargets:
             return
         if nodes:
             self._check_nodes(fault, nodes)
+        # the plan has announced this reset as a crash
         if effect is Effect.RESET and self._footprint.crashes_a_node:
             effect = Effect.CRASH
         if effect in _STOPS_GUESTS:
@@ -86,6 +87,7 @@ class AnnouncedTargets:
         planned = self._footprint.guest
         if not planned or fault.hits != "sid" or fault.family == "restore":
             return
+        # ``hits`` names the fault's field that holds its target
         guest = getattr(fault, fault.hits)
         if guest != planned:
             _refuse(
@@ -101,7 +103,10 @@ class AnnouncedTargets:
             )
 
     def _check_nodes(self, fault: Fault, nodes: frozenset[str]) -> None:
-        """Refuse the fault if it hits other nodes than announced, or more than the whole test may hit."""
+        """Refuse the fault if it hits other nodes than announced, or more than the whole test may hit.
+
+        ``losses`` is how many nodes the test may take at once, and ``in_a_row`` how often it may do that.
+        """
         footprint, targets = self._footprint, self._targets()
         if footprint.resets_all_nodes:
             return
@@ -121,6 +126,7 @@ class AnnouncedTargets:
             )
 
     def _count_stops(self, fault: Fault, effect: Effect, guests: Collection[str]) -> None:
+        """Count a stop for each guest, or refuse the fault if one has had all its announced stops of that kind."""
         spent = [guest for guest in sorted(guests) if self._stops[guest, effect] >= self._in_a_row]
         if spent:
             _refuse(f"{fault.kind} would stop {', '.join(spent)} more often than the plan announced", _RAISE)

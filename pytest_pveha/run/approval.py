@@ -147,17 +147,18 @@ def not_covered(plan: RunPlan, inventory_sha256: str, tests: Sequence[PlanEntry]
             f"the inventory was changed since the plan was made: its checksum is {inventory_sha256}, "
             f"the approved plan's {plan.inventory_sha256}; {_AGAIN}"
         )
-    approvals_left = Counter(_agreed(test) for test in plan.tests)
-    approvals_left.subtract(_agreed(test) for test in tests if test.destructive)
-    if excess := [test.id for test in tests if test.destructive and approvals_left[_agreed(test)] < 0]:
+    # each entry of the plan approves one test, so a negative count is a test without approval
+    approvals_left = Counter(_approved_fields(test) for test in plan.tests)
+    approvals_left.subtract(_approved_fields(test) for test in tests if test.destructive)
+    if excess := [test.id for test in tests if test.destructive and approvals_left[_approved_fields(test)] < 0]:
         yield (
             f"{', '.join(dict.fromkeys(excess))}: not in the approved plan, or it says now that it breaks something "
             f"else; leave out what was not approved, or {_AGAIN}"
         )
 
 
-def _agreed(test: PlanEntry) -> Hashable:
-    """Return the approved fields. The run chooses the target of a role when the test begins, within the consent."""
+def _approved_fields(test: PlanEntry) -> Hashable:
+    """Return the fields of a test that the approval binds. Its targets aren't among them: the run chooses those."""
     own_faults = frozenset((test.shell_faults or {}).items())
     harm = test.blast, test.breaks, test.families, test.site_reset, test.combined, test.emptied, test.in_a_row
     return test.id, test.role, test.expected_seconds, harm, own_faults

@@ -60,6 +60,7 @@ def wait_for_backups(
         if job is None and not running:
             return
         name = f"backup job {job}" if job is not None else f"the backup on {running}"
+        # 0 means that the backup already runs
         begins = 0.0 if job is None else job.begins
         seconds_to_start = max(0.0, begins - clock.now().utc / SECOND)
         if seconds_to_start >= deadline.remaining():

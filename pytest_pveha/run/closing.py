@@ -65,8 +65,9 @@ def has_changed_site(lines: Sequence[Line]) -> bool:
 
 
 def blamed_nodes(lines: Sequence[Line]) -> set[str]:
-    """Return the nodes whose losses are put down to a fault: those of the last one, and those that a test has blamed.
+    """Return the nodes whose lost services or mounts count against a fault.
 
+    Those are the nodes that the last fault took down, and those whose loss a test has reported.
     On any other node, a service or a mount that is gone may as well be a colleague's work.
     """
     nodes: set[str] = set()
@@ -86,7 +87,10 @@ def _audited(lines: Sequence[Line]) -> list[Finding]:
 def sort_losses(
     comparison: at_the_end.WhatDiffers, lines: Sequence[Line], levels: Levels
 ) -> tuple[at_the_end.WhatDiffers, list[Finding]]:
-    """Return the comparison without the losses that only warn, and the losses that no test has reported yet."""
+    """Sort the lost services and mounts: one that only warns at the site's levels becomes ``unexplained``.
+
+    Returns that comparison, and the losses that no test has reported yet.
+    """
     reported = {(finding.subject, finding.fields.get("item")): finding for finding in _audited(lines)}
     failing, unexplained, late = {}, list(comparison.unexplained), []
     for row, finding in comparison.lost.items():

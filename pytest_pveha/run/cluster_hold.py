@@ -47,7 +47,7 @@ class ClusterHold:
         self._run = run
         self._lease: ClusterLease | None = None
         self._nodes_are_clean = False
-        self._ours = True
+        self._was_ours = True
         """Whether the last question found the lease to be ours."""
         self._renewed_at = self._asked_at = 0
         """When the lease was last written, and when a node was last asked about it (mono ns)."""
@@ -99,13 +99,14 @@ class ClusterHold:
             return None
         clock = self._site.clock
         age = (clock.now().mono - self._renewed_at) / SECOND
-        only_look = self._in_force() and age < RUNS_FOR / 2
-        pause = RENEW if only_look and self._ours else AGAIN
+        only_reads = self._in_force() and age < RUNS_FOR / 2
+        # ask again soon after a failure, or while a renewal is overdue
+        pause = RENEW if only_reads and self._was_ours else AGAIN
         if age < RENEW or clock.now().mono - self._asked_at < pause * SECOND:
             return None
-        self._asked_at, self._ours = clock.now().mono, False
+        self._asked_at, self._was_ours = clock.now().mono, False
         try:
-            self._lease.renew(self._site.cluster.shunned, only_look=only_look)
+            self._lease.renew(self._site.cluster.shunned, only_look=only_reads)
         except SiteBusy as busy:
             return str(busy)
         except SiteError as error:  # without quorum no lease can be written, and ours is still valid
@@ -113,8 +114,8 @@ class ClusterHold:
                 return f"the cluster's lock ran out and could not be renewed: {error}"
             self._tolerate("the cluster's lock wasn't renewed, and we go on while it lasts", error)
             return None
-        self._ours = True
-        if not only_look:
+        self._was_ours = True
+        if not only_reads:
             self._renewed_at = self._asked_at
         return None
 

@@ -24,8 +24,8 @@ def crash_notice(inventory: InventoryFile) -> str | None:
         return None
     holder = Lease(inventory.key).holder()
     if holder is not None:
-        healing = waited_for(holder, open_runs(inventory.key, os.environ))
-        return healing and f"site {inventory.name}: {healing}"
+        supervisor_notice = waited_for(holder, open_runs(inventory.key, os.environ))
+        return supervisor_notice and f"site {inventory.name}: {supervisor_notice}"
     if not unsealed:  # it was healed just now
         return None
     return (

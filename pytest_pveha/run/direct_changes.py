@@ -167,7 +167,10 @@ class DirectChanges:
 
 
 def _is_called_by_a_test(guard: FrameType | None) -> bool:
-    """Return whether the call that this frame guards comes from outside of this package, and from no fault."""
+    """Return whether the guarded method was called by a test's code, and not by this package or within a fault.
+
+    ``guard`` is the frame of the method's wrapper.
+    """
     modules = []
     while guard is not None and (guard := guard.f_back) is not None:
         module = str(guard.f_globals.get("__name__"))

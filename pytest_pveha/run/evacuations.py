@@ -153,11 +153,14 @@ class Evacuations:
         return in_parallel(online, lambda node: routes.software(self._site, node))
 
     def _may_take(self, node: str, target: str) -> bool:
-        """Return whether the versions let guests go there now and return. An update changes their node before that."""
+        """Return whether the versions let the node's guests go to the target now, and return.
+
+        An update checks only the way there, because it updates the node before they return.
+        """
         if not self._at_once:
             return True
-        ways = [(node, target)] if self._inventory.updating else [(node, target), (target, node)]
-        return not any(routes.objection(*way, self._software, self._found_software) for way in ways)
+        directions = [(node, target)] if self._inventory.updating else [(node, target), (target, node)]
+        return not any(routes.objection(*way, self._software, self._found_software) for way in directions)
 
     def _for_test_guests(self, node: str, target: str) -> int:
         """Return the bytes that the target keeps free. The node's test guests try the route, and fail over to it."""
@@ -196,6 +199,7 @@ class Evacuations:
             yield STOPS_NOT_GRANTED(emptied.node, reasons, guests=stops, clean_stops=to_write)
 
     def _written_stops(self, granted: set[str]) -> Collection[str]:
+        """Return ``clean_stops`` as the inventory spells it, with selectors; without a consent, the granted ids."""
         consent = self._inventory.written.consent
         return granted if consent is None else consent.clean_stops
 

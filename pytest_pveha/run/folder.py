@@ -33,23 +33,23 @@ class RunFolder(ResultFiles):
         self._config = config
         self._withdrawn: list[tuple[str | None, object]] = []
         try:
-            self._waiting = Path(tempfile.mkdtemp(prefix="pveha-"))
+            self._temporary = Path(tempfile.mkdtemp(prefix="pveha-"))
         except OSError as error:
             raise pytest.UsageError(
                 f"no directory for temporary files can be written ({error.strerror}), so nothing was touched; make "
                 f"room there, or set TMPDIR"
             ) from None
-        config.add_cleanup(lambda: shutil.rmtree(self._waiting, ignore_errors=True))
+        config.add_cleanup(lambda: shutil.rmtree(self._temporary, ignore_errors=True))
         config.add_cleanup(self.unsealed.let_go)
         self._reports = {
             name: path
             for name, option in (("pytest.html", "htmlpath"), ("junit.xml", "xmlpath"))
-            if (path := self._claim(option, self._waiting / name)) is not None
+            if (path := self._report_path_for(option, self._temporary / name)) is not None
         }
-        if "pytest.html" in self._unclaimed():
+        if "pytest.html" in self._unrequested_reports():
             config.option.self_contained_html = True
 
-    def _claim(self, option: str, ours: Path) -> Path | None:
+    def _report_path_for(self, option: str, ours: Path) -> Path | None:
         """Return the report's path from the command line, or else set the option to ``ours``; None without a plugin."""
         if not hasattr(self._config.option, option):
             return None
@@ -59,20 +59,20 @@ class RunFolder(ResultFiles):
         setattr(self._config.option, option, str(ours))
         return ours
 
-    def _unclaimed(self) -> list[str]:
+    def _unrequested_reports(self) -> list[str]:
         """Return the names of the reports that the command line doesn't ask for."""
-        return [name for name, path in self._reports.items() if path.parent == self._waiting]
+        return [name for name, path in self._reports.items() if path.parent == self._temporary]
 
     def _reporters(self) -> Iterator[tuple[str, object, str]]:
-        """Return each of these reports with the plugin that writes it and the attribute that holds its path."""
+        """Yield file name, plugin and the attribute with its path, for each report in the temporary folder."""
         for plugin in list(self._config.pluginmanager.get_plugins()):
             for attribute in ("logfile", "_report_path"):
                 where = Path(str(getattr(plugin, attribute, "") or ""))
-                if where.parent == self._waiting:
+                if where.parent == self._temporary:
                     yield where.name, plugin, attribute
 
     def withdraw(self) -> None:
-        """Unregister the reporters of these reports: without a run nobody wants them."""
+        """Unregister the plugins whose reports only we have asked for. Without a run, nobody wants those."""
         for _, plugin, _ in self._reporters():
             name = self._config.pluginmanager.get_name(plugin)
             self._config.pluginmanager.unregister(plugin)
@@ -84,7 +84,7 @@ class RunFolder(ResultFiles):
             self._config.pluginmanager.register(plugin, name)
         self._withdrawn.clear()
 
-    def _direct(self, folder: Path) -> None:
+    def _redirect_reports(self, folder: Path) -> None:
         """Let the reporters write into the run folder. The report of one that cannot is copied there later."""
         for name, plugin, attribute in self._reporters():
             setattr(plugin, attribute, type(getattr(plugin, attribute))(folder / name))
@@ -95,7 +95,7 @@ class RunFolder(ResultFiles):
     ) -> dict[str, Any]:
         """Write our files, and let the other reporters write into the folder from now on."""
         environment = super().write(run, verdict, finished, more)
-        self._direct(run.folder)
+        self._redirect_reports(run.folder)
         return environment
 
     def remove_torn(self, folder: Path) -> list[str]:

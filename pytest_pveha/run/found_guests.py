@@ -88,7 +88,7 @@ def keeps_running(wanted: str | None) -> bool:
 
 
 def _state(wanted: str | None, row: GuestRow) -> str:
-    """A guest that HA should run isn't off on purpose, whatever its status."""
+    """Return the guest's state by what HA is asked to do with it (``wanted``), or else by its status."""
     if keeps_running(wanted):
         return UNDER_HA
     if wanted in ("stopped", "disabled"):
@@ -121,7 +121,10 @@ def _has_agent(site: Site, row: GuestRow) -> bool:
 
 
 def _require_pools(written: Inventory, site: Site) -> None:
-    """Without Pool.Audit, the API silently omits a guest's pool (pve-manager 9.2, API2/Cluster.pm, resources)."""
+    """Raise AuthRefused if the inventory selects guests by a pool that our token can't see.
+
+    Without Pool.Audit, the API silently omits a guest's pool (pve-manager 9.2, API2/Cluster.pm, resources).
+    """
     paths = [f"/pool/{word.removeprefix('pool:')}" for word in selectors(written) if word.startswith("pool:")]
     if hidden := [(path, "Pool.Audit") for path in paths if not _may(site, "Pool.Audit", path)]:
         raise AuthRefused(f"the inventory selects guests by pools that our API token can't see: {grant(hidden)}")

@@ -53,7 +53,7 @@ class Gate:
 
 
 def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
-    """Return the interlock's terms without the guests that may go down with their node."""
+    """Return the interlock's settings from inventory and gate. They let any guest go down with its node."""
     device, consent, gate = inventory.model.quorum_device, inventory.model.consent, gate or Gate()
     return Terms(
         None,

@@ -161,7 +161,7 @@ class Guard:
         frozen = reach.guests.hung if isinstance(fault, StorageCut) else ()
         reached = running_there.union(reach.guests.down, frozen) - inventory.own_ids
         protected = reached
-        if self.may_crash:
+        if self.may_crash:  # then only the guests that have already crashed once are protected
             protected = reached & self._crashed
         if protected:
             guests = ", ".join(sorted(protected))
@@ -174,7 +174,7 @@ class Guard:
         self._crashed |= reached
 
     def production(self) -> ProductionLine:
-        """Return the journal's line about the test guests. With ``spare``, it forecasts what the run won't measure."""
+        """Return the journal's line about the test guests, with a forecast for production if that is never crashed."""
         inventory = self._inventory
         guests: dict[str, ForecastGuest] = {}
         if never_crashes(inventory.production):
@@ -212,6 +212,7 @@ class Guard:
         """Write the forecast for a fault that takes known nodes away without warning, and leaves the rest to HA."""
         reach = fault.reach
         orderly = fault.family == "maintenance" or reach.guests.moved_by_operator
+        # it isn't known beforehand which nodes these faults take away, if any
         open_ended = reach.sides or reach.quorum.intended or reach.act.undone_by
         if not reach.nodes or orderly or open_ended or not self._observer.site.cluster.proxmox:
             return

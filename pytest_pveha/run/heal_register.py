@@ -36,7 +36,7 @@ class HealRegister:
         """Why the run is to end now; None while it may go on."""
         self._found: Snapshot | None = None
         self._supervisor: supervisor.Supervisor | None = None
-        self._kept = False
+        self._is_on_nodes = False
         self.changes: Sized = ()
         """The run's open changes. While there are any, it stays on the register."""
 
@@ -65,23 +65,23 @@ class HealRegister:
     def keep(self) -> None:
         """Put the run on the register and the nodes: it has something to heal."""
         self._runs.add(self._journal.folder)
-        if not self._kept:
+        if not self._is_on_nodes:
             assert self._found is not None
-            self._kept = True
+            self._is_on_nodes = True
             about = {"site": self._inventory.name, "cluster": self._found.cluster, "host": socket.gethostname()}
             self._dead_men.begin({**about, "pveha": __version__, "found": self._found.to_json()})
 
     def keep_question(self, question: Question, said: OperatorAnswer | None) -> bool:
         """Write a question to the operator on the nodes, if they remember this run. Return whether a majority did."""
-        return self._kept and self._dead_men.asked(question, said)
+        return self._is_on_nodes and self._dead_men.asked(question, said)
 
     def closed(self) -> None:
-        """Clear the nodes and the register: everything is healed.
+        """Clear the nodes and the register, because all faults are healed.
 
-        If the record ends with an open fault or change, the run stays on the register for `pveha heal` to complete it.
+        The run stays registered while it has open changes, or if its journal broke off with something still open.
         """
         cleared = self._dead_men.clear(keep_changes=bool(self.changes))
-        self._kept = False
+        self._is_on_nodes = False
         for fault, fired in cleared.items():
             record_fired(self._journal.write, fault, fired)
         if self.changes:

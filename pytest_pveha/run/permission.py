@@ -42,6 +42,7 @@ class Permission:
         Raises:
             UnsafeTarget: it does not.
         """
+        # without any family, ask once whether the consent allows faults at all
         for family in (self._declared and self._declared.families) or (None,):
             self._refuse(family, None)
         self._refuse_unsaid()

@@ -312,7 +312,7 @@ def candidates(inventory: InventoryFile, scene: PlanScene, subject: PlannedTest)
 def _targets(
     inventory: InventoryFile, scene: PlanScene, master: str | None, subject: PlannedTest, hits: Hits
 ) -> list[str]:
-    """Return the test's target, or all candidates if it isn't known yet."""
+    """Return the test's targets, or all candidates if they aren't known yet. ``master`` is None if it is unknown."""
     if subject.pinned and not subject.footprint.storage:
         return [subject.pinned]
     if subject.role is None:
@@ -398,7 +398,10 @@ def refusals(
 def _refused(
     planned: RunPlan, inventory: InventoryFile, test: PlanEntry, now: datetime, *, hits: bool
 ) -> Iterator[str]:
-    """Yield the consent's objections to each fault of the test, and with ``hits`` to each target and its guests."""
+    """Yield the consent's objections to each fault of the test, and with ``hits`` to each target and its guests.
+
+    Without a target or a family, None makes the consent check everything else once.
+    """
     if not test.breaks and not inventory.simulated:
         yield f"{inventory.path}: {UNSAID}"
     targets: Sequence[Target | None] = test.targets if hits else [None]

@@ -115,6 +115,7 @@ class PresentSite:
         return bool(self.nodes or self.pve) and self.after is None
 
     def is_newer_than(self, folder: str) -> bool:
+        """Return whether this look was taken after the run with that folder. One that wasn't stored always is."""
         return self.after is None or self.after >= folder
 
     def to_json(self) -> dict[str, Any]:
@@ -182,16 +183,16 @@ def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
     installed = software.read(observer)
     if silent := sorted(members.online.keys() - installed.keys()):
         unchecked.append(f"Updates weren't checked on {', '.join(silent)}, because the versions couldn't be read.")
-    guests, work = None, ""
+    guests, work_in_progress = None, ""
     try:
         if site.cluster.proxmox:
-            work = _work_in_progress(observer)
+            work_in_progress = _work_in_progress(observer)
             # without a node, a forecast would describe that, and not the guests
             guests = _ha_guests(inventory, site, with_outlooks=len(online) == len(members.online))
     except SiteError as error:
         unchecked.append(f"New HA guests weren't checked, because the guests couldn't be read ({error}).")
-    if work:
-        unchecked.append(f"A part of the readiness wasn't checked, because {work}.")
+    if work_in_progress:
+        unchecked.append(f"A part of the readiness wasn't checked, because {work_in_progress}.")
     takeovers: Sequence[TakeoverTurn] = ()
     try:
         takeovers = planned_takeovers(inventory, site)
@@ -207,7 +208,7 @@ def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
             renewals=renewals(inventory, site),
             guests=guests,
             found=inventory.found,
-            checks=list(_checks(inventory, observer, takeovers, is_at_rest=not work)),
+            checks=list(_checks(inventory, observer, takeovers, is_at_rest=not work_in_progress)),
             settings=settings.of_the_cluster(observer),
             configuration=configuration.read(observer, [node for node in online if node in site.nodes.names]),
             takeovers=takeovers,
@@ -268,9 +269,9 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
             if (row := rows.get(sid)) is None:  # HA also names the guests that our token may not see
                 return HaGuest("", "")
             has_agent = not lacks_agent(site, sid, row.node)
-            expected = None if row.lock == "migrate" else outlooks.get(sid)
+            its_outlook = None if row.lock == "migrate" else outlooks.get(sid)
             last_starts = {task.node: task for task in starts.get(GuestId.of(sid).number, ())}
             failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}
-            return HaGuest(row.name, row.node, has_agent, identity_of.get(sid, ""), expected, failed)
+            return HaGuest(row.name, row.node, has_agent, identity_of.get(sid, ""), its_outlook, failed)
 
         return in_parallel(sids, read)

@@ -27,7 +27,7 @@ class _Connection:
     answers: Pass
 
 
-class _Stay:
+class _SharedConnection:
     """Connects at the first visit, and keeps the connection until that stack is closed."""
 
     def __init__(self, stack: ExitStack, *, shares_answers: bool = False) -> None:
@@ -66,7 +66,7 @@ class _Stay:
         return self._ceph_memory if is_ours else None
 
 
-_stays: dict[str, _Stay] = {}
+_shared_connections: dict[str, _SharedConnection] = {}
 """By the key of their site."""
 
 
@@ -77,8 +77,8 @@ def one_reading(inventory: InventoryFile) -> Iterator[None]:
     A plan visits the site at each step, with an inventory that knows more guests each time.
     """
     with ExitStack() as stack:
-        _stays[inventory.key] = _Stay(stack, shares_answers=True)
-        stack.callback(_stays.pop, inventory.key)
+        _shared_connections[inventory.key] = _SharedConnection(stack, shares_answers=True)
+        stack.callback(_shared_connections.pop, inventory.key)
         yield
 
 
@@ -86,9 +86,9 @@ def one_reading(inventory: InventoryFile) -> Iterator[None]:
 def one_connection(inventory: InventoryFile) -> Iterator[None]:
     """While open, all visits of the site share their connections. So a simulated site starts only once."""
     with ExitStack() as stack:
-        if inventory.key not in _stays:
-            _stays[inventory.key] = _Stay(stack)
-            stack.callback(_stays.pop, inventory.key)
+        if inventory.key not in _shared_connections:
+            _shared_connections[inventory.key] = _SharedConnection(stack)
+            stack.callback(_shared_connections.pop, inventory.key)
         yield
 
 
@@ -105,19 +105,19 @@ def visited(inventory: InventoryFile, *, begin: bool = True, probes: bool = True
         UsageError: a file or secret that the inventory names cannot be used.
     """
     with ExitStack() as stack:
-        stay = _stays.get(inventory.key) or _Stay(stack)
-        site, answers = stay.site(inventory, begin=begin)
-        with answers.open() if stay.shares_answers else nullcontext():
-            if stay.shares_answers:
-                stay.wait_for_ceph(site)
+        shared = _shared_connections.get(inventory.key) or _SharedConnection(stack)
+        site, answers = shared.site(inventory, begin=begin)
+        with answers.open() if shared.shares_answers else nullcontext():
+            if shared.shares_answers:
+                shared.wait_for_ceph(site)
             yield by_process_without_agent(site) if probes else site
 
 
 def unrecorded_observer(site: Site) -> Observer:
     """Return an observer that writes no journal. In a plan, it knows what earlier visits have seen of Ceph."""
     observer = Observer(site, lambda kind, data: None)
-    for stay in _stays.values():
-        observer.ceph_memory = stay.ceph_memory_of(site) or observer.ceph_memory
+    for shared in _shared_connections.values():
+        observer.ceph_memory = shared.ceph_memory_of(site) or observer.ceph_memory
     return observer
 
 

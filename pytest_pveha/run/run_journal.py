@@ -76,7 +76,7 @@ class RunJournal:
         self.write_for(self.test, kind, data)
 
     def write_for(self, test: str | None, kind: str, data: dict[str, Any]) -> None:
-        """Write a line for that test, or for none."""
+        """Write a line for that test, or for none. After a failed write, drop it, but raise before a new fault."""
         if self.unrecorded:
             if kind in (FaultPlan.KIND, FaultArm.KIND):
                 raise Unrecorded(self.unrecorded)

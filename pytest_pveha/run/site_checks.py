@@ -25,11 +25,11 @@ class SiteChecks:
     def of_nodes(self, check: Check) -> Check:
         """Return this check of the nodes, unless it is about BMCs and they have none."""
         without = check is bmcs_respond and not any(node.bmc for node in self._run.site.nodes)
-        return _made("no node has a BMC" if without else check)
+        return _check_or_skip("no node has a BMC" if without else check)
 
     def fence_network(self) -> Check:
         """Return the check that production uses no switch of the BMCs."""
-        return _made(organisation.fence_network(self._run.declared))
+        return _check_or_skip(organisation.fence_network(self._run.declared))
 
     def runbook(self) -> Check:
         """Return the check that the runbook exists and was acknowledged in time."""
@@ -39,10 +39,10 @@ class SiteChecks:
         """Return the check that everything was proven again in time, and after each update."""
         asked = self._run.asked
         agenda = asked.history.agenda
-        lack = organisation.Repetition(
+        state = organisation.Repetition(
             agenda.lacking, agenda.why_lacking, agenda.unchecked, is_under_way=asked.whole and not agenda.is_late
         )
-        return _made(organisation.repeated(self._run.declared, lack if agenda.is_begun else None))
+        return _check_or_skip(organisation.repeated(self._run.declared, state if agenda.is_begun else None))
 
     def after_outage(self) -> Check:
         """Return the check that every node switches on by itself when its power returns."""
@@ -61,7 +61,7 @@ class SiteChecks:
         return networks(self._run.declared)
 
 
-def _made(check: Check | str) -> Check:
+def _check_or_skip(check: Check | str) -> Check:
     if isinstance(check, str):
         pytest.skip(f"not applicable: {check}")
     return check

@@ -51,6 +51,7 @@ def without_changes(today: Snapshot, left: TakenOver) -> Snapshot:
                 if change.sid in places:
                     places[change.sid] = str(Placement.of(places[change.sid])._replace(node=change.home))
         elif isinstance(change, Held):
+            # the undo will change these settings, so they aren't compared
             for held in (change, *change.heirs):
                 settings[_name_in_snapshot(held)] = UNKNOWN
                 configuration.get(RESOURCES, {}).pop(held.sid, None)

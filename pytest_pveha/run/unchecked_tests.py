@@ -26,7 +26,7 @@ def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]])
     doubted = {test["event"] for test in planned if test["id"] not in finished}
     if not any(test.get("emptied") for test in planned if test["id"] not in finished):
         doubted.add(_awaiting_network_trial(lines))  # otherwise the next run begins with that trial on all nodes
-    doubted.discard(None)
+    doubted.discard(None)  # from tests without an event, or if no trial is awaited
     for test in planned:
         if test["id"] in doubted or test["event"] in doubted:
             unchecked.add(test["id"])

@@ -106,6 +106,7 @@ class _Restarts:
     def _timed(self, outcome: TimedOutcome) -> TimedOutcome:
         """Add when the guest starts and responds, and queue its start task on each node that may get it."""
         state, manager, nodes = self._state, self._state.manager, outcome.nodes
+        # None means that the master was lost earlier, and has no successor yet
         master_is_lost = manager.master in self._lost if manager.master in state.online else None
         fence = timing.fenced(master=master_is_lost, noticed=state.ring.settles, lives_on=self._lives_on)
         # an LRM without guests may become idle at any time

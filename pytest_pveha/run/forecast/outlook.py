@@ -28,12 +28,12 @@ def outlook(
         test_guests: those that the run will create, each with its storage.
     """
     guests = {}
-    serving = {guest.sid for guest in state.site.guests if guest.probes or guest.served_slowly}
+    with_service_probe = {guest.sid for guest in state.site.guests if guest.probes or guest.served_slowly}
     disks = set(test_guests.items())
-    took = _start_tasks(state)
+    task_seconds = _start_tasks(state)
     for node in state.online:
-        lost = outcomes(state, [node], MeasuredTimes(tasks=took))
-        waits = _waits(lost, took)
+        lost = outcomes(state, [node], MeasuredTimes(tasks=task_seconds))
+        waits = _waits(lost, task_seconds)
         for guest in lost:
             hardware = state.hardware(guest.sid)
             identity = hardware.system.identity if hardware else ""
@@ -56,13 +56,13 @@ def outlook(
                 nodes=guest.nodes,
                 waits=waits.get(guest.sid, 0.0),
                 has_nic=hardware is None or bool(hardware.networks),
-                serves=guest.sid in serving,
+                serves=guest.sid in with_service_probe,
                 rto=rtos.get(guest.sid),
                 identity=identity,
                 uses=sorted(uses),
                 settings=settings,
                 hosts=_hosts(state, guest.sid, node),
-                start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in took,
+                start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in task_seconds,
                 lacks_memory=guest.lacks_memory,
             )
     return OutlookLine(guests, sorted(disks), earlier)
@@ -78,7 +78,10 @@ def _start_tasks(state: ClusterState) -> dict[str, int]:
 
 
 def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, float]:
-    """Return, for each guest that restarts, how many seconds later it does so than a first guest with a quick start."""
+    """Return for each restarting guest the seconds by which it starts after a first guest with a quick start task.
+
+    The wait comes from its place in HA's order, or from start tasks: those queued before it, and its own.
+    """
     latest_starts, for_tasks = {}, {}
     for guest in lost:
         if guest.starts:

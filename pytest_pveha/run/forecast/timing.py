@@ -44,6 +44,7 @@ def fenced(*, master: bool | None, noticed: float, lives_on: float = 0.0) -> Spa
         noticed: the most seconds that corosync needs to form a membership without the node.
         lives_on: the most seconds for which the node stays a member after the fault.
     """
+    # each constant is (earliest, latest); if ``master`` is None, the span covers both
     low = (ha_timers.MASTER_FENCED if master else ha_timers.FENCED)[0]
     high = (ha_timers.FENCED if master is False else ha_timers.MASTER_FENCED)[1]
     return low, lives_on + max(high, noticed + ha_timers.FENCE_DELAY + 2 * ha_timers.ROUND)

@@ -107,7 +107,7 @@ def _data_loss(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
 
 
 def _kept_interval(outcome: TimedOutcome) -> float | None:
-    """Return the seconds between the guest's replications; None if they are behind their schedule."""
+    """Return the seconds between the guest's replications; None if its replica is over two intervals behind."""
     interval = outcome.replicated_every
     if interval is None or (outcome.loses or 0) > 2 * interval + 60:
         return None

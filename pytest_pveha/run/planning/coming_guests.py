@@ -44,10 +44,12 @@ def lacked(asked: TargetSurvey, own: Sequence[OwnGuest], need: Need, target: str
 
 
 def remaining(refusals: Sequence[Finding], scene: PlanScene, own: Sequence[OwnGuest], node: str) -> list[Finding]:
-    """Return the refusals of that node that will still hold with these test guests, which arm an idle node."""
-    here = {guest.sid for guest in own if guest.node == node}
-    arms = bool(here) and all(guest.id in here for guest in scene.guests if guest.node == node and guest.ha)
-    return [why for why in refusals if not (arms and why.code == WATCHDOG_UNARMED.name)]
+    """Return the node's refusals, without “watchdog unarmed” if these test guests will be its first HA guests."""
+    test_guests_here = {guest.sid for guest in own if guest.node == node}
+    will_be_armed = bool(test_guests_here) and all(
+        guest.id in test_guests_here for guest in scene.guests if guest.node == node and guest.ha
+    )
+    return [why for why in refusals if not (will_be_armed and why.code == WATCHDOG_UNARMED.name)]
 
 
 def homes_on(site: Site, own: Sequence[OwnGuest], storage: str) -> list[str]:
@@ -62,9 +64,9 @@ def armed_watchdogs(site: Site, scene: PlanScene, own: Sequence[OwnGuest]) -> It
         return
     lrms = site.cluster.manager().lrms
     for node in scene.nodes:
-        there = [guest.id for guest in scene.guests if guest.node == node and not guest.ha]
-        if there and not (node in lrms and lrms[node].guarded):
+        without_ha = [guest.id for guest in scene.guests if guest.node == node and not guest.ha]
+        if without_ha and not (node in lrms and lrms[node].guarded):
             yield (
                 f"test guests arm the watchdog of {node} until about 15 min after their removal: if it loses quorum "
-                f"meanwhile, it resets itself with {', '.join(there)}"
+                f"meanwhile, it resets itself with {', '.join(without_ha)}"
             )

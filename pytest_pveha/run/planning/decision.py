@@ -121,11 +121,12 @@ class DecisionFacts:
     def _decide_about_faults(self, test: SuiteTest, targets: Sequence[str], stops: Sequence[Finding]) -> Decision:
         """Decide by the objections to each choice of nodes (a way), and by the faults' own to each target.
 
-        The test is only skipped or refused if that holds for every way, or for every target.
+        The test is only skipped or refused if that holds for every way, or for every target. A test that is about to
+        begin leaves these questions to its fault, unless it has several; see ``running``.
         """
-        possible = ways(test, targets, self.scene, self.osds_on, rooms_of(self.inventory).values())
+        possible_ways = ways(test, targets, self.scene, self.osds_on, rooms_of(self.inventory).values())
         against_ways = []
-        for way in possible:
+        for way in possible_ways:
             against_ways.append(self._against(way, stops, asks_interlock=len(way) > 1 or not self.running))
         against_targets = []
         asks_faults = test.footprint.losses > 1 or not self.running
@@ -138,7 +139,7 @@ class DecisionFacts:
         objections = _each_once(filterfalse(_rules_out, chain(*against_ways, *against_targets)))
         if _all_refused(against_ways) or _all_refused(against_targets):
             return Decision(refused=tuple(filter(_is_lasting, objections)))
-        return Decision(doubts=objections, predicted=self._predicted(test, possible))
+        return Decision(doubts=objections, predicted=self._predicted(test, possible_ways))
 
     def fits(self, judging: Sequence[SuiteTest]) -> Fits:
         """Return how well each node suits the role of a test, or of the tests that judge the same event."""
@@ -251,7 +252,7 @@ class DecisionFacts:
         return {guest.id: guest.node for guest in production if guest.node}
 
     def _against_moves(self, test: SuiteTest, stops: Sequence[Finding]) -> tuple[Finding, ...]:
-        """Return the reasons about guests that would have to leave their node for the test."""
+        """Return those of the earlier results' ``stops`` that are about guests which must leave the emptied node."""
         if not test.pin.emptied:
             return ()
         leaving = {guest.id for guest in self.scene.guests_on(test.pin.node)}

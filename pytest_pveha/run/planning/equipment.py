@@ -29,7 +29,7 @@ PDU_COMMAND_FAILS = define(
 
 
 @dataclass(frozen=True, slots=True)
-class _Way:
+class _Attempt:
     """What happened when a node asked another node's BMC or PDU for the power state."""
 
     trouble: str = ""
@@ -45,7 +45,7 @@ class _Failure(NamedTuple):
     """The first device that a node couldn't ask."""
 
     victim: str
-    way: _Way
+    way: _Attempt
 
 
 class Equipment:
@@ -54,8 +54,8 @@ class Equipment:
     def __init__(self, site: Site) -> None:
         self._site = site
         self._missing: dict[tuple[str, Program], bool] = {}
-        self._ways: dict[tuple[str, str, Device], _Way] = {}
-        self._refused: dict[tuple[str, Device], _Way] = {}
+        self._attempts: dict[tuple[str, str, Device], _Attempt] = {}
+        self._refused: dict[tuple[str, Device], _Attempt] = {}
         self._rights: dict[str, list[Finding]] = {}
 
     def lacks(self, needs: Prerequisites, victim: Node, unusable: Collection[str] = ()) -> list[Finding]:
@@ -76,9 +76,9 @@ class Equipment:
             findings += self._read_only(name)
         needs_no_rescuers = self._site.without_dead_men and by_bmc
         if switched and not needs_no_rescuers:
-            findings += self._rescue(switched)
+            findings += self._too_few_rescuers(switched)
             if (peer := needs.peer(self._site, victim)) is not None:
-                findings += self._shortfall([peer.name], 1, {victim.name: "bmc"})
+                findings += self._too_few_peers([peer.name], 1, {victim.name: "bmc"})
         return list(dict.fromkeys(findings))
 
     def without(self, program: Program) -> list[str]:
@@ -113,19 +113,19 @@ class Equipment:
             node = self._site.nodes[victim]
             with suppress(SiteError):  # the fault, or `pveha check`, reports a BMC that doesn't respond
                 status = self._commands(node, "bmc").status
-                if status and status[0][0] == IPMITOOL.name:  # IPMI refuses the login of such a user
+                if status and status[0][0] == IPMITOOL.name:  # over IPMI, such a user can't even log in
                     return []
                 access = bmc_of(node).access(self._site.clock.deadline(BMC))
                 if access.may_switch is False:
                     self._rights[victim] = [READ_ONLY(victim, user=access.user, role=access.level)]
         return self._rights[victim]
 
-    def _rescue(self, switched: Switched) -> Iterator[Finding]:
-        """Ask the nodes in the order in which their dead-men would be armed."""
+    def _too_few_rescuers(self, switched: Switched) -> Iterator[Finding]:
+        """Yield why too few other nodes could switch these nodes on again. Ask in the order of the undo timers."""
         others = [name for name in rescuers(self._site, next(iter(switched))) if name not in switched]
-        return self._shortfall(others, RESCUERS, switched)
+        return self._too_few_peers(others, RESCUERS, switched)
 
-    def _shortfall(self, peers: list[str], wanted: int, switched: Switched) -> Iterator[Finding]:
+    def _too_few_peers(self, peers: list[str], wanted: int, switched: Switched) -> Iterator[Finding]:
         """Yield why fewer than ``wanted`` peers can reach all these BMCs and PDUs; nothing if enough can."""
         able = 0
         failed: dict[str, _Failure] = {}
@@ -148,9 +148,9 @@ class Equipment:
         if able + len(unanswered) >= needed:
             yield from unanswered
         else:
-            yield from self._explained(failed, switched)
+            yield from self._findings_of(failed, switched)
 
-    def _explained(self, failed: Mapping[str, _Failure], switched: Switched) -> Iterator[Finding]:
+    def _findings_of(self, failed: Mapping[str, _Failure], switched: Switched) -> Iterator[Finding]:
         """Yield a finding for each node that has failed to ask a device."""
         for peer, failure in failed.items():
             victim, way = failure
@@ -163,37 +163,37 @@ class Equipment:
                 yield OUT_OF_REACH(victim, way.trouble, device=switched[victim].upper(), nodes=alike)
 
     def _lacking(self, program: Program, peer: str) -> list[str]:
-        """Return all nodes without the program, so that one installation is enough for every test."""
+        """Return the nodes to name as lacking the program: all of them if a package has it, or else only the peer."""
         return (self.without(program) if program.package else []) or [peer]
 
     def _first_failure(self, peer: str, switched: Switched) -> _Failure | None:
         for victim, device in switched.items():
-            if (peer, victim, device) not in self._ways:
-                self._ways[peer, victim, device] = self._try(self._site.nodes[peer], victim, device)
-            if (way := self._ways[peer, victim, device]).trouble:
+            if (peer, victim, device) not in self._attempts:
+                self._attempts[peer, victim, device] = self._try(self._site.nodes[peer], victim, device)
+            if (way := self._attempts[peer, victim, device]).trouble:
                 return _Failure(victim, way)
         return None
 
-    def _try(self, peer: Node, victim: str, device: Device) -> _Way:
+    def _try(self, peer: Node, victim: str, device: Device) -> _Attempt:
         """Let the peer ask the victim's BMC or PDU for the power state, and return what went wrong, if anything."""
         if refused := self._refused.get((victim, device)):  # another failed login may lock the account
             return refused
         commands = self._commands(self._site.nodes[victim], device)
         if not commands.status:
-            return _Way()
+            return _Attempt()
         program = program_named(commands.status[0][0])
         with suppress(SiteError):  # the command below also reports a missing program
             if program.package and self._is_missing(peer.name, program):
-                return _Way(f"{program} isn't installed", program)
+                return _Attempt(f"{program} isn't installed", program)
         reply = FencePath(peer, victim, commands, self._site.clock).power_state(round(BMC))
         if reply.succeeded:
-            return _Way()
+            return _Attempt()
         if reply.missing:
-            return _Way(reply.trouble, program_named(reply.missing), is_optional=reply.missing == commands.program)
+            return _Attempt(reply.trouble, program_named(reply.missing), is_optional=reply.missing == commands.program)
         if reply.refused:
-            return self._refused.setdefault((victim, device), _Way(f"it refused the login: {reply.trouble}"))
+            return self._refused.setdefault((victim, device), _Attempt(f"it refused the login: {reply.trouble}"))
         reads_a_pipe = device == "pdu" and any(STDIN in word for word in commands.status[0])
-        return _Way(reply.trouble, is_doubtful=reads_a_pipe and not reply.silent)
+        return _Attempt(reply.trouble, is_doubtful=reads_a_pipe and not reply.silent)
 
     def _commands(self, victim: Node, device: Device) -> NodeCommands:
         """Return the commands with which another node reads that BMC or PDU. They take the secret from stdin."""

@@ -151,19 +151,19 @@ def _nodes(
     known: DecisionFacts, staging: Staging, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
     """Yield each node whose power loss this run won't test, with the reason."""
-    losses = [test for test in tests if EVENT in test.fixtures]
+    power_losses = [test for test in tests if EVENT in test.fixtures]
     not_emptied = {why.subject: why for why in staging.without_turn}
     unfit = {why.subject: why for why in unfit_nodes(known, tests)}
     for node in known.inventory.model.nodes:
-        possible = [test for test in losses if test.pin.node in ("", node)]
+        tests_for_node = [test for test in power_losses if test.pin.node in ("", node)]
         if not grants(known.inventory, target=node):
             yield node, left_out.NODE_NOT_GRANTED(node=node)
         elif why := not_emptied.get(node) or unfit.get(node):
             yield node, why
-        elif not possible:
+        elif not tests_for_node:
             yield node, NOT_LOST(node)
-        elif all(test.id in obstacles for test in possible):
-            yield node, obstacles[possible[0].id]
+        elif all(test.id in obstacles for test in tests_for_node):
+            yield node, obstacles[tests_for_node[0].id]
 
 
 def unfit_nodes(known: DecisionFacts, tests: Sequence[SuiteTest]) -> Iterator[Finding]:
@@ -192,9 +192,12 @@ def _vms(
         elif restore.id in obstacles:
             yield guest.id, obstacles[restore.id]
         elif hardware := cluster.hardware(guest.id):
-            changed = changed_settings(known.hardware_in_backup(restore), boot_settings(hardware.config))
-            if changed:
-                yield guest.id, BACKUP_OUTDATED(guest.id, settings=listed(changed), vmid=GuestId.of(guest.id).number)
+            changed_since_backup = changed_settings(known.hardware_in_backup(restore), boot_settings(hardware.config))
+            if changed_since_backup:
+                yield (
+                    guest.id,
+                    BACKUP_OUTDATED(guest.id, settings=listed(changed_since_backup), vmid=GuestId.of(guest.id).number),
+                )
 
 
 def _why_not_restored(sid: str, obstacles: Mapping[str, Finding]) -> Finding:
@@ -234,6 +237,7 @@ def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, 
         routes |= {sid: (evacuation.node, evacuation.moves[sid]) for sid in evacuation.restarts}
         for sid, why in evacuation.not_restarted.items():
             yield sid, NOT_RESTARTED(sid, why=why)
+    # ``learn`` tries which probes each guest responds to now
     for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
         if not probes.ways:
             yield sid, NOT_RESTARTED(sid, why="no probe, address or agent of it responds")
@@ -256,6 +260,7 @@ def _containers(
             unrestored[guest.id] = _why_not_restored(guest.id, obstacles)
         elif restores[guest.id] in obstacles:
             unrestored[guest.id] = obstacles[restores[guest.id]]
+    # a container that an evacuation stops gets its boot timed, if a network probe reaches it
     routes = {}
     for evacuation in staging.emptied:
         for sid in evacuation.stops:

@@ -167,6 +167,7 @@ class NextSteps:
         return shlex.join([*words, if_due] if self._only_due and not is_limited else words)
 
     def _update(self) -> list[str]:
+        """Return the words of the ``pveha update`` command as it was typed, with ``--continue`` if it continues one."""
         words = shlex.split(os.environ.get(TYPED, "")) or ["pveha", "update", self._file]
         if self._config.option.pveha_update:
             words.append("--continue")

@@ -93,11 +93,11 @@ class Offers:
     def to_time_boots(self, running: Iterable[SuiteTest]) -> Restarts:
         """Offer to restart each HA VM whose boot no restore times, or whose restore takes an hour or more."""
         restored = {test.footprint.guest for test in running if test.footprint.risk is Risk.RESTORE}
-        slow = {sid for sid in restored if self.pace.transfer(sid) >= LONG_RESTORE}
+        slowly_restored = {sid for sid in restored if self.pace.transfer(sid) >= LONG_RESTORE}
         if len(restored) == 1:  # the classic test needs one restore
-            slow.clear()
+            slowly_restored.clear()
         untimed_vms = {guest.id for guest in self.inventory.model.ha_guests if GuestId.of(guest.id).is_vm}
-        untimed_vms -= (restored - slow) | self.inventory.may_restart | self.inventory.asked_for.keep_running
+        untimed_vms -= (restored - slowly_restored) | self.inventory.may_restart | self.inventory.asked_for.keep_running
         with_room = [evacuation for evacuation in self._with_all_shutdowns.values() if not evacuation.no_room]
         emptied = {evacuation.node: evacuation for evacuation in (*self.asked.staging.emptied, *with_room)}
         restarts = Restarts([], {})
@@ -106,7 +106,7 @@ class Offers:
             for sid, why in evacuation.not_restarted.items():
                 restarts.withheld[sid] = f"We offer no restart of {self._described([sid])}, because {why}."
             for sid in self._responding(evacuation):
-                if sid in slow:
+                if sid in slowly_restored:
                     obstacle = f"Restoring {self._described([sid])} may take {_minutes(self.pace.transfer(sid))}."
                 else:
                     obstacle = f"No restore of this run can time the boot of {self._described([sid])}."
@@ -114,12 +114,14 @@ class Offers:
                 question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
                 if self.observer.site.guests[sid].shows_only_its_process:
                     obstacle += " Without an agent or a probe, a restart times it only until its address responds."
-                offer = Offer(node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=sid in slow)
+                offer = Offer(
+                    node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=sid in slowly_restored
+                )
                 restarts.offers.append(offer)
         return restarts
 
     def _with_restarts(self, planned: Evacuation, wanted: Collection[str]) -> Evacuation:
-        """Return the evacuation as it would be if these guests were allowed to restart."""
+        """Return the evacuation as it would be if these guests were allowed to restart; an empty one if none moves."""
         candidates = frozenset(planned.moves).intersection(wanted)
         if not candidates:
             return Evacuation(planned.node)
@@ -160,8 +162,10 @@ class Offers:
                 seconds_on[test.pin.node] += round(seconds - seconds_of_moves(test.pin, self.pace))
         moves = seconds_of_moves(pin_with_moves(Pin(), evacuation), self.pace)
         trials = self.asked.staging.seconds_before_return(evacuation.node) if evacuation.elsewhere else 0.0
-        lasts = longest(max(seconds_on.values(), default=0) + moves + trials)
-        return _minutes(max(self.rates.of_evacuation(self._guest(sid), evacuation, lasts).downtime for sid in sids))
+        evacuation_seconds = longest(max(seconds_on.values(), default=0) + moves + trials)
+        return _minutes(
+            max(self.rates.of_evacuation(self._guest(sid), evacuation, evacuation_seconds).downtime for sid in sids)
+        )
 
     @cached_property
     def _evacuations(self) -> Evacuations:

@@ -114,7 +114,7 @@ class Pace:
         rounds = ceil(len(moves) / workers)
         transfer = migration_time([self.memory.get(sid, 0) for sid in moves], self.link, self.limit, workers)
         live = transfer + BATCH * rounds
-        stops_in_last_batch = -len(moves) % workers  # so many stops fill up the last batch of migrations
+        stops_in_last_batch = -len(moves) % workers  # the workers that the last batch of migrations leaves free
         later_stops = RESTARTS * ceil(len(stops[stops_in_last_batch:]) / workers)
         all_stops = RESTARTS * ceil(len(stops) / workers)
         one_way = max(live + later_stops, all_stops)
@@ -160,7 +160,7 @@ class Pace:
         return added
 
     def _trips(self, kinds: set[str]) -> int:
-        """Return how often the guests of a node that is emptied or goes down migrate: away and home, or only home."""
+        """Return how often a node's guests migrate in the test: 2 for away and home, 1 for only home, 0 if frozen."""
         possible = handlings(self.policy, reboot=CleanReboot.kind in kinds)
         if Maintenance.kind in kinds or (kinds & _CLEAN and Handling.MIGRATED in possible):
             return 2
@@ -182,7 +182,7 @@ def _boots(kind: str, marked: float) -> bool:
 
 
 def _for_boot(kind: str, boot: float) -> float:
-    """Return the seconds that a boot of that length adds to a mark, after that fault."""
+    """Return the seconds that a boot of that length adds to a test's marked time; negative for a fast boot."""
     if kind in _CLEAN or by_kind()[kind].family == "power":
         return boot - MARKED_BOOT
     return max(boot - BESIDE_FAILOVER, -SAVED_BY_RESET)

@@ -49,6 +49,7 @@ def with_test_guests(inventory: InventoryFile, only: str | None = None) -> tuple
         return tier_of_test_guest(tiers, replicated=bool(guest.replicas))
 
     homes = {guest.node for guest in targets}
+    # the test guests on nodes that no test hits only measure Ceph
     only_write = frozenset(guest.sid for guest in guests if guest.node not in homes)
     return replace(inventory, own=tuple(guest.entry(tier(guest)) for guest in guests), only_write=only_write), guests
 
@@ -217,30 +218,36 @@ class Pins:
             test.pin = Pin(emptied=not _crashes_once(test, mode))
             events.setdefault(test.event or test.id, []).append(test)
         nodes = list(self.known.inventory.model.nodes)
-        fits = {
+        fits_by_event = {
             name: dict(zip(nodes, map(self.known.fits(same_event), nodes), strict=True))
             for name, same_event in events.items()
         }
         # for each node, how many events it doesn't suit well
-        misfits = cache(lambda node: len([fit for fit in fits.values() if fit[node] is not Fit.GOOD]))
-        self._due = self._due_nodes((events[name][0], fit) for name, fit in fits.items())
+        misfits = cache(lambda node: len([fit for fit in fits_by_event.values() if fit[node] is not Fit.GOOD]))
+        self._due = self._due_nodes((events[name][0], fit) for name, fit in fits_by_event.items())
         if self.master_last:
-            losses = {judging[0]: fits[name] for name, judging in events.items() if EVENT in judging[0].fixtures}
+            losses = {
+                tests_of_event[0]: fits_by_event[name]
+                for name, tests_of_event in events.items()
+                if EVENT in tests_of_event[0].fixtures
+            }
             self._master = self._last_node(losses)
-        for name, judging in events.items():
-            pin = self._pin(judging, fits[name].__getitem__, misfits)
-            for test in judging:
+        for name, tests_of_event in events.items():
+            pin = self._pin(tests_of_event, fits_by_event[name].__getitem__, misfits)
+            for test in tests_of_event:
                 test.pin = pin
         if self.emptied or self.too_costly or any(test.pin.refused for test in tests):
-            self._note_later_turns(node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits.values()))
+            self._note_later_turns(
+                node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits_by_event.values())
+            )
 
     def within(self, limit: float, tests: Sequence[SuiteTest], downtimes: Downtimes) -> Pins:
-        """Pin the tests again until no guest is down for more than ``limit`` seconds, and return the new pins.
+        """Pin the tests again without the costly nodes until no guest is down for over ``limit`` seconds. Return that.
 
-        If no choice of nodes achieves that, the first one stays, and the run refuses its price as a whole.
+        If no choice of nodes achieves that, the first pins stay, and the run refuses its price as a whole.
         """
         pins, first_pins = self, {test: test.pin for test in tests}
-        while costly := pins._above(limit, downtimes(pins)):
+        while costly := pins._costly_nodes(limit, downtimes(pins)):
             newly_costly = costly.keys() - pins.too_costly.keys()
             pins = replace(self, too_costly={**costly, **pins.too_costly})
             pins.give(tests)
@@ -250,7 +257,7 @@ class Pins:
                 return self
         return pins
 
-    def _above(self, limit: float, downtimes: Mapping[str, float]) -> dict[str, Finding]:
+    def _costly_nodes(self, limit: float, downtimes: Mapping[str, float]) -> dict[str, Finding]:
         """Return a refusal for each node whose tests keep a guest down for more than ``limit`` seconds."""
         guests: dict[str, list[str]] = {}
         for guest in self.known.scene.guests:
@@ -282,13 +289,14 @@ class Pins:
 
     def _usable(self, test: SuiteTest, fit: Mapping[str, Fit]) -> list[str]:
         fitting = [node for node in self._candidates(test) if fit[node] <= Fit.PARTLY]
-        return [node for node in fitting if not self._lasting(self._refusals(test, node), node)]
+        return [node for node in fitting if not self._remaining_refusals(self._refusals(test, node), node)]
 
     def _last_node(self, losses: Mapping[SuiteTest, Mapping[str, Fit]]) -> str:
         """Return the node for the master's loss: the present master, if it is among those whose turn it is."""
         master = self.known.scene.master
         for test, fit in losses.items():
             if test.footprint.risk is Risk.MASTER:
+                # each power loss takes one node from the head of this queue
                 queue = sorted(self._usable(test, fit), key=lambda node: (self._turns[node], node != master))
                 return max(queue[: len(losses)], key=lambda node: node == master, default="")
         return ""
@@ -298,7 +306,7 @@ class Pins:
         never_touch = self.known.inventory.never_touch
         for node in sorted(set(nodes) - never_touch - {planned.node for planned in self.emptied}):
             evacuation, refused = self.evacuations.of(node), self.evacuations.refusals(node)
-            if self._asks_for(node):
+            if self._asks_consent_for(node):
                 refused = tuple(why for why in refused if why.code not in NOT_GRANTED)
             if refused and node in self._tested_nodes:  # its guests crash, so it has its turn without being emptied
                 continue
@@ -310,9 +318,9 @@ class Pins:
                 self.later_turns.append(evacuation)
 
     def _pin(self, judging: Sequence[SuiteTest], fit: Fits, misfits: Callable[[str], int]) -> Pin:
-        """Choose the best node for tests of one event, record the choice, and return their pin; or leave them out."""
+        """Choose the best node for one event's tests, record the choice, and return their pin; or leave them out."""
         test = judging[0]
-        nodes, earlier_nodes = self._candidates(test), self._nodes_had(test)
+        nodes, earlier_nodes = self._candidates(test), self._nodes_of(test)
         if not nodes:
             return self._leave_out(judging, left_out.SPARES_PRODUCTION(mode=self.known.inventory.production))
         # a role such as other-2 needs a node that the test hasn't hit yet
@@ -321,13 +329,13 @@ class Pins:
             nodes = [name for name in nodes if name not in earlier_nodes and name != self._master] or nodes
         node = min(nodes, key=lambda name: self._rank(test, name, fit(name), misfits(name)))
 
-        refused = self._lasting(self._refusals(test, node), node)
+        refused = self._remaining_refusals(self._refusals(test, node), node)
         if needs_further_node and refused:
             return self._leave_out(judging, refused[0])
         if needs_further_node and not fit(node).suits:
             return self._leave_out(judging, self.known.skips(test, node) or left_out.NODE_NOT_GRANTED(node=node))
         pin = Pin(node, self._empties(test, node), refused)
-        if refused or fit(node) > Fit.PARTLY:
+        if refused or fit(node) > Fit.PARTLY:  # the test won't run there, so the node hasn't had its turn
             return pin
         earlier_nodes.add(node)
         if node in self._due and test.footprint.crashes_a_node:
@@ -346,9 +354,9 @@ class Pins:
         return _Rank(
             unfit=max(fit, Fit.PARTLY),
             cannot_be_emptied=bool(codes - {STOPS_NOT_GRANTED.name}),
-            stays_refused=bool(self._lasting(refused, node)),
+            stays_refused=bool(self._remaining_refusals(refused, node)),
             has_another_role=bool(self._master) and (node == self._master) != (test.footprint.risk is Risk.MASTER),
-            had_this_test=takes_every_node(test) and node in self._nodes_had(test),
+            had_this_test=takes_every_node(test) and node in self._nodes_of(test),
             is_not_due=node not in self._due,
             fits_only_partly=fit is Fit.PARTLY,
             new_evacuation=self._empties(test, node) and node != self._empty_node,
@@ -384,22 +392,22 @@ class Pins:
         self.left_out |= dict.fromkeys(judging, why)
         return Pin()
 
-    def _nodes_had(self, test: SuiteTest) -> set[str]:
-        """Return the test's entry of ``_nodes_of_test``. All tests of a power loss share one."""
+    def _nodes_of(self, test: SuiteTest) -> set[str]:
+        """Return the set of nodes that the test has had in other roles; callers add to it. Power losses share one."""
         name = EVENT if EVENT in test.fixtures else test.of_all_roles
         return self._nodes_of_test.setdefault(name, set())
 
     def _empties(self, test: SuiteTest, node: str) -> bool:
         """Return whether the node is emptied for the test. Guests that have crashed once are spared from then on."""
-        return test.pin.emptied or node in self._nodes_had(test)
+        return test.pin.emptied or node in self._nodes_of(test)
 
-    def _lasting(self, refused: tuple[Finding, ...], node: str) -> tuple[Finding, ...]:
+    def _remaining_refusals(self, refused: tuple[Finding, ...], node: str) -> tuple[Finding, ...]:
         """Return the node's refusals that remain with the consent that this plan asks for."""
-        if refused and self._asks_for(node):
+        if refused and self._asks_consent_for(node):
             return tuple(why for why in refused if why.code != STOPS_NOT_GRANTED.name)
         return refused
 
-    def _asks_for(self, node: str) -> bool:
+    def _asks_consent_for(self, node: str) -> bool:
         """Return whether this plan asks for a consent to what it takes to empty that node."""
         evacuation = self.evacuations.of(node)
         if not self.asking or self.known.inventory.never_touch & {*evacuation.guests, *evacuation.kept}:

@@ -147,11 +147,11 @@ change until their turn."""
 
 
 def _injected_on(node: Node, test: SuiteTest) -> list[str]:
-    """Return the test's kinds of fault, without those that stand in for one of them on other nodes."""
+    """Return the kinds of fault that the test injects on this node. Of the ways to cut its power, only one applies."""
     kinds = test.footprint.kinds
     unused: set[str] = set()
-    if (own := POWER_CUT[means_of(node)]) in kinds:
-        unused = set(POWER_CUT.values()) - {own}
+    if (its_power_cut := POWER_CUT[means_of(node)]) in kinds:
+        unused = set(POWER_CUT.values()) - {its_power_cut}
     if FeedCut.kind in kinds:  # its prerequisites include those of its stand-in
         unused.add(RoomPowerCut.kind)
     return sorted(kinds - unused)

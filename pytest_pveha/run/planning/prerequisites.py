@@ -99,12 +99,12 @@ def _by_program(findings: Sequence[Finding]) -> list[Finding]:
 
 def _by_way(findings: Sequence[Finding]) -> list[Finding]:
     """Merge the findings about the same BMC or PDU and error into one that names all nodes that don't reach it."""
-    alike: dict[tuple[str, str, str], list[Finding]] = {}
+    by_device_and_error: dict[tuple[str, str, str], list[Finding]] = {}
     for finding in findings:
         key = finding.fields.get("device", finding.headline), finding.subject, finding.details
-        alike.setdefault(key, []).append(finding)
+        by_device_and_error.setdefault(key, []).append(finding)
     merged = []
-    for (device, victim, details), group in alike.items():
+    for (device, victim, details), group in by_device_and_error.items():
         if len(group) == 1:
             merged += group
             continue

@@ -86,7 +86,10 @@ class Rates:
         return Cost(restarts=1) + self._without_node(guest, FAILOVER, frozen=waits_for_node)
 
     def _without_node(self, guest: PlacedGuest, away: float, *, frozen: bool = False) -> Cost:
-        """Return the cost of a node's absence: HA recovers the guest and it moves home, or it waits for the boot."""
+        """Return the cost if the guest's node is lost.
+
+        HA recovers the guest after ``away`` seconds, and later moves it home. Otherwise it also waits for the boot.
+        """
         if self._can_fail_over(guest) and not frozen:
             return self._down(guest, away) + self._move(guest)
         return self._down(guest, away + self._node_boot(guest))
@@ -158,7 +161,7 @@ def _running(sids: Iterable[str], scene: PlanScene) -> list[PlacedGuest]:
 
 
 def _of_strike(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Cost]:
-    """Return what the strike costs each guest, and all guests together."""
+    """Return what the strike costs each guest, and all together. ``|`` takes the worse of two costs."""
     node_costs, node_total = _with_their_nodes(strike, rates)
     direct_costs = {guest.id: rates.of_guest_fault(guest, strike) for guest in _running(strike.guests, rates.scene)}
     # combined faults overlap, so only the worse cost counts; other faults add up

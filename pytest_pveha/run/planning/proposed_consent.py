@@ -106,7 +106,7 @@ def proposed_consent(
 ) -> ProposedConsent | None:
     """Return the consent for that plan; None if all its targets are under ``never_touch``."""
     model, never = inventory.model, inventory.never_touch
-    hit = _hit(inventory, plan, request)
+    hit = _possible_targets(inventory, plan, request)
     if hit and hit <= never:
         return None
     tests = plan.destructive_tests
@@ -174,7 +174,7 @@ def _evacuations(plan: RunPlan) -> list[EmptiedNode]:
     return [*plan.emptied, *plan.later_turns]
 
 
-def _hit(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> set[str]:
+def _possible_targets(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> set[str]:
     """Return the nodes, guests and storages that runs with this consent may hit."""
     if request.only:
         return {request.only}
@@ -264,6 +264,7 @@ def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: C
     written, granted = _Stops.of(inventory.written.consent), _Stops.of(inventory.model.consent)
     if is_standing and not any(entry.startswith("tag:") for entry in written.clean_stops):
         written = written._replace(clean_stops=(*written.clean_stops, MAY_RESTART))
+    # for each of the three keys: its entries as written, plus the needed guests that they don't cover
     lists = []
     for written_entries, granted_ids, needed in zip(written, granted, _needed_stops(_evacuations(plan)), strict=True):
         added = {names.get(sid, sid) for sid in set(needed).difference(granted_ids, inventory.never_touch)}

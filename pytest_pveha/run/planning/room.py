@@ -68,13 +68,13 @@ def _obstacles(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest]) ->
 
 def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer]:
     """Yield an answer if the storage for restored copies is inactive or nearly full on every node."""
-    terms = site.backups.block.restore if site.backups is not None else None
-    if terms is None or GuestRestored not in granted_faults(inventory):
+    block = site.backups.block.restore if site.backups is not None else None
+    if block is None or GuestRestored not in granted_faults(inventory):
         return
-    nodes, shares = [terms.node] if terms.node else site.nodes.names, []
+    nodes, shares = [block.node] if block.node else site.nodes.names, []
     for node in nodes:
         try:
-            state = site.storages.found(node, site.clock.deadline(LISTING)).get(terms.storage)
+            state = site.storages.found(node, site.clock.deadline(LISTING)).get(block.storage)
         except SiteError as error:
             yield PreflightAnswer("cant_tell", COPIES, str(error), refuses_some=True)
             return
@@ -85,10 +85,10 @@ def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer
         shares.append(state.used / state.total)
     if shares:
         saw = (
-            f"{terms.storage} is {min(shares):.0%} full, and no restore may fill it to {NEARFULL:.0%}. Make room there"
+            f"{block.storage} is {min(shares):.0%} full, and no restore may fill it to {NEARFULL:.0%}. Make room there"
         )
     else:
-        saw = f"our token sees no active storage {terms.storage} on {', '.join(nodes)}. Check `pvesm status` there"
+        saw = f"our token sees no active storage {block.storage} on {', '.join(nodes)}. Check `pvesm status` there"
     yield PreflightAnswer("no", COPIES, f"{saw}, or correct backup.restore.storage", refuses_some=True)
 
 

@@ -68,6 +68,7 @@ class Strikes:
                 yield from self._in_a_row(strike, rounds)
                 continue
             earlier = joined_by_test.get(test.of_all_roles)
+            # only a role ``other-N`` that hits one node and no single guest can join
             takes_turns = place > 0 and strike.count <= 1 and not strike.guests
             if not takes_turns or (earlier and place == 1):
                 yield strike
@@ -91,6 +92,7 @@ class Strikes:
         """Return a strike for each round. Guests move in between, so a round may hit those of all earlier ones."""
         if strike.footprint.on_nodes:
             nodes = frozenset(filter(self._may_hit, self.inventory.model.nodes))
+            # a test without a target has one stall for each node, but a round hits only one
             stalls = strike.stalls if strike.footprint.targets else min(strike.stalls, 1)
             strike = replace(strike, nodes=nodes, count=strike.count * rounds, stalls=stalls)
         return [strike] * rounds
@@ -114,6 +116,7 @@ class Strikes:
             resets_all=footprint.resets_all_nodes,
             guests=frozenset(filter(self._may_hit, guests)),
             seconds=test.declared.expected,
+            # each node that goes down may stall Ceph; mere moves don't
             stalls=count if footprint.on_nodes - {Effect.MOVE} else footprint.stalls,
         )
 

@@ -93,10 +93,10 @@ def unseen_needs(
         untried: the networks and the hardware that the trials leave out.
         tried_storages: the storages that get a test guest.
     """
-    targets: dict[str, str] = {}
+    move_targets: dict[str, str] = {}
     restarts: set[str] = set()
     for evacuation in emptied:
-        targets |= evacuation.moves
+        move_targets |= evacuation.moves
         restarts.update(evacuation.restarts)
 
     by_sid = {guest.sid: guest for guest in guests}
@@ -105,10 +105,10 @@ def unseen_needs(
             if sid not in by_sid:
                 continue
             if trial.what == "network":
-                yield from _unseen_network(by_sid[sid], trial, targets.get(sid))
+                yield from _unseen_network(by_sid[sid], trial, move_targets.get(sid))
             else:
-                yield from _unseen_hardware(by_sid[sid], trial, targets.get(sid), restarts=sid in restarts)
-    yield from _unseen_storages(guests, targets, tried_storages)
+                yield from _unseen_hardware(by_sid[sid], trial, move_targets.get(sid), restarts=sid in restarts)
+    yield from _unseen_storages(guests, move_targets, tried_storages)
 
 
 def _unseen_network(guest: RecoveredGuest, trial: Trial, moves_to: str | None) -> Iterator[Finding]:

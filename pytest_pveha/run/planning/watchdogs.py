@@ -40,6 +40,7 @@ def untried(document: RunPlan, tests: Sequence[SuiteTest], history: History) -> 
         tried |= may_be_tried
     at_risk: set[str] = set()
     for test in tests:
+        # the tests are in the run's order, so this counts only for later ones
         if test in watchdog_tests and len(targets[test.id]) == 1:
             tried |= targets[test.id]
         elif test.footprint.waits_for_watchdog and not test.pin.emptied:

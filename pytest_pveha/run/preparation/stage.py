@@ -304,7 +304,7 @@ class Stage:
         # a guest restarts only once, even if its node is emptied again
         if allowed := self._allowed.get(node):
             self._allowed[node] = replace(allowed, restarts=allowed.restarts.difference(leaving.restarts))
-        merged = self._merge_evacuation(replace(leaving, restarts=()))  # they come back live
+        whole_evacuation = self._merge_evacuation(replace(leaving, restarts=()))  # restarted VMs return live
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
@@ -315,7 +315,7 @@ class Stage:
         for stopped in self._changes.of(Stopped):
             self.downtime.stopped(stopped.sid, stopped.since)
             self._observer.add_listener(self._start_overdue_guests)
-        self._guests.set_shut_down(merged.shutdowns)
+        self._guests.set_shut_down(whole_evacuation.shutdowns)
         self.return_seconds += (self._site.clock.now().mono - began) / SECOND
 
     def _evacuate_newcomers(self, node: str) -> None:
@@ -384,12 +384,13 @@ class Stage:
         else:
             self._evacuation = replace(earlier, moves={**earlier.moves, **leaving.moves})
             self._observer.tell("", f"{node} is emptied again: {who_brought(self._observer, leaving.guests)}")
-            # Somebody else has brought these guests here, which replaces any open move of ours.
+            # Somebody else has brought these guests here, so any open move of ours needs no undo. ``close`` finds a
+            # move by its guest alone, so the nodes and the time are placeholders.
             newcomers = leaving.moves.keys() - earlier.moves.keys()
             foreign_moves = [Moved(sid, node, node, 0.0) for sid in newcomers]
             self._changes.close(*foreign_moves, state=ChangeLine.THEIRS)
 
-        moves = {}
+        moves = {}  # guests that an earlier run has left away from this node must return too
         for move in self._changes.of(Moved):
             if move.home == node:
                 moves[move.sid] = move.target
@@ -605,6 +606,7 @@ class Stage:
         Returns a message if a started guest doesn't work, otherwise an empty string. After an error the starts count as
         unconfirmed, and the return checks them again before any guest moves.
         """
+        # a guest that makes room on another node can start only after the return
         if all(stopped.makes_room for stopped in self._changes.of(Stopped)):
             return ""
         danger = ""

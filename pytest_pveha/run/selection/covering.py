@@ -28,11 +28,11 @@ def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     On this site, one of those must inject no other faults than the test itself: a power loss may use a BMC, or cut
     mains power. A test of our suites means others of our suites, and not a user's tests of the same name.
     """
-    every = {without_file(test.id): test.footprint.kinds for test in tests}
-    ours = {without_file(test.id): test.footprint.kinds for test in tests if _is_ours(test)}
+    kinds_of_all = {without_file(test.id): test.footprint.kinds for test in tests}
+    kinds_of_ours = {without_file(test.id): test.footprint.kinds for test in tests if _is_ours(test)}
 
     def is_covered(test: SuiteTest) -> bool:
-        selected = ours if _is_ours(test) else every | ours
+        selected = kinds_of_ours if _is_ours(test) else kinds_of_all | kinds_of_ours
         return test.repeats <= selected.keys() and any(selected[name] <= test.footprint.kinds for name in test.repeats)
 
     return list(filter(is_covered, tests))

@@ -154,11 +154,13 @@ def _against(test: SuiteTest, result: EarlierResult, sharing: Sharing) -> Iterat
 
 def _relied_on(test: SuiteTest, earlier: Footprint) -> Premise:
     """Return the premises of the test that an earlier test with that footprint can disprove."""
-    later = test.footprint
-    premises = later.relies_on
+    own_footprint = test.footprint
+    premises = own_footprint.relies_on
     if test.pin.emptied:  # production's guests migrate for it, whatever its fault is
         premises |= Premise.GUEST | Premise.HA
-    if later.storage_loss and (later.storage != earlier.storage or later.storage_loss < earlier.storage_loss):
+    if own_footprint.storage_loss and (
+        own_footprint.storage != earlier.storage or own_footprint.storage_loss < earlier.storage_loss
+    ):
         premises &= ~Premise.STORAGE  # it is another storage, or less of it
     return premises
 
@@ -175,7 +177,7 @@ def _endangered_guests(premise: Premise, guest: str | None, sharing: Sharing) ->
 
 
 def _disproved(finding: Finding, footprint: Footprint) -> Premise:
-    """Return what the finding disproves, in a test with that footprint."""
+    """Return the premises, such as that HA fences a node, that the finding disproves in a test with that footprint."""
     if finding.verdict == "dirty":
         return Premise.HEALED
     code = next((code for code in reversed(CODES) if code.name == finding.code), None)
@@ -188,7 +190,7 @@ def _disproved(finding: Finding, footprint: Footprint) -> Premise:
         premises &= footprint.tries
     if finding.verdict == "invalid":  # the test has tried nothing
         return premises & ~Premise.TESTED
-    if not premises and finding.fields.get("censored") is True:  # what never ended was no mere delay
+    if not premises and finding.fields.get("censored") is True:  # the outage never ended
         premises = Premise.GUEST if _guest_of(finding) else Premise.TESTED
     # harm to something that the test didn't even rely on shows that the site doesn't survive its fault
     is_side_effect = bool(premises) and not premises & (footprint.relies_on | footprint.tries)
@@ -209,7 +211,8 @@ def watchdogs_unproven(
 ) -> list[Finding]:
     """Return a finding for each untried watchdog, if a test can't have the tried one that its plan has counted on.
 
-    The test would otherwise take another node, of whose watchdog the plan hasn't warned.
+    That happens if a watchdog's test had no clear result, or if ``stops`` protect a guest of the tried node. The test
+    would then take another node, of whose watchdog the plan hasn't warned.
 
     Args:
         earlier: the run's tests of watchdogs. The findings of a rejected one say what it has disproved.

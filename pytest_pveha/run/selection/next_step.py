@@ -21,11 +21,11 @@ def next_emptied(step: Sequence[SuiteTest], later: Sequence[SuiteTest], given_up
     """
     if step[0].pin.node not in given_up or not any(map(_may_change_node, step)):
         return None
-    for other in later:
-        if other.pin.all_at_home:
+    for later_test in later:
+        if later_test.pin.all_at_home:
             return None
-        if other.pin.node and other.pin.node not in given_up and not other.pin.refused:
-            return other.pin if other.pin.emptied else None
+        if later_test.pin.node and later_test.pin.node not in given_up and not later_test.pin.refused:
+            return later_test.pin if later_test.pin.emptied else None
     return None
 
 

@@ -66,6 +66,7 @@ def nights(
         within: the seconds of one night. A test that takes longer has a night of its own.
         repeated: tests that come before all others, because their result may cancel those.
     """
+    # a repeated test counts as never accepted
     accepted = {**accepted, **{plain(test.id): "" for test in repeated}}
 
     def turn(event: list[SuiteTest]) -> tuple[bool, str]:

@@ -54,4 +54,5 @@ def covers(asked: Sequence[SuiteTest], every: Sequence[SuiteTest]) -> bool:
     def counted(tests: Sequence[SuiteTest]) -> Counter[tuple[str, str]]:
         return Counter((test.place, test.role) for test in tests if test.declared is not None)
 
+    # on the right is what the preset takes
     return counted(asked) <= counted(every) - counted(outside(every))

@@ -49,7 +49,7 @@ def of_each_tier(guests: Sequence[Guest], suits: Suits) -> set[str]:
 
 
 def in_turn(guests: Sequence[Guest], test: str, agenda: Agenda) -> list[Guest]:
-    """Return the guests for that test: first those that the record asks for, and first of all the longest untried."""
+    """Return the guests in their order for that test: those that the record needs first, then the longest untried."""
 
     def turn(guest: Guest) -> tuple[bool, str]:
         name = f"{test.removeprefix(PACKAGE)}[{guest.id}]"

@@ -367,13 +367,13 @@ def _events_of(test: pytest.Item) -> dict[str, Event]:
 
 def _own_parameters(test: pytest.Item) -> set[str]:
     """Return the arguments that the test's own marks ``parametrize`` give values to."""
-    found: set[str] = set()
+    parameters: set[str] = set()
     for mark in test.iter_markers("parametrize"):
         names = mark.args[0] if mark.args else mark.kwargs.get("argnames", ())
         if isinstance(names, str):
             names = names.split(",")
-        found.update(name.strip() for name in names)
-    return found
+        parameters.update(name.strip() for name in names)
+    return parameters
 
 
 def needs_of(test: pytest.Item) -> tuple[Need, ...]:

@@ -165,7 +165,7 @@ class NodeSteps:
         return held
 
     def _await_own_reboot(self) -> None:
-        """A node that doesn't respond may be rebooting, or only restarting its SSH daemon."""
+        """Wait until the node is up after the command, and until it is fully back if the command has rebooted it."""
         rebooted = upkeep.rebooted(self._node, self._scenario.before)
         self._scenario.expect(replace(rebooted, name=f"node {self._node.name} is up", ask=self._fault.is_up))
         if self._node.boot_id() != self._fault.boot_id:

@@ -37,10 +37,12 @@ def untried(baseline: Sequence[Trial], now: Sequence[Trial], node: str) -> list[
 
     What passed on the old software and has failed now isn't untried: it is why the node isn't proven.
     """
-    doubts = (result for result in (*baseline, *now) if result.node in ("", node) and result.outcome != Trial.PASSED)
+    not_passed = (
+        result for result in (*baseline, *now) if result.node in ("", node) and result.outcome != Trial.PASSED
+    )
     failed = {name_of(result) for result in now if (result.node, result.outcome) == (node, Trial.FAILED)}
     broken = failed.intersection(passed(baseline, node))
-    return sorted({*map(name_of, doubts)} - {*passed(now, node)} - broken)
+    return sorted({*map(name_of, not_passed)} - {*passed(now, node)} - broken)
 
 
 def merged(baseline: Sequence[Trial], today: Sequence[Trial], waiting: Collection[str]) -> list[Trial]:

@@ -113,6 +113,7 @@ def _emptied_node(lines: list[Line]) -> str:
     It may be unproven, harmful, or older than the nodes that its guests have gone to.
     """
     changes = open_changes(lines)
+    # treat each moved guest's home as unproven, because ``awaited_node`` accepts only such a node
     homes = [line_of(Unproven(move.home)) for move in left_in(lines) if isinstance(move, Moved)]
     return "" if open_faults(lines) else awaited_node([*changes, *homes])
 

@@ -92,6 +92,7 @@ class Rollout:
             before = node_facts.read_before(run.observer, run.found_by_test, node)
             self.record = replace(self.record, before={**self.record.before, node: before})
             self._write(before)
+        # only a node that was trusted can get its old row back
         if node not in run.stage.servicing.distrusted:
             self._untouched[node] = row
         self.run.stage.servicing.distrust(node)
@@ -99,7 +100,7 @@ class Rollout:
         self._set(NodeUpdate(node, UNPROVEN, {**main_versions, **before_earlier_runs}))
 
     def command_never_began(self, node: str) -> None:
-        """Leave the node as trusted or distrusted as it was."""
+        """Restore the node's earlier row and trust it again, unless it was distrusted before this run's command."""
         if (row := self._untouched.get(node)) is None:
             self.note_versions(node)
             return

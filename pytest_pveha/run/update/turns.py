@@ -147,9 +147,10 @@ def with_nodes(
     updates = {test.params["node"]: test for test in tests if is_update(test)}
     losses = [test for test in tests if not is_update(test) and (new_consent or granted(test, known.inventory))]
     losses.sort(key=lambda test: test.role == "crm-master")
-    # how many nodes --fence asks for; earlier runs of this update have had theirs
+    # how many nodes --fence asks for in the whole update
     fences = {FIRST: 1, EVERY: len(losses)}.get(request.fence, 0)
-    losses = losses[len(request.earlier.in_state(DONE)) : fences]  # the acceptance record keeps one result for a role
+    # skip the roles of the nodes that are done, because the acceptance record keeps only one result for each role
+    losses = losses[len(request.earlier.in_state(DONE)) : fences]
     node_of_test: dict[SuiteTest, str] = {}
     for node in nodes:
         if node not in updates:
