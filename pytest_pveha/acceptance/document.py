@@ -256,7 +256,8 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
 
 def _node_times(record: Record) -> RecordTable:
     """Return for each node how long its guests were down at worst, by kind of fault."""
-    rows, states = [], {node.id: node.state for node in record.completeness.of(Kind.NODE)}
+    states = {node.id: node.state for node in record.completeness.of(Kind.NODE)}
+    rows = []
     for tested in record.tested_nodes:
         proofs = [proof for proof in record.proofs if proof.kind is Kind.TEST and tested.node in proof.targets]
         times = [_worst_time([proof for proof in proofs if proof.requirement == test]) for test in _OF_NODES]

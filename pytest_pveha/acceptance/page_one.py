@@ -127,7 +127,8 @@ def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.F
 
 def _harm(record: Record) -> scope.Harm:
     """Return what the runs did to production, and how many hit it without recording which guests they stopped."""
-    stops, runs_on_production = GuestStops.each(record.stops), set()
+    stops = GuestStops.each(record.stops)
+    runs_on_production = set()
     for row in record.results:
         if not row.test_guests and any(target in record.nodes for target in row.targets):
             runs_on_production.add(row.run)

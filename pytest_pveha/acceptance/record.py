@@ -264,10 +264,8 @@ def _warnings(site: Evidence) -> list[rows.WarningRow]:
 
 def _todays_warnings(site: Evidence) -> Iterator[rows.WarningRow]:
     """Yield the newest checks' findings, except those that the record lists as questions or objections."""
-    questioned, objections = (
-        {question.id for question in questions(site)},
-        {objection.finding for objection in site.objections},
-    )
+    questioned = {question.id for question in questions(site)}
+    objections = {objection.finding for objection in site.objections}
     for check in site.checks:
         for finding in site.inventory.levels.of(check.findings):
             if check.id not in questioned and finding not in objections:

@@ -91,9 +91,8 @@ def due_tests(status: Status) -> frozenset[str]:
     """Return the ids of the tests that didn't pass, and of the needed restores that haven't used up their tries."""
     site = status.evidence
     sids = {way.restore for way in _proving_runs(status, Kind.GUEST)} - {""}  # empty means that it is no restore
-    sids = sids or {way.restore for way in _proving_runs(status, Kind.TEST)} - {
-        ""
-    }  # any restore proves the classic test
+    if not sids:  # otherwise one of those restores proves the classic test too
+        sids = {way.restore for way in _proving_runs(status, Kind.TEST)} - {""}
     due = {restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
     for result in site.fresh:
         if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):

@@ -262,7 +262,8 @@ def _choose(
     facts, tests = before_a_test(run), suite_tests(request.session.items)
     judging, turns = judging_with(test, tests), turns_for(tests, facts)
     names, rooms, master, fit = site.nodes.names, site.layout.rooms, manager.master, facts.fits(judging)
-    ha_guests_by_node, replicated_by_node = manager.having(site.guests.sids), None
+    ha_guests_by_node = manager.having(site.guests.sids)
+    replicated_by_node = None
     if "procedure" in request.fixturenames and (replication := run.declared.model.replication):
         replicated_by_node = manager.having(replication.guests)  # the runbook is about the loss of their room
     with run.deciding.open():

@@ -151,7 +151,8 @@ class Progress:
             self._number += 1
         self._present, self._title, self._shown_verdict = test, title, ""
         self._first_test_at = self._first_test_at or (now, self._real())
-        self._start, self._expected, self._waiting_for, self._broken = now, expected, "", ""
+        self._start, self._expected = now, expected
+        self._waiting_for = self._broken = ""
         if event not in self._begun_events:
             self._seconds_ahead = max(0.0, self._seconds_ahead - expected)
         if event is not None:

@@ -442,7 +442,8 @@ class RunSession:
 
     def _conclude(self, session: pytest.Session, run: Run, verdict: Verdict, sealed: list[str]) -> None:
         """Write the acceptance record if one follows, send the notification, and print the summary."""
-        progress, estimate, record = self._progress, self._outcomes.estimate, None
+        progress, estimate = self._progress, self._outcomes.estimate
+        record = None
         if self._coming_record is not None:
             record = FinalRecord.write(self._config, self._coming_record, progress)
             # the run was accepted, so the record decides

@@ -172,10 +172,12 @@ class UpdateSession(Steering):
 
     def _watch_first(self, node: str) -> None:
         """Watch production on the first updated node before the others follow, as far as the window allows."""
-        run, self._has_watched = self._rollout.run, True
+        self._has_watched = True
+        run = self._rollout.run
         seconds, time_left = run.asked.staging.wait, run.time_left
         if seconds and time_left is not None and time_left - _WINDOW_MARGIN < seconds:
-            seconds, self._window_is_over = max(0.0, time_left - _WINDOW_MARGIN), True
+            seconds = max(0.0, time_left - _WINDOW_MARGIN)
+            self._window_is_over = True
         if seconds:
             self._progress.line(f"watching the guests of {node} for {length(seconds)}")
             run.stage.watch(seconds)

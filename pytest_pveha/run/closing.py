@@ -92,7 +92,9 @@ def sort_losses(
     Returns that comparison, and the losses that no test has reported yet.
     """
     reported = {(finding.subject, finding.fields.get("item")): finding for finding in _audited(lines)}
-    failing, unexplained, late = {}, list(comparison.unexplained), []
+    unexplained = list(comparison.unexplained)
+    failing = {}
+    late = []
     for row, finding in comparison.lost.items():
         earlier = reported.get((finding.subject, finding.fields["item"]))
         if earlier is None:

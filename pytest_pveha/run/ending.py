@@ -38,7 +38,8 @@ class Ending:
             reason = why or str(error) or "a signal ended the run"
         findings = carried_by(error)
         if notes:
-            reason, findings = f"{reason} ({notes})", (*findings[:-1], *(last.noting(notes) for last in findings[-1:]))
+            reason = f"{reason} ({notes})"
+            findings = (*findings[:-1], *(last.noting(notes) for last in findings[-1:]))  # the last gets the notes
         return cls(outcome, class_name(error), reason, findings)
 
 

@@ -132,7 +132,8 @@ class Evacuations:
             # we prefer targets with the same software, and an update fills only a few of them
             preferred = [target for target in targets if software[target] == software.get(node)]
             if self._inventory.updating:
-                preferred = self._roomiest([target for target in preferred if target != node] or [*{*targets} - {node}])
+                same_software = [target for target in preferred if target != node]
+                preferred = self._roomiest(same_software or [*{*targets} - {node}])
                 # production may stay away from an updated node for days, so no guest of a target makes room
                 guests_of_node = {sid for sid, home in self._facts.state.running.items() if home == node}
                 allowed = replace(allowed, for_memory=allowed.for_memory & guests_of_node)

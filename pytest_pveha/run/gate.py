@@ -54,9 +54,10 @@ class Gate:
 
 def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
     """Return the interlock's settings from inventory and gate. They let any guest go down with its node."""
-    device, consent, gate = inventory.model.quorum_device, inventory.model.consent, gate or Gate()
+    device, consent = inventory.model.quorum_device, inventory.model.consent
+    gate = gate or Gate()
     return Terms(
-        None,
+        permitted=None,
         qdevice=device.algorithm if device else None,
         unfit=gate.narrow,
         stay_down=frozenset(consent.stay_down if consent else ()),

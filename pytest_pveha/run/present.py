@@ -263,7 +263,7 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
         identity_of = identities(guest_systems(site, sids))
         cluster = ClusterState(site, after_maintenance=True)
         starts = cluster.past_starts
-        outlooks = outlook(cluster, {}, {}, RecoveryTimes()).guests if with_outlooks else {}
+        outlooks = outlook(cluster, rtos={}, test_guests={}, earlier=RecoveryTimes()).guests if with_outlooks else {}
 
         def read(sid: str) -> HaGuest:
             if (row := rows.get(sid)) is None:  # HA also names the guests that our token may not see

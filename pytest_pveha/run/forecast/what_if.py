@@ -195,7 +195,8 @@ def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]
             "storage", name, title, (effect, "HA moves no guest, because the node lives."), guests=tuple(users)
         )
     effect = about(names, "{guests} stops, and HA can't help.", "{guests} stop, and HA can't help.")
-    single_point, server = False, state.storages.get(storage.base, storage)
+    server = state.storages.get(storage.base, storage)
+    single_point = False
     if storage.type in CEPH_TYPES:
         why = (
             "It is on the nodes' own Ceph."

@@ -213,7 +213,8 @@ class Pins:
 
     def give(self, tests: Sequence[SuiteTest]) -> None:
         """Set the ``pin`` of these tests, which are in the run's order."""
-        mode, events = self.known.inventory.production, dict[str, list[SuiteTest]]()
+        mode = self.known.inventory.production
+        events: dict[str, list[SuiteTest]] = {}
         for test in (test for test in tests if test.footprint.hits_a_node):
             test.pin = Pin(emptied=not _crashes_once(test, mode))
             events.setdefault(test.event or test.id, []).append(test)
@@ -246,7 +247,8 @@ class Pins:
 
         If no choice of nodes achieves that, the first pins stay, and the run refuses its price as a whole.
         """
-        pins, first_pins = self, {test: test.pin for test in tests}
+        first_pins = {test: test.pin for test in tests}
+        pins = self
         while costly := pins._costly_nodes(limit, downtimes(pins)):
             newly_costly = costly.keys() - pins.too_costly.keys()
             pins = replace(self, too_costly={**costly, **pins.too_costly})

@@ -71,7 +71,8 @@ def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer
     block = site.backups.block.restore if site.backups is not None else None
     if block is None or GuestRestored not in granted_faults(inventory):
         return
-    nodes, shares = [block.node] if block.node else site.nodes.names, []
+    nodes = [block.node] if block.node else site.nodes.names
+    shares = []
     for node in nodes:
         try:
             state = site.storages.found(node, site.clock.deadline(LISTING)).get(block.storage)

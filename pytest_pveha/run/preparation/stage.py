@@ -387,7 +387,7 @@ class Stage:
             # Somebody else has brought these guests here, so any open move of ours needs no undo. ``close`` finds a
             # move by its guest alone, so the nodes and the time are placeholders.
             newcomers = leaving.moves.keys() - earlier.moves.keys()
-            foreign_moves = [Moved(sid, node, node, 0.0) for sid in newcomers]
+            foreign_moves = [Moved(sid, home=node, target=node, since=0.0) for sid in newcomers]
             self._changes.close(*foreign_moves, state=ChangeLine.THEIRS)
 
         moves = {}  # guests that an earlier run has left away from this node must return too

@@ -154,7 +154,7 @@ class Trials:
                     results.append(result)
                     self._record(trial, result)
             except TROUBLES as error:
-                unknown = Trial(trial.name, "all that was planned", node or "", Trial.UNKNOWN, (), told(error))
+                unknown = Trial(trial.name, "all that was planned", node or "", Trial.UNKNOWN, (), detail=told(error))
                 results.append(unknown)
                 self._record(trial, unknown)
                 if not isinstance(error, PreflightRefused):

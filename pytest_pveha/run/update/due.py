@@ -28,7 +28,8 @@ def read(site: Site) -> dict[str, NodeSoftware]:
     """Ask every node. One that doesn't respond counts as due, and the readiness checks say what is wrong with it."""
 
     def ask(name: str) -> NodeSoftware:
-        node, packages, pending = site.nodes[name], {}, None
+        node = site.nodes[name]
+        packages, pending = {}, None  # until they are read
         with suppress(SiteError):
             packages = dict(routes.software(site, name))
             pending = software.pending_packages(node)
