@@ -119,12 +119,12 @@ def _reworded(item: pytest.Item) -> Iterator[None]:
 
 def reword(error: AssertionError, test: str) -> None:
     """Replace pytest's explanation, which needs a traceback beside it, by one line: the assert and its values."""
-    where = pytest.ExceptionInfo.from_exception(error).traceback[-1]
+    failed_at = pytest.ExceptionInfo.from_exception(error).traceback[-1]
     explanation = _COLOUR.sub("", str(error))
     explained = re.search(r"^assert ", explanation, re.MULTILINE)
     if explained is None:
         return
-    source = "an assert" if where.frame.code.fullsource is None else f"`{str(where.statement).strip()}`"
+    source = "an assert" if failed_at.frame.code.fullsource is None else f"`{str(failed_at.statement).strip()}`"
     message = explanation[: explained.start()].strip() or f"{source} failed"
     headline = " ".join(without_secrets(message).split())
     values = _in_one_line(without_secrets(explanation[explained.end() :]))

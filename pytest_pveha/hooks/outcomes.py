@@ -63,7 +63,7 @@ class Outcomes:
         """The tests of this run that were judged, with their verdicts."""
         self._cancelled: set[str] = set()
         """The ids of the later tests that their results stop."""
-        self._asked = False
+        self._has_asked_operator = False
         """Whether a person was asked after the first loss of a node."""
         self._decisions: Mapping[str, Decision] | None = None
         """What the plan says about the destructive tests, once the gate was asked."""
@@ -99,14 +99,16 @@ class Outcomes:
     def _ask_after_first_loss(self, run: Run, item: pytest.Item, nextitem: pytest.Item) -> None:
         """After the site's first loss of a node, ask the operator whether to go on, and stop the session if not."""
         this, following = suite_test(item), suite_test(nextitem)
-        if self._asked or this is None or following is None or following.declared is None:
+        if self._has_asked_operator or this is None or following is None or following.declared is None:
             return
         same_event_follows = following.event is not None and following.event == this.event
         if same_event_follows or not is_first_loss(run, {this.id, this.event}):
             return
-        self._asked = True
-        rest = item.session.items[item.session.items.index(nextitem) :]
-        destructive_left = sum(test is not None and test.declared is not None for test in map(suite_test, rest))
+        self._has_asked_operator = True
+        remaining_items = item.session.items[item.session.items.index(nextitem) :]
+        destructive_left = sum(
+            test is not None and test.declared is not None for test in map(suite_test, remaining_items)
+        )
         verdicts = [
             f"{_word(run, result)}: {result.test.title}"
             for result in self._judged
@@ -120,6 +122,7 @@ class Outcomes:
         """Open the test in the journal; refuse a destructive one unless consent and readiness checks allow it."""
         run, test = self._run, suite_test(item)
         if run is not None:
+            # the last test's permission for direct changes ends here
             run.changes.declared = None
         if run is None or test is None:
             return (yield)
@@ -130,7 +133,7 @@ class Outcomes:
         expected_seconds = 0.0 if event_has_begun else seconds_of(test, run.asked.history.seconds, self.pace)
         self._progress.begin(
             run.clock.now().mono / 1e9,
-            0.0 if event_has_begun else self._planned(test),
+            0.0 if event_has_begun else self._planned_seconds(test),
             f"{test.title}{f' [{target_name}]' if target_name else ''}",
             only_looks=test.only_looks,
             test=test.id,
@@ -157,19 +160,19 @@ class Outcomes:
                 raise
             raise error from None
 
-    def _planned(self, test: SuiteTest) -> float:
+    def _planned_seconds(self, test: SuiteTest) -> float:
         return self.estimate.each.get(test.event or test.id, 0.0)
 
-    def _foreseen(self, test: SuiteTest) -> Decision:
+    def _planned_decision(self, test: SuiteTest) -> Decision:
         return (self._decisions or {}).get(test.id, Decision())
 
     def _runs(self, test: SuiteTest) -> bool:
-        return self._foreseen(test).runs
+        return self._planned_decision(test).runs
 
     def _keeps_going(self, run: Run) -> bool:
         return run.declared.simulated and bool(self._config.getoption("--pveha-keep-going"))
 
-    def _foresee(self, run: Run, first: SuiteTest) -> None:
+    def _plan_remaining_tests(self, run: Run, first: SuiteTest) -> None:
         """Plan the remaining tests on the live site, once a run. Journal the decisions, and correct the estimate."""
         if self._decisions is not None:
             return
@@ -184,7 +187,7 @@ class Outcomes:
         line = PlanLine([decision.row(test) for test, decision in self._decisions.items()], unfit)
         run.journal.write_for(None, line.KIND, line.to_json())
         self.estimate = estimate
-        self._progress.correct(estimate.seconds, self._planned(first))
+        self._progress.correct(estimate.seconds, self._planned_seconds(first))
         destructive = [test.id for test in tests if test.declared is not None]
         for name in destructive:
             if name not in self._decisions or self._decisions[name].verdict == "not applicable":
@@ -244,20 +247,22 @@ class Outcomes:
         try:
             run.refuse_destructive(takes)
         except PreflightRefused as error:
-            if run.guard.gate.shut:
-                self._foresee(run, test)
+            if run.guard.gate.shut:  # the journal still gets the plan's decisions
+                self._plan_remaining_tests(run, test)
             if any(why.code == TOO_LATE.name for why in carried_by(error)):
                 pass_on_evacuation(test, _tests_after(test))
             raise
-        self._foresee(run, test)
-        if lacks_prerequisite(self._foreseen(test).refused):  # the fault would notice that only when it is armed
-            _obey(self._foreseen(test))
-        known = self._decision_facts(run)
-        targets = candidates(run.declared, known.scene, subject_of(test))
+        self._plan_remaining_tests(run, test)
+        if lacks_prerequisite(
+            self._planned_decision(test).refused
+        ):  # the fault would notice that only when it is armed
+            _obey(self._planned_decision(test))
+        facts = self._decision_facts(run)
+        targets = candidates(run.declared, facts.scene, subject_of(test))
         with run.deciding.open():
-            decision = known.decide(test, targets, self._judged)
+            decision = facts.decide(test, targets, self._judged)
         _obey(decision)
-        run.guard.endangered = known.stops(test, self._judged)
+        run.guard.endangered = facts.stops(test, self._judged)
         run.guard.may_crash = bool(test.pin.node) and not test.pin.emptied
         run.guard.emptied = test.pin.node if test.pin.emptied else ""
         if test.pin.node:
@@ -274,13 +279,13 @@ class Outcomes:
         """
         if down_for:
             run.await_backups(down_for)
-        known = replace(self._decision_facts(run), running=False)
-        targets = candidates(run.declared, known.scene, subject_of(test))
+        facts = replace(self._decision_facts(run), running=False)
+        targets = candidates(run.declared, facts.scene, subject_of(test))
         with one_pass(run.clock):
-            decision = known.decide(test, targets, self._judged)
+            decision = facts.decide(test, targets, self._judged)
         _obey(decision)
         if decision.doubts:  # temporary work is in the way: the interlock waits for it, or raises
-            first_way, *_ = ways(test, targets, known.scene, known.osds_on)
+            first_way, *_ = ways(test, targets, facts.scene, facts.osds_on)
             run.guard.interlock(first_way[0], ())
 
     def _decision_facts(self, run: Run) -> DecisionFacts:
@@ -290,16 +295,19 @@ class Outcomes:
         """Say which later tests the result of this one stops, and why."""
         if not self._judged or self._judged[-1].test is not test or self._judged[-1].verdict == "accepted":
             return
-        known = self._decision_facts(run)
+        facts = self._decision_facts(run)
         stopped: dict[str, list[Finding]] = {}
         for later in _tests_after(test):
-            reasons = [why for why in known.stops(later, self._judged) if why.fields.get("test") == test.id]
+            reasons = [why for why in facts.stops(later, self._judged) if why.fields.get("test") == test.id]
             if reasons and self._runs(later) and later.id not in self._cancelled:
                 stopped[later.id] = reasons
         self._cancel(stopped)
 
     def _cancel(self, stopped: Mapping[str, list[Finding]]) -> None:
-        """Note and print which later tests are cancelled. A reason with a subject affects only that guest."""
+        """Note and print which later tests are cancelled. ``stopped`` has the reasons by test id.
+
+        A reason with a subject cancels only the faults that take this guest down.
+        """
         cancelled_tests: dict[str, Finding] = {}
         why_by_guest: dict[str, str] = {}
         for name, reasons in stopped.items():
@@ -380,7 +388,7 @@ class Outcomes:
         if call.when == "setup":
             self._close(run, test, excinfo.value)
             if isinstance(excinfo.value, PvehaError):
-                excinfo.traceback = excinfo.traceback[:0]  # pytest would parse our source code to show it
+                excinfo.traceback = excinfo.traceback[:0]  # drop it, or pytest would parse our source to show it
             if run.unrecorded:
                 report = yield
                 report.longrepr = f"not proven: {run.unrecorded}"

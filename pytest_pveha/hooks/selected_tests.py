@@ -125,8 +125,8 @@ def _take_places(items: list[pytest.Item], old: list[SuiteTest], new: list[Suite
     items[:] = arranged
 
 
-def _take_turns(tests: list[SuiteTest]) -> bool:
-    """Return whether the tests' only role is one that goes to the first node on the agenda; see ``turns_for``."""
+def _has_only_first_role(tests: list[SuiteTest]) -> bool:
+    """Return whether no test has another role than ``other-1``, which goes to the node that is most due."""
     return all(test.role in ("", "other-1") for test in tests)
 
 
@@ -135,7 +135,7 @@ class SelectedTests:
 
     def __init__(self, config: pytest.Config, staged: PinnedTests | None, progress: Progress) -> None:
         self._config = config
-        self._staged = staged
+        self._pinned = staged
         self._inventory = staged.inventory if staged else None
         self._progress = progress
         self.campaign = DrawRequest.asked_for(config)
@@ -176,7 +176,7 @@ class SelectedTests:
         return bool(self._config.option.collectonly) and not only_plans(self._config)
 
     @property
-    def _may_ask(self) -> bool:
+    def _may_connect(self) -> bool:
         return not self._only_lists and not self._config.getoption("--pveha-no-connect")
 
     # --- collecting --------------------------------------------------------------------------------------------
@@ -192,16 +192,16 @@ class SelectedTests:
         """Return the ids that each parametrised fixture gets in that test."""
         function = metafunc.definition
         marker = function.get_closest_marker("roles")
-        unlimited = self._every_target or only_reads(function)
-        every = unlimited or self._takes_every_node(metafunc)  # ``_leave_out_surplus`` thins them out later
+        takes_all_targets = self._every_target or only_reads(function)
+        every = takes_all_targets or self._takes_every_node(metafunc)  # ``_leave_out_surplus`` thins them out later
         scope = "all" if every else self.scope
         names = targets(inventory, scope, marker.args if marker else ROLES)
         if uses_our(metafunc, "guest"):
             if scope != "all":
                 unsuited = self._unsuited.get(function.nodeid, set())
                 names["guest"] = self._guests(function, lambda sid: sid not in unsuited)
-            names["guest"] = [*self._own_guests(function, inventory, every=every), *names["guest"]]
-        if uses_our(metafunc, "node") and not unlimited:
+            names["guest"] = [*self._test_guests(function, inventory, every=every), *names["guest"]]
+        if uses_our(metafunc, "node") and not takes_all_targets:
             names["node"] = self._nodes(function, inventory) or names["node"]
         return names
 
@@ -212,7 +212,7 @@ class SelectedTests:
         return self.scope == "covering" and covering.EVENT in metafunc.fixturenames
 
     def _guests(self, function: pytest.Function, suits: Suits) -> list[str]:
-        """Return the ids of the guests whose turn it is in that test, of those that are granted and that suit."""
+        """Return the ids of the guests whose turn it is in that test, among the granted ones that ``suits`` accepts."""
         inventory, test = self._inventory, without_target(function.nodeid)
         assert inventory is not None
         typed = self._typed(function)
@@ -244,25 +244,25 @@ class SelectedTests:
         restarting = inventory.may_restart if acceptance.is_chosen(self._config) and not typed.strip() else frozenset()
         if restarting and any(guest.id not in restarting and is_allowed(guest.id) for guest in guests):
             guests = [guest for guest in guests if guest.id not in restarting]  # their restarts time their boots
-        queue = in_turn(guests, test, history.agenda)
+        guests_in_turn = in_turn(guests, test, history.agenda)
         waived = {guest.id for guest in guests if waiver_of(inventory, f"{test}[{guest.id}]")}
         if self._config.getoption("--pveha-preset") == QUICK and not typed.strip():
-            for guest in queue:
+            for guest in guests_in_turn:
                 if guest.id not in waived and is_allowed(guest.id):
                     return [guest.id]
 
-        # if none suits, the tests of one guest for each tier say why
-        if in_budget := self._in_restore_budget(queue, waived, test, history, is_allowed):
+        # this is also reached if no guest suits the quick preset; the tests of those chosen below then say why
+        if in_budget := self._in_restore_budget(guests_in_turn, waived, test, history, is_allowed):
             return with_typed(guests, in_budget, typed)
 
-        one_per_tier = with_typed(guests, of_each_tier(queue, is_allowed), typed)
+        one_per_tier = with_typed(guests, of_each_tier(guests_in_turn, is_allowed), typed)
         if not acceptance.is_chosen(self._config):
             return one_per_tier
-        needed = []
+        to_restore = []
         for guest in guests:  # each copy times its guest's boot
             if guest.id not in restarting or guest.id in one_per_tier:
-                needed.append(guest.id)
-        return list(filter(is_allowed, needed)) or one_per_tier
+                to_restore.append(guest.id)
+        return list(filter(is_allowed, to_restore)) or one_per_tier
 
     def _in_restore_budget(
         self, queue: Sequence[Guest], waived: set[str], test: str, history: History, is_allowed: Suits
@@ -278,11 +278,12 @@ class SelectedTests:
         chosen = within_budget(
             unwaived, block.restore.budget, earlier_seconds, lambda sid: self._pace.restores.get(sid, 0.0), is_allowed
         )
+        # no guest suits, so the caller chooses as it would without a budget
         if unwaived and not chosen:
             return set()
         return chosen | waived.intersection(sids)
 
-    def _own_guests(self, function: pytest.Function, inventory: InventoryFile, *, every: bool) -> list[str]:
+    def _test_guests(self, function: pytest.Function, inventory: InventoryFile, *, every: bool) -> list[str]:
         """Return the test guests that a destructive test gets. A restore gets none if the site has HA guests."""
         if only_reads(function) or (backup in needs_of(function) and inventory.model.ha_guests):
             return []
@@ -296,7 +297,7 @@ class SelectedTests:
         """Return the words of the command line, or of a continued run, that may name guests for that test."""
         named = [*self._config.args]
         with suppress(pytest.UsageError):  # raised once, after the collection
-            named += [name for name in self._rest or () if function.originalname in name]
+            named += [name for name in self._left_by_earlier_run or () if function.originalname in name]
         return " ".join([self._config.option.keyword, *(str(word).partition("::")[2] for word in named)])
 
     def _nodes(self, function: pytest.Function, inventory: InventoryFile) -> list[str]:
@@ -330,10 +331,10 @@ class SelectedTests:
         self, config: pytest.Config, items: list[pytest.Item]
     ) -> Generator[None, object, object]:
         """Mark the suite tests before ``-m`` and ``-k`` select. Then narrow, order and pin those that are left."""
-        _ = self._rest  # a wrong folder is an error of the command line
+        _ = self._left_by_earlier_run  # raises now if --pveha-continue names a wrong folder
         tests = suite_tests(items)
         try:
-            self._interpret(config, items)
+            self._mark_and_filter(config, items)
         except pytest.UsageError as error:
             raise pytest.UsageError(*dict.fromkeys([*error.args, *_mistakes(tests)])) from None
         with pytest.MonkeyPatch.context() as patch:
@@ -366,7 +367,7 @@ class SelectedTests:
         removed = {test.item for test in reasons}
         items[:] = [item for item in items if item not in removed]
 
-    def _interpret(self, config: pytest.Config, items: list[pytest.Item]) -> None:
+    def _mark_and_filter(self, config: pytest.Config, items: list[pytest.Item]) -> None:
         """Mark tests as destructive unless they only look, and remove those that do not apply or are waived."""
         tests = suite_tests(items)
         self._own_tests.update(without_target(test.id) for test in tests if acceptance.is_own(test))
@@ -398,14 +399,14 @@ class SelectedTests:
             if not test.only_looks and "guest" in test.params and any(need.of == "guest" for need in test.needs):
                 by_function.setdefault(without_target(test.id), []).append(test)
         inventory = self._inventory
-        if inventory is None or self.scope == "all" or not self._may_ask:
+        if inventory is None or self.scope == "all" or not self._may_connect:
             return
         with suppress(PvehaError), targets_asked(inventory, "guest") as site:  # the plan or the run says what is wrong
             for name, tests in by_function.items():
                 self._replace_guests(items, name, tests, site)
 
     def _replace_guests(self, items: list[pytest.Item], name: str, tests: list[SuiteTest], site: Targets) -> None:
-        """Replace those tests of the function ``name`` whose guests are no longer chosen once the site is asked."""
+        """Choose the guests of the test function ``name`` again with the site's answers, and swap the changed tests."""
         assert self._inventory is not None
         function, needs = cast("pytest.Function", tests[0].item), tests[0].needs
         unsuited: set[str] = set()
@@ -428,7 +429,7 @@ class SelectedTests:
             return
         self._unsuited[name] = unsuited
         new_items = [test.item for test in suite_tests(parametrised_again(function)) if test.params["guest"] in added]
-        self._interpret(self._config, new_items)
+        self._mark_and_filter(self._config, new_items)
         place = items.index(old_items[0])
         items[place:] = new_items + [item for item in items[place:] if item not in old_items]
 
@@ -512,19 +513,23 @@ class SelectedTests:
         if inventory is None or inventory.model.standby is not None or not acceptance.is_whole(self._config):
             return
         restores = [test for test in suite_tests(items) if test.footprint.risk is Risk.RESTORE and test.footprint.guest]
-        if not restores or not self._may_ask:
+        if not restores or not self._may_connect:
             return
         with suppress(PvehaError):  # the plan or the run says what is wrong
-            lacking = restores_without_room(inventory, restores, self._staged.staging.guests if self._staged else ())
-            if len(lacking) < len(restores) or not restore_required(inventory):  # otherwise they must refuse the run
-                self._leave_out(items, "not granted", lacking)
+            without_room = restores_without_room(
+                inventory, restores, self._pinned.staging.guests if self._pinned else ()
+            )
+            if len(without_room) < len(restores) or not restore_required(
+                inventory
+            ):  # otherwise they must refuse the run
+                self._leave_out(items, "not granted", without_room)
 
     @cached_property
     def _busy_nodes(self) -> set[str]:
         """The nodes that run HA guests; all, if the site can't be asked."""
         assert self._inventory is not None
         nodes = self._inventory.model.nodes
-        if self._may_ask and not self._inventory.own:
+        if self._may_connect and not self._inventory.own:
             with suppress(PvehaError), targets_asked(self._inventory, "node") as site:
                 return {node for node in nodes if site.has([ha_guests], node)}
         return set(nodes)
@@ -554,7 +559,7 @@ class SelectedTests:
             self._progress.line("a selected test relies on an untried watchdog, so the watchdog's test comes first")
 
     @cached_property
-    def _rest(self) -> set[str] | None:
+    def _left_by_earlier_run(self) -> set[str] | None:
         """The ids of the tests that the continued run has left; None if this run continues none."""
         run = self._config.getoption(rest.OPTION)
         if run is None or self._inventory is None:
@@ -563,9 +568,11 @@ class SelectedTests:
 
     def _keep_rest(self, items: list[pytest.Item]) -> None:
         """Deselect the tests that the continued run hasn't left."""
-        if self._rest is not None:
-            self._config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in self._rest])
-            items[:] = [item for item in items if item.nodeid in self._rest]
+        if self._left_by_earlier_run is not None:
+            self._config.hook.pytest_deselected(
+                items=[item for item in items if item.nodeid not in self._left_by_earlier_run]
+            )
+            items[:] = [item for item in items if item.nodeid in self._left_by_earlier_run]
 
     def nodes_to_lose(self, tests: list[SuiteTest]) -> set[str]:
         """Return the nodes that these tests can take down without warning. In an acceptance, only power cuts count."""
@@ -580,18 +587,21 @@ class SelectedTests:
             return nodes
         # a role gets its node only later; count all granted nodes with HA guests if the roles can reach each
         busy = {node for node in self._busy_nodes if grants(inventory, target=node)}
-        if acceptance.is_whole(self._config) or _take_turns(tests) or len(roles) >= len(busy):
+        if acceptance.is_whole(self._config) or _has_only_first_role(tests) or len(roles) >= len(busy):
             return nodes | busy
         return nodes
 
     def keep_due(self, items: list[pytest.Item], ids: Collection[str], nodes: Collection[str]) -> None:
-        """Remove the tests that aren't due, or steer their roles to the due nodes."""
+        """Keep only the tests in ``ids``, which are due, and restrict their roles to the due ``nodes``.
+
+        Without any ids, a smaller job than an acceptance keeps all its tests.
+        """
         tests = suite_tests(items)
         if acceptance.is_whole(self._config):
             self._keep_only(items, [test.id for test in acceptance.only_due(tests, ids, nodes)])
         elif ids:
             self._keep_only(items, ids)
-        elif _take_turns(tests):
+        elif _has_only_first_role(tests):
             for test in tests:
                 if test.role and test.footprint.hits_a_node and not test.pin.node:
                     test.due_nodes = frozenset(nodes)
@@ -600,8 +610,8 @@ class SelectedTests:
         """Leave out all other suite tests, because they aren't due, and plan the moves of production again."""
         others = [test for test in suite_tests(items) if test.id not in ids]
         self._leave_out(items, "not selected", dict.fromkeys(others, why.NOT_DUE()))
-        if self._staged is not None and others:
-            self._staged.only_what_is_due = True
+        if self._pinned is not None and others:
+            self._pinned.only_what_is_due = True
         self._stage(items)
 
     def _put_in_order(self, items: list[pytest.Item]) -> None:
@@ -626,9 +636,9 @@ class SelectedTests:
 
         If the consent refuses all destructive tests, they stay, and the run says why it refuses them.
         """
-        assert self._staged is not None
+        assert self._pinned is not None
         kept = self._arranged(in_order(tests, {}), one_run=False)
-        refused = list(filter(self._staged.refused_by_consent, kept))
+        refused = list(filter(self._pinned.refused_by_consent, kept))
         for test in tests:
             test.pin = Pin()  # each night chooses its own nodes
         if all(test.only_looks or test in refused for test in kept):
@@ -646,11 +656,11 @@ class SelectedTests:
 
     def _arranged(self, tests: list[SuiteTest], *, one_run: bool = True) -> list[SuiteTest]:
         """Group the tests by the node that is emptied for them, and leave out those that can't spare production."""
-        if self._staged is None or not self._staged.staging.guests:
+        if self._pinned is None or not self._pinned.staging.guests:
             return tests
         earlier_runs = self._history
         with self._progress.busy("choosing the nodes, and planning the moves of production"):
-            kept, left_out_tests = self._staged.arrange(
+            kept, left_out_tests = self._pinned.arrange(
                 tests, earlier_runs, reorder=self.campaign is None, one_run=one_run
             )
         for test, reason in left_out_tests.items():
@@ -661,7 +671,7 @@ class SelectedTests:
     @property
     def unstaged(self) -> str:
         """Why there can be no test guests, or production can't be planned for; empty if nothing is wrong."""
-        return self._staged.trouble if self._staged else ""
+        return self._pinned.trouble if self._pinned else ""
 
     def _fitting(self, tests: list[SuiteTest], within: str) -> list[SuiteTest]:
         """Return the tests that fit into a run of that length. Record and announce the others as left out."""
@@ -683,7 +693,7 @@ class SelectedTests:
     def _pace(self) -> Pace:
         """How long boots and migrations take on the site, if it may be asked."""
         assert self._inventory is not None
-        if self._may_ask:
+        if self._may_connect:
             with suppress(PvehaError), visited(self._inventory) as site:  # the plan or the run says what is wrong
                 return read_pace(site)
         return Pace()
@@ -704,7 +714,7 @@ class SelectedTests:
         """Whether the status needs the cluster's present state. The stored one suffices to choose whose turn it is."""
         assert self._inventory is not None
         option = self._config.option
-        if not self._may_ask:
+        if not self._may_connect:
             return False
         if only_plans(self._config):
             return acceptance.is_whole(self._config)
@@ -787,8 +797,8 @@ class SelectedTests:
 
     def explain_empty(self, progress: Progress) -> None:
         """Print why no test is left to run: a run that ends with pytest's exit code 5 has no report."""
-        if self._staged is not None and self._staged.staging.update:
-            for line in self._staged.staging.update:
+        if self._pinned is not None and self._pinned.staging.update:
+            for line in self._pinned.staging.update:
                 progress.prose(line)
             return
         headings: tuple[_Heading, ...] = ("not applicable", "waived", "not granted")
@@ -798,7 +808,7 @@ class SelectedTests:
             lines += [f"{word}: {row['id']}: {row['reason']}" for row in rows if self._may_be_meant(row["id"])]
         if progress.width and len(lines) > _MOST_LISTED and not progress.verbose:
             lines = [f"Add -v to see why {len(lines)} tests can't run on this cluster."]
-        if self._rest is not None and not self._rest:
+        if self._left_by_earlier_run is not None and not self._left_by_earlier_run:
             lines = ["The earlier run has no test to repeat."]
         for line in lines:
             progress.prose(line)
@@ -817,21 +827,23 @@ class SelectedTests:
         destructive = any(not test.only_looks for test in selected)
         rows = self._left_out
         selected_ids = {plain(test.id) for test in selected}
-        listed = selected_ids | {row["id"] for row in chain(*rows.values())}
+        ids_with_a_row = selected_ids | {row["id"] for row in chain(*rows.values())}
         all_tests = suite_tests(list(every_test(session)))
         tests_by_id = {test.id: test for test in [*self._deselected, *all_tests]}
         self._refuse_waivers(session, self._inventory, selected_ids | tests_by_id.keys())
-        omitted = [test for test in tests_by_id.values() if test.id not in listed and test.not_applicable is None]
+        omitted = [
+            test for test in tests_by_id.values() if test.id not in ids_with_a_row and test.not_applicable is None
+        ]
         # the gate asks what the readiness tests ask, so a destructive run may do without them
-        missed = [test for test in omitted if not test.only_looks or test.is_unmarked or not destructive]
-        not_selected = [test.row(self._why_omitted(test)) for test in missed]
+        makes_run_partial = [test for test in omitted if not test.only_looks or test.is_unmarked or not destructive]
+        not_selected = [test.row(self._why_omitted(test)) for test in makes_run_partial]
         not_selected += rows["not collected"] + rows["not selected"]
         not_selected += self._targets_left_out(selected, self._inventory)
-        listed |= {row["id"] for row in not_selected}
-        left_to_the_gate = [test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in listed]
-        known = tests_by_id | {test.id: test for test in selected}
+        ids_with_a_row |= {row["id"] for row in not_selected}
+        left_to_the_gate = [test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in ids_with_a_row]
+        tests_with_selected = tests_by_id | {test.id: test for test in selected}
         steps = [(step, name) for name, step in self.steps.items()]
-        staging = self._staged.staging if self._staged and destructive else Staging()
+        staging = self._pinned.staging if self._pinned and destructive else Staging()
         return Plan(
             scope=self.scope,
             selected=[test.row() for test in selected],
@@ -841,7 +853,7 @@ class SelectedTests:
             unprovable=rows["unprovable"],
             not_asked=[*left_to_the_gate, *rows["covered"]],
             not_granted=[*rows["not granted"], *ungranted_rows(staging)],
-            wanted=to_prove(self._wanted(known.values()), self._inventory),
+            wanted=to_prove(self._wanted(tests_with_selected.values()), self._inventory),
             history=self._history,
             destructive=destructive,
             draw=None if self.campaign is None else self.campaign.to_json(steps),
@@ -910,7 +922,7 @@ class SelectedTests:
     def _why_omitted(self, test: SuiteTest) -> Finding:
         if self.campaign is not None:
             return why.NOT_DRAWN("", "the consent doesn't grant it" if test.id in self._not_drawn else "")
-        if self._rest is not None and test.id not in self._rest:
+        if self._left_by_earlier_run is not None and test.id not in self._left_by_earlier_run:
             return why.NOT_CONTINUED()
         return why.DESELECTED()
 
