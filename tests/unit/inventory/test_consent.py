@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 
 from pytest_pveha.inventory import InventoryFile, consent_refusal, grants, load, node_digest
-from pytest_pveha.inventory.consent import purpose_refusal, unnamed_purpose
+from pytest_pveha.inventory.consent import price_refusal, purpose_refusal, unnamed_purpose
 from pytest_pveha.terms.purposes import PURPOSES
+from pytest_pveha.terms.run_plan import GuestPrice, Price
 from tests.support.inventory_texts import CONSENT, REAL, SIMULATED
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)
@@ -226,3 +227,23 @@ def test_a_consent_allows_its_purpose_and_nothing_wider(tmp_path: Path, keys: st
     assert {purpose for purpose in PURPOSES if purpose_refusal(site, purpose, "all") is None} == allowed
     noticed = {purpose for purpose in PURPOSES if unnamed_purpose(site, purpose)}
     assert noticed == (set() if keys else {"acceptance", "night", "update"})
+
+
+@pytest.mark.parametrize(
+    ("consent", "downtime", "is_refused"),
+    [
+        ("", 9999, False),
+        (FULL, 9999, False),
+        (FULL + "  max_downtime: 10 min\n", 600, False),
+        (FULL + "  max_downtime: 10 min\n", 601, True),
+    ],
+    ids=["no consent", "no limit", "at the limit", "beyond"],
+)
+def test_a_consent_limits_each_guests_downtime(tmp_path: Path, consent: str, downtime: int, is_refused: bool) -> None:
+    price = Price((GuestPrice(id="vm:101", downtime=1), GuestPrice(id="vm:102", downtime=downtime)))
+    refusal = price_refusal(site_of(tmp_path, REAL + consent), price) or ""
+    assert re.findall(r"vm:\d+", refusal) == ["vm:102"] * is_refused
+
+
+def test_without_a_consent_a_plan_may_choose_any_target(tmp_path: Path) -> None:
+    assert grants(site_of(tmp_path, REAL), target="pve1", fault="network")

@@ -161,3 +161,15 @@ def test_a_test_must_say_what_it_breaks_even_with_consent(monkeypatch: pytest.Mo
         permission().refuse_test()
     with pytest.raises(UnsafeTarget):
         permission().allow(ServiceStopped("n1", "pve-ha-crm", 812), "n1")
+
+
+@pytest.mark.parametrize("word", ["site_reset", "combined"])
+@pytest.mark.parametrize("declared", [False, True])
+def test_the_consent_is_asked_for_all_that_a_mark_declares(
+    word: str, declared: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """That happens before the test begins, and for each family of its faults."""
+    asked = []
+    monkeypatch.setattr(permission_module, "consent_refusal", lambda inventory, **words: asked.append(words))
+    permission(breaks=("power-cut", "partition"), **{word: declared}).refuse_test()
+    assert {(words["fault"], words[word]) for words in asked} == {("power", declared), ("network", declared)}
