@@ -810,7 +810,7 @@ class Evidence:
     def classics(self) -> list[ClassicResult]:
         """Each classic test, judged by its fresh results, or else by its stale ones."""
         fresh = list(dict.fromkeys(map(self._most_complete, self.fresh)))
-        # the judge takes and returns the stored dicts, so find each one's result by its identity
+        # the judge returns the stored dicts of the tests that ran, so find each one's result by its identity
         origin = {id(result.stored): result for result in (*fresh, *self.stale)}
         by_fresh = classic.results(result.stored for result in (*fresh, *self._excused(fresh)))
         by_stale = classic.results(result.stored for result in self.stale)

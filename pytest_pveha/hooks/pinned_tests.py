@@ -45,7 +45,7 @@ class PinnedTests:
     """Plans the test guests, and pins each test to a node that production leaves. It may read the site for that."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile, update: UpdateRequest | None = None) -> None:
-        """Raises pytest.UsageError if the option asks for what the inventory or its consent doesn't allow."""
+        """Raises pytest.UsageError if the inventory or its consent doesn't allow the mode in ``--pveha-production``."""
         self._config = config
         self._new_consent = only_plans(config) and bool(config.getoption("--pveha-plan-consent"))
         self._update = update
@@ -61,6 +61,7 @@ class PinnedTests:
         self.only_what_is_due = False
         """Whether ``--pveha-if-due`` has left tests out."""
         self._trouble: PvehaError | None = None
+        """Why the site couldn't be read. It is reported only once a test needs the site."""
         if empties_nodes(inventory.production) and inventory.model.test_guests is None:
             raise pytest.UsageError(
                 f"{OPTION} {inventory.production} needs test guests; add a line with free guest numbers to "

@@ -75,7 +75,7 @@ def _affinity_violation(together: bool, sids: frozenset[str], node_by_guest: Map
     "with HA rules",
 )
 def within_memory(nodes: Nodes) -> Condition:
-    """The guests on each of these nodes fit into its memory, if only by overcommitting it."""
+    """The guests on each of these nodes fit into its memory, at least with each VM ballooned to its minimum."""
 
     def ask(observer: Observer) -> Answer:
         memory = memory_of(ClusterState(observer.site).state)

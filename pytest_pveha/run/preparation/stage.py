@@ -469,9 +469,10 @@ class Stage:
         evacuation = self._evacuation
         if evacuation is None or not evacuation.shutdowns:
             return
-        if evacuation.elsewhere:  # those guests start only after the return
+        if evacuation.elsewhere:  # guests that make room on other nodes start only after production's return
             takes += self._staging.seconds_before_return(evacuation.node) + self.return_seconds
-        if self._changes.of(Stopped) and takes <= self.downtime.left:
+        are_still_down = bool(self._changes.of(Stopped))
+        if are_still_down and takes <= self.downtime.left:
             with self._observer.tolerating(f"{evacuation.node} gets its guests back", PreflightRefused):
                 wait_for_backups(self._observer, takes, self.downtime.left, self._stop_asked)
                 return  # reached only if the test still fits after the backups

@@ -56,12 +56,12 @@ class Rollout:
         """Record the trials' results on the old software, and the checks that fail before the first command.
 
         Raises:
-            PreflightRefused: that can't prove these nodes.
+            PreflightRefused: the trials wouldn't show whether production can return to one of these nodes.
         """
         run, baseline = self.run, self.record.baseline
         today = [result for _, result in of_kind(run.journal.lines, Trial)]
         trials = proof.merged(baseline.trials, today, self.record.in_state(WAITING, CURRENT))
-        if not self._earlier.awaits_repair:
+        if not self._earlier.awaits_repair:  # a run that may repair a node is never refused here
             places = [Placement.of(place) for place in run.found.guests.values()]
             busy = {place.node for place in places if place.state == "running"}
             waiting = [node for node in nodes if self.record.state(node) in (WAITING, CURRENT)]
