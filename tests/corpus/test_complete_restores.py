@@ -4,20 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
-import jsonschema
 import pytest
 
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.report import terminal
 from pytest_pveha.results.report.stored_run import StoredRun
 from tests.corpus.journals import journal
 from tests.support.report_samples import report_html
+from tests.support.verdict_schema import validate_verdict
 
 
 def verdict_of(name: str) -> dict[str, Any]:
     verdict = judge(journal(name)).to_json()
-    jsonschema.validate(verdict, verdict_schema())
+    validate_verdict(verdict)
     return verdict
 
 

@@ -7,7 +7,6 @@ from datetime import datetime
 from pathlib import Path
 from types import SimpleNamespace
 
-import jsonschema
 import pytest
 from releases import killed, unpack
 
@@ -17,7 +16,6 @@ from pytest_pveha.cli.describe.files import data_of, recorded
 from pytest_pveha.cli.init_update import CHANGED, UNCHANGED, update
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.inventory import load
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.logbook.rules import other_rules
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.history import history
@@ -25,6 +23,7 @@ from pytest_pveha.run.approval import approved
 from pytest_pveha.run.plan import parse
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.simulated.plugin.plugin_kit import Bench
+from tests.support.verdict_schema import validate_verdict
 
 RELEASE = Path(__file__).with_name("072e436")
 PINNED, SECOND, READINESS = RUNS = ("3d67cf1c", "9977edcb", "7e399f59")
@@ -53,7 +52,7 @@ def test_a_run_is_verified_under_its_own_rules(shell: Shell, site: Path, run: st
     assert done.code == 0, done.out
     assert done.lines[-1].startswith("VERIFIED: ")
     assert f"the run was {other_rules(4)}" in done.out
-    jsonschema.validate(json.loads((folder(site, run) / "verdict.json").read_bytes()), verdict_schema())
+    validate_verdict(json.loads((folder(site, run) / "verdict.json").read_bytes()))
 
 
 @pytest.mark.parametrize(("run", "verdict"), [(SECOND, "accepted (partial, simulated)"), (READINESS, "not proven")])

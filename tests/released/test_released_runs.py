@@ -8,7 +8,6 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import jsonschema
 import pytest
 from releases import RELEASES, SITES, unpack
 
@@ -16,7 +15,6 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.evidence.verify import VerifyReport, verify_run
@@ -27,6 +25,7 @@ from pytest_pveha.results import history as earlier
 from pytest_pveha.results.history import folder
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.support.timestamp_authority import Authority, serving
+from tests.support.verdict_schema import validate_verdict
 
 PROVEN = {
     "24db915": {
@@ -91,7 +90,7 @@ def test_a_sealed_run_is_judged(shell: Shell, release: Path, sealed_run: Path) -
 
 def test_a_sealed_verdict_holds_to_the_schema(sealed_run: Path) -> None:
     """Programs that read verdicts use today's schema for old ones, too."""
-    jsonschema.validate(json.loads((sealed_run / "verdict.json").read_bytes()), verdict_schema())
+    validate_verdict(json.loads((sealed_run / "verdict.json").read_bytes()))
 
 
 @pytest.mark.slow

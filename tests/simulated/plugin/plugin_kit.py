@@ -9,9 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-import jsonschema
-
-from pytest_pveha.judge.schema import verdict_schema
+from tests.support.verdict_schema import validate_verdict
 from tests.support.warm_start import COLD, run_pytest
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -94,7 +92,7 @@ class Result:
     def verdict(self) -> dict[str, Any]:
         """verdict.json, which holds to its schema in every kind of run."""
         verdict: dict[str, Any] = json.loads((self.folder / "verdict.json").read_text())
-        jsonschema.validate(verdict, verdict_schema())
+        validate_verdict(verdict)
         return verdict
 
     def test(self, part: str) -> dict[str, Any]:

@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-import jsonschema
 import pytest
 
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.sim.defects import DEFECTS
 from tests import oracle
 from tests.corpus import journals
 from tests.support import whole_run
+from tests.support.verdict_schema import validate_verdict
 from tests.support.warm_start import run_pytest
 from tests.support.whole_run import ROOT, Outcome, Place
 
@@ -41,7 +40,7 @@ def played(here: Place, defects: list[str], *tests: str) -> tuple[Outcome, dict[
     watch.check(words, done.returncode, done.output)
     outcome = whole_run.outcome_of(done, here)
     journals.keep_planted(inventory, outcome.folder)
-    jsonschema.validate(outcome.verdict, verdict_schema())
+    validate_verdict(outcome.verdict)
     ran = [test for test in outcome.verdict["tests"] if test["id"].startswith(tests)]
     assert {test["verdict"] for test in ran} == {"accepted"}, outcome.output
     return outcome, {row["fault"]: row for row in outcome.verdict["alerts"]["faults"]}

@@ -7,13 +7,11 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from jsonschema import validate
 
 from pytest_pveha.judge.come_back import _recovered_on
 from pytest_pveha.judge.forecasts import ForecastCheck, GuestCheck
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured, updated
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import ExpectLine, GuestOutlook, OutlookLine, RecoveryTimes, Timed, Trial
 from pytest_pveha.results.history.entry import HistoryEntry, entry
@@ -23,6 +21,7 @@ from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.values import InTime, Outcome, forecasts_of
 from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, claim, fault, ns, seen, task
+from tests.support.verdict_schema import validate_verdict
 
 DB = "vm:200"
 GUEST = GuestOutlook("db", ha=True, restarts=True, nodes=["pve2"], rto=300)
@@ -118,7 +117,7 @@ def test_page_one_says_that_nothing_is_under_ha() -> None:
 
 def test_the_row_has_the_sum_with_the_masters_wait() -> None:
     whole = verdict(journal(booted(20, 25), *SHOWN))
-    validate(whole, verdict_schema())
+    validate_verdict(whole)
     (row,) = come_back.rows(forecasts_of(whole), [], {})
     assert (row.nodes, row.expected.splitlines()[0]) == ("pve2", "2 min 26 s to 3 min 50 s")
 
@@ -168,7 +167,7 @@ STILL_BOOTING = RecoveryTimes(boots={DB: Timed(0, 30, "r0", Timed.COPY, ["pve3"]
 
 def test_a_boot_that_had_not_ended_proves_no_rto() -> None:
     assert outcome(journal(STILL_BOOTING, *SHOWN)) == WARNED
-    validate(verdict(journal(STILL_BOOTING, *SHOWN)), verdict_schema())
+    validate_verdict(verdict(journal(STILL_BOOTING, *SHOWN)))
 
 
 @pytest.mark.parametrize(("ended", "is_still_unfinished"), [(True, False), (False, True)])
@@ -234,7 +233,7 @@ OLD_CPU, NEW_CPU = {"CPU type": "kvm64"}, {"CPU type": "host"}
 def test_a_boot_counts_only_for_its_hardware(then: dict[str, str] | None, result: str) -> None:
     earlier = RecoveryTimes(boots={DB: Timed(20, 25, "r0", Timed.RESTART, settings=then, ended=True)})
     entries = journal(earlier, *SHOWN, settings=NEW_CPU, hosts=["pve1", "pve2"])
-    validate(verdict(entries), verdict_schema())
+    validate_verdict(verdict(entries))
     assert outcome(entries)[1] == result
 
 

@@ -9,9 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from jsonschema import Draft202012Validator
 
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import Verdict, dump, exit_code, judge
 from pytest_pveha.logbook.kinds import KINDS, TakeoverTurn
@@ -33,14 +31,16 @@ from tests.support.journal_builder import (
     seen,
     without,
 )
+from tests.support.verdict_schema import validate_verdict
 
 
 def judged(entries: list[Entry]) -> Verdict:
     """The verdict, which fits its schema and is the same twice."""
     lines = chained(entries)
     verdict = judge(lines)
-    assert dump(verdict) == dump(judge(lines))
-    Draft202012Validator(verdict_schema()).validate(json.loads(dump(verdict)))
+    dumped = dump(verdict)
+    assert dumped == dump(judge(lines))
+    validate_verdict(json.loads(dumped))
     return verdict
 
 
@@ -560,7 +560,7 @@ def test_the_judge_never_raises(places: list[tuple[int, Entry]], keep: bool) -> 
         entries.insert(place, entry)
     lines = chained(entries)
     verdict = judge(lines)
-    Draft202012Validator(verdict_schema()).validate(json.loads(dump(verdict)))
+    validate_verdict(json.loads(dump(verdict)))
     timelines(lines)
 
 

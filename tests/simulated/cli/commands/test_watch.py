@@ -15,13 +15,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from jsonschema import validate
 
 from pytest_pveha.cli import main, parsed
 from pytest_pveha.handles.cluster.cluster_lease import ClusterLease
 from pytest_pveha.handles.sim_client.process import Embedded, start
 from pytest_pveha.inventory import load
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.user_command import UserCommand
 from pytest_pveha.sim.defects import DEFECTS
@@ -29,6 +27,7 @@ from tests.corpus.journals import keep, keep_planted
 from tests.proof.mutants.sites import SITES
 from tests.support import whole_run
 from tests.support.updates import NEW, planted
+from tests.support.verdict_schema import validate_verdict
 from tests.support.warm_start import Ended, run
 from tests.support.whole_run import Place
 
@@ -65,7 +64,7 @@ def site(here: Place, *defects: str, update: str, blocks: dict[str, Any] | None 
 
 def verdict(here: Place) -> dict[str, Any]:
     content = json.loads((here.latest / "verdict.json").read_text())
-    validate(content, verdict_schema())
+    validate_verdict(content)
     return dict(content)
 
 

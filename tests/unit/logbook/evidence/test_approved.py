@@ -8,9 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from jsonschema import Draft202012Validator
 
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.approved import NAMESPACE
@@ -20,6 +18,7 @@ from pytest_pveha.logbook.journal import read
 from pytest_pveha.run.plan import digest
 from tests.support.journal_builder import accepted_run, chained, changed
 from tests.support.report_samples import report_html
+from tests.support.verdict_schema import validate_verdict
 
 BOSS = "boss@example.org"
 PLAN = b'{"plan": 1}\n'
@@ -73,7 +72,7 @@ def test_the_verdict_names_who_approved(folder: Folder) -> None:
     """Who, with which key, under which plan: in verdict.json by its schema, in the report and in what verify says."""
     said = folder.verdict["approval"]
     assert said == {"approved_by": BOSS, "key": said["key"], "plan_digest": digest(PLAN)}
-    Draft202012Validator(verdict_schema()).validate(folder.verdict)
+    validate_verdict(folder.verdict)
     page = report_html(folder.verdict, [], {})
     assert all(text in page for text in said.values())
     told = folder.verified()

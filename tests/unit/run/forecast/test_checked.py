@@ -6,9 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from jsonschema import validate
 
-from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.history import History, HistoryEntry
 from pytest_pveha.results.history.entry import entry
@@ -16,6 +14,7 @@ from pytest_pveha.results.report import forecasts
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.run.forecast.track_record import TrackRecord, measured, track_record
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, seen
+from tests.support.verdict_schema import validate_verdict
 
 RIGHT = {"nodes": ["pve2"], "starts": [120, 155], "responds": [135, 190]}
 
@@ -67,7 +66,7 @@ def test_guest_that_waits_on_its_lost_node_beyond_the_forecast_is_a_miss() -> No
 
 def test_verdict_and_report_have_both_side_by_side() -> None:
     whole = verdict(journal())
-    validate(whole, verdict_schema())
+    validate_verdict(whole)
     (row,) = forecasts.rows(JudgedTest.read(whole["tests"][-1]), {"vm:101": "erp"})
     assert (row["guest"], row["forecast"], row["measured"]) == (
         "erp",
