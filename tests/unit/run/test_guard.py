@@ -140,3 +140,14 @@ def test_only_the_sudden_loss_of_known_nodes_gets_a_forecast(fault: Fault, lives
     guard._forecaster.line = line
     guard.forecast(fault, "it", [])
     assert asked == lives_on
+
+
+def test_spared_production_gets_a_forecast_for_the_power_loss_of_each_node() -> None:
+    def line(name: str, nodes: list[str], **how: object) -> SimpleNamespace:
+        assert how == {"lives_on": 0, "gone": (), "alone": True}
+        return SimpleNamespace(guests={f"guest of {node}": None for node in nodes})
+
+    guard = guard_of()
+    guard._inventory.production, guard._inventory.model = "spare", SimpleNamespace(nodes=["n1", "n2"])
+    guard._forecaster.line = line
+    assert list(guard.production().forecast) == ["guest of n1", "guest of n2"]
