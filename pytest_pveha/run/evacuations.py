@@ -35,7 +35,7 @@ NO_ROOM = define(
 STOPS_NOT_GRANTED = define(
     "clean-stops-not-granted",
     "{subject} can't be emptied, because {guests} can't migrate live",
-    "If they may be restarted or shut down cleanly, write `clean_stops: [{clean_stops}]` into the block consent. "
+    "If a clean restart or shutdown is acceptable, write `clean_stops: [{clean_stops}]` into the block consent. "
     "Add `--consent --shutdowns` to the plan to see what that costs",
     "unsafe",
 )
@@ -196,6 +196,8 @@ class Evacuations:
         granted = self._granted_stops(emptied)
         if stops := sorted(emptied.clean_stops - granted):
             reasons = "; ".join(f"{sid}: {emptied.stops[sid]}" for sid in stops)
+            if len(stops) == 1:  # the headline names it
+                reasons = emptied.stops[stops[0]]
             to_write = ", ".join(sorted({*self._written_stops(granted), *stops}))
             yield STOPS_NOT_GRANTED(emptied.node, reasons, guests=stops, clean_stops=to_write)
 
