@@ -42,7 +42,8 @@ def measured(facts: RunFacts) -> RecoveryTimes:
     left out.
     """
     guests = facts.outlook.guests if facts.outlook else {}
-    serving = {sid for sid, guest in guests.items() if guest.serves}
+    # the outlook records the probes only of HA guests
+    serving = {sid for sid, guest in guests.items() if guest.ha and guest.serves}
     failovers = _timings(facts, _failovers)
     restarts = _timings(facts, lambda test: _boots(test, serving))
 
