@@ -196,7 +196,8 @@ def lacks(cls: type, name: str) -> bool:
 
 
 def _subclasses(cls: type) -> list[type]:
-    return cls.__subclasses__()
+    """Return our own subclasses. Our fixtures return no others, whatever classes the process has defined."""
+    return [subclass for subclass in cls.__subclasses__() if is_ours(subclass)]
 
 
 def _known(value: object) -> Known:

@@ -53,9 +53,9 @@ def typos_in(
     for node in code.nodes():
         for problem in reader.problems_with(node):
             first_lines.setdefault(problem, first_line + node.lineno - 1)
-    for node in ast.walk(definition):
-        if isinstance(node, ast.stmt) and (problem := _why_idle(node, code)):
-            first_lines.setdefault(problem, first_line + node.lineno - 1)
+    for statement in ast.walk(definition):
+        if isinstance(statement, ast.stmt) and (idle := _why_idle(statement, code)):
+            first_lines.setdefault(idle, first_line + statement.lineno - 1)
     return [f"line {line}: {problem}" for problem, line in first_lines.items()]
 
 

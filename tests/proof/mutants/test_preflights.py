@@ -479,8 +479,8 @@ ELSEWHERE = {
     "closed_network.py:closed_network": f"{CLOSED}::test_there_is_no_closed_network_without_a_guest_for_the_consent",
     "closed_network.py:preflight": f"{CLOSED}::test_a_link_with_our_name_is_never_adopted",
     "copies.py: has locked the backup": f"{CLOSED}::test_a_backup_that_a_sync_has_locked_isnt_called_broken",
-    "copies.py:_unless_full": f"{CLOSED}::test_a_restore_with_a_stated_size_ends_before_the_storage_is_full",
-    "drill.py:_end_if_open": "tests/simulated/cli/commands/test_standby_drill.py"
+    "copies.py:_refuse_if_full": f"{CLOSED}::test_a_restore_with_a_stated_size_ends_before_the_storage_is_full",
+    "drill.py:_require_closed_network": "tests/simulated/cli/commands/test_standby_drill.py"
     "::test_the_drill_ends_when_somebody_connects_its_bridge",
     "guest.py: could crash on its way": (
         "tests/simulated/staging/moves/test_move_decisions.py"
@@ -498,7 +498,7 @@ ELSEWHERE = {
     "::test_a_vm_that_dies_after_its_migration_is_counted_and_runs_at_home_again",
     "stage.py:_checkpoint": f"{MOVES}::test_the_loss_of_another_node_ends_the_moves_and_is_a_finding",
     "stage.py:_plan_evacuation": f"{MOVES}::test_nothing_moves_without_consent",
-    "open_changes.py:_tell_nodes": f"{UNDOS}::test_nothing_is_changed_if_the_nodes_cannot_keep_its_undo",
+    "open_changes.py:_copy_to_nodes": f"{UNDOS}::test_nothing_is_changed_if_the_nodes_cannot_keep_its_undo",
     "departure.py: couldn't be emptied": f"{SPARED}::test_a_failed_migration_refuses_the_fault",
     **dict.fromkeys(
         ("storage.py: is down already", "storage.py:storage_cut"), f"{SAN}::test_a_cut_that_would_do_harm_is_refused"

@@ -81,7 +81,7 @@ SAID_ON_SITE = {
     "with_disk_on": "the storage's type",
     "links_to": "the storage's type",
     "need_links_apart": "links",
-    "_made": "the blocks that a readiness check reads",
+    "_check_or_skip": "the blocks that a readiness check reads",
     "_other_nodes": "rules",
     "max_workers": "a full host",
     "osds_of": "ceph",

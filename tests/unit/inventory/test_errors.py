@@ -367,4 +367,5 @@ def test_a_slip_of_the_parser_is_still_bad_input(tmp_path: Path, monkeypatch: py
         raise IndexError("list index out of range")
 
     monkeypatch.setattr("pytest_pveha.inventory.document.YAML.compose", slip)
-    assert refusal(tmp_path, REAL) == "site.yml:1: not valid YAML (IndexError)"
+    unparsed = f"{REAL}# {tmp_path}\n"  # tests/support/shortcuts.py remembers other tests' texts
+    assert refusal(tmp_path, unparsed) == "site.yml:1: not valid YAML (IndexError)"

@@ -19,11 +19,11 @@ def inventory(nodes: int, algorithm: str | None) -> InventoryFile:
         quorum_device=device,
         simulator=None,
         standby=None,
-        ha_guests=("vm:101",),
+        guests=[SimpleNamespace(ha=True)],
         cluster=SimpleNamespace(proxmox=True),
         test_guests=None,
     )
-    return cast("InventoryFile", SimpleNamespace(model=model, tested=model.ha_guests, lacks_guests=False))
+    return cast("InventoryFile", SimpleNamespace(model=model, own=(), lacks_guests=False))
 
 
 def item(**needs: Any) -> pytest.Item:
