@@ -185,6 +185,8 @@ def test_a_guest_that_makes_room_never_shares_its_node_with_the_visitor() -> Non
     assert (night.where(110), night.where(130)) == ("pve3", None)
     assert (night.end(), night.harm, night.where(110), night.where(130)) == ([], [], HOME, "pve3")
     assert (any(together), night.told("guest_process_stop")) == (False, [130])
+    # a start that the node refuses for lack of memory would come too early as well
+    assert [task.error for task in night.site.cluster.guest_tasks("vm:130", "pve3", 0) if task.error] == []
 
 
 def test_a_run_shuts_down_no_guest_of_a_target_that_its_plan_has_not_announced() -> None:
