@@ -197,7 +197,7 @@ def lacks(cls: type, name: str) -> bool:
 
 def _subclasses(cls: type) -> list[type]:
     """Return our own subclasses. Our fixtures return no others, whatever classes the process has defined."""
-    return [subclass for subclass in cls.__subclasses__() if is_ours(subclass)]
+    return list(filter(is_ours, cls.__subclasses__()))
 
 
 def _known(value: object) -> Known:
