@@ -532,7 +532,7 @@ class SwitchLoss(Fault):
             rules.add(observer.site.nodes[name], self.tag, *self._traffic(name), deadline=deadline)
 
     def _traffic(self, name: str) -> list[rules.TrafficFilter]:
-        """Return what the node drops: the switch's corosync links and other networks, its BMCs and quorum device."""
+        """Return the traffic that the node must drop as if the switch were off."""
         peer_rings = [addresses for node, addresses in self.ring if node != name]
         traffic = [
             rules.TrafficFilter(tuple(ring[link] for ring in peer_rings if link < len(ring)), _port(link))

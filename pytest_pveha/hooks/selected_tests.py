@@ -594,7 +594,7 @@ class SelectedTests:
     def keep_due(self, items: list[pytest.Item], ids: Collection[str], nodes: Collection[str]) -> None:
         """Keep only the tests in ``ids``, which are due, and restrict their roles to the due ``nodes``.
 
-        Without any ids, a smaller job than an acceptance keeps all its tests.
+        If ``ids`` is empty, all tests stay, unless the run is an acceptance.
         """
         tests = suite_tests(items)
         if acceptance.is_whole(self._config):

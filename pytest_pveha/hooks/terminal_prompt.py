@@ -59,7 +59,7 @@ class Prompt:
         self._input_line.close_prompt(entered=False)
 
     def typed(self) -> str | None:
-        """Return the typed line, or None without blocking. A bare Enter counts only as the answer to ``ask``."""
+        """Return the line that was typed, if any. Don't wait, and ignore an empty line unless we have asked."""
         terminal = self._readable()
         if terminal is None or not select.select([terminal], [], [], 0)[0]:
             return None

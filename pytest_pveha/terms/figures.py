@@ -34,10 +34,10 @@ def direction(claim: Mapping[str, Any]) -> str:
 
 
 def strain(claim: Mapping[str, Any]) -> tuple[int, float]:
-    """Return a sort key by which the worst claim is the greatest: its verdict's rank, then how bad its value is.
+    """Return a key that sorts the worst claim last.
 
-    That is the value's share of its objective, or its shortfall if the objective is a minimum. A missing value is
-    worst.
+    The verdict decides first, and then the value's share of its objective, or its shortfall if the objective is a
+    minimum. A missing value is worst.
     """
     rank = {"accepted": 0, "rejected": 2}.get(claim["verdict"], 1)
     low, high, limit = claim["low"], claim["high"], claim["objective"]

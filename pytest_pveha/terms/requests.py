@@ -86,7 +86,7 @@ class ChangeRequest:
 
 
 def _paths(part: str, item: str, *, new: bool) -> str | None:
-    """Return a pattern for the API paths that write that item of the configuration's part; None if none does."""
+    """Return a pattern for the API paths that can change this setting; None if the API can't change it."""
     if part.startswith(GUESTS):
         return _GUEST.format(vmid=GuestId.of(part).number)
     if part == RESOURCES:

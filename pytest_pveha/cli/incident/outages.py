@@ -115,7 +115,12 @@ def examine(journals: NodeLogs, since: float, now: float) -> Incident:
     result = Incident(journals, since, now, outages=[], brief=[])
     node_losses = losses(members)
     outage_groups = []
-    for group in _groups(loss for loss in node_losses if (loss.back if loss.back < inf else loss.booted) >= since):
+    recent_losses = []
+    for loss in node_losses:
+        ended = loss.back if loss.back < inf else loss.booted
+        if ended >= since:
+            recent_losses.append(loss)
+    for group in _groups(recent_losses):
         if all(loss.brief for loss in group):
             result.brief += group
         else:

@@ -279,8 +279,11 @@ def _failure_times(lun: Lun) -> Iterator[tuple[float, str]]:
 def _on_luns(defined: Mapping[str, Defined], sans: Mapping[str, San], lost: list[tuple[str, Lun]]) -> set[str]:
     """Return the storages that have one of these LUNs, or may have: shared LVM can be on a layer that we don't know."""
     names = {one.name for one in defined.values() for node, lun in lost if lun in luns_of(one, sans[node])}
-    on_unknown_luns = (one for one in _on_sans(defined) if not any(luns_of(one, san) for san in sans.values()))
-    return names | {one.name for one in on_unknown_luns if lost and one.type == LVM}
+    for storage in _on_sans(defined):
+        has_known_luns = any(luns_of(storage, san) for san in sans.values())
+        if lost and storage.type == LVM and not has_known_luns:
+            names.add(storage.name)
+    return names
 
 
 def _mount_of(path: str, table: Iterable[Mount]) -> Mount | None:

@@ -196,7 +196,7 @@ def _changed_items(part: str, before: Mapping[str, str], after: Mapping[str, str
 
 
 def for_next_test(found: Configured, now: Configured) -> dict[str, dict[str, str]]:
-    """Return the baseline for the next test: the present configuration, with ``found`` for the unreadable parts.
+    """Return the configuration that the next test starts from. Parts that we couldn't read keep their old values.
 
     So a change is reported by the test in which it was seen, and by no later one.
     """

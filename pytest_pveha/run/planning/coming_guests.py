@@ -44,7 +44,7 @@ def lacked(asked: TargetSurvey, own: Sequence[OwnGuest], need: Need, target: str
 
 
 def remaining(refusals: Sequence[Finding], scene: PlanScene, own: Sequence[OwnGuest], node: str) -> list[Finding]:
-    """Return the node's refusals, without “watchdog unarmed” if these test guests will be its first HA guests."""
+    """Return the refusals that will remain. A test guest arms the watchdog of a node that has no HA guest yet."""
     test_guests_here = {guest.sid for guest in own if guest.node == node}
     will_be_armed = bool(test_guests_here) and all(
         guest.id in test_guests_here for guest in scene.guests if guest.node == node and guest.ha
