@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import ChainMap
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import NamedTuple
 
@@ -124,47 +124,32 @@ def evacuation(
     targets = sorted(reserved.keys() & state.ha.nodes.keys() - {node})
     leaving = [sid for sid, home in state.running.items() if home == node and sid in state.guests and sid not in own]
 
-    targets_by_guest, immovable = _targets_by_guest(facts, leaving, targets)
-    # guests move together if they share a private bridge or an HA rule, so they need a common target
-    groups = _groups(targets_by_guest, lambda sid: neighbours(facts, sid).union(state.ha.partners.get(sid, ())))
-    choices = {group: [to for to in targets if all(to in targets_by_guest[sid] for sid in group)] for group in groups}
-    for group in groups:
-        if not choices[group]:
-            immovable |= dict.fromkeys(group, f"no node can take all of {', '.join(group)}, which must stay together")
-            del choices[group]
-
+    choices, immovable = _choices_by_group(facts, leaving, targets)
     preferred = _preferred(state, node, choices, alike, allowed.restarts)
-    packing = _Packing(facts, node, choices, reserved, services, preferred)
-    moves, no_room = packing.without(())
-    # if some don't fit, shut down as few guests without HA as make room
-    stopped = packing.enough(allowed.for_memory, immovable) if no_room else []
-    if stopped:
-        moves, no_room = packing.without(stopped)
-    for_memory = [sid for group in stopped for sid in group]
-    elsewhere = {sid: state.running[sid] for sid in for_memory if state.running[sid] != node}
-    immovable |= dict.fromkeys(for_memory, "the other nodes lack the memory for it")
-    immovable |= {sid: f"{target} needs its memory for the guests of {node}" for sid, target in elsewhere.items()}
+    plan = _Packing(facts, node, choices, reserved, services, preferred).plan(allowed.for_memory, immovable)
+    plan = _with_restarts(facts, plan, allowed.restarts, alike)
+    crowded = _joining_a_peer(state, plan.moves, services)
+    plan = _with_stuck_guests(facts, plan)
+    kept = tuple(sid for sid in state.ha.recovered_from([node]) if sid not in own and _must_stay(facts, sid))
+    return replace(plan, crowded=crowded, kept=kept)
 
-    together = tuple(group for group in choices if len(group) > 1 and group not in stopped)
-    restarting = sorted(allowed.restarts.intersection(moves))
-    not_restarted = _against_restarts(facts, {sid: moves[sid] for sid in restarting}, together, alike)
-    # a container's move is a restart, so it must be allowed to stop too
-    stuck = _stuck(facts, [sid for sid in moves if GuestId.of(sid).is_container], immovable)
-    nodes_afterwards = state.running | moves
-    return Evacuation(
-        node,
-        moves={sid: target for sid, target in moves.items() if sid not in stuck},
-        shutdowns={sid: why for sid, why in immovable.items() if sid not in stuck},
-        no_room=no_room,
-        together=together,
-        kept=tuple(sid for sid in state.ha.recovered_from([node]) if sid not in own and _must_stay(facts, sid)),
-        stuck=stuck,
-        crowded=tuple(sid for sid in moves if moves[sid] in _nodes_of_peers([sid], services, nodes_afterwards)),
-        for_memory=tuple(sid for sid in for_memory if sid not in stuck),
-        elsewhere={sid: target for sid, target in elsewhere.items() if sid not in stuck},
-        restarts=tuple(sid for sid in restarting if sid not in not_restarted),
-        not_restarted=not_restarted,
-    )
+
+def _choices_by_group(
+    facts: MobilityFacts, leaving: Sequence[str], targets: Sequence[str]
+) -> tuple[Choices, dict[str, str]]:
+    """Return the possible targets of each group that can leave, and why each of the other guests can't.
+
+    Guests form a group if they share a private bridge or an HA rule. They then need a common target.
+    """
+    targets_by_guest, immovable = _targets_by_guest(facts, leaving, targets)
+    partners = facts.state.ha.partners
+    choices: dict[Group, list[str]] = {}
+    for group in _groups(targets_by_guest, lambda sid: neighbours(facts, sid).union(partners.get(sid, ()))):
+        if common := [target for target in targets if all(target in targets_by_guest[sid] for sid in group)]:
+            choices[group] = common
+        else:
+            immovable |= dict.fromkeys(group, f"no node can take all of {', '.join(group)}, which must stay together")
+    return choices, immovable
 
 
 def _targets_by_guest(
@@ -248,6 +233,24 @@ class _Packing:
     services: Sequence[Collection[str]]
     preferred: Mapping[Group, Collection[str]]
 
+    def plan(self, allowed: frozenset[str], immovable: Mapping[str, str]) -> Evacuation:
+        """Return the moves and shutdowns. If some guests don't fit, as few of ``allowed`` stop as make room."""
+        moves, no_room = self.without(())
+        stopped = self.enough(allowed, immovable) if no_room else []
+        if stopped:
+            moves, no_room = self.without(stopped)
+        for_memory = tuple(chain(*stopped))
+        shutdowns, elsewhere = dict(immovable), dict[str, str]()
+        for sid in for_memory:
+            home = self.facts.state.running[sid]
+            if home == self.node:
+                shutdowns[sid] = "the other nodes lack the memory for it"
+            else:
+                shutdowns[sid] = f"{home} needs its memory for the guests of {self.node}"
+                elsewhere[sid] = home
+        together = tuple(group for group in self.choices if len(group) > 1 and group not in stopped)
+        return Evacuation(self.node, moves, shutdowns, no_room, together, for_memory=for_memory, elsewhere=elsewhere)
+
     def without(self, stopped: Collection[Group], headroom: float = 0.0) -> _Placement:
         """Place the other guests as if ``stopped`` were shut down, and keep ``headroom`` of each target free."""
         state, memory = self.facts.state, dict(self.facts.state.memory)
@@ -320,6 +323,16 @@ class _Packing:
         return min(guest.memory, self.facts.held_memory(sid)) if GuestId.of(sid).is_vm else needs(guest)
 
 
+def _with_restarts(
+    facts: MobilityFacts, plan: Evacuation, allowed: frozenset[str], alike: Collection[str]
+) -> Evacuation:
+    """Return the plan with those of the ``allowed`` restarts that are safe, and the reasons against the others."""
+    candidates = {sid: plan.moves[sid] for sid in sorted(allowed.intersection(plan.moves))}
+    not_restarted = _against_restarts(facts, candidates, plan.together, alike)
+    restarts = tuple(sid for sid in candidates if sid not in not_restarted)
+    return replace(plan, restarts=restarts, not_restarted=not_restarted)
+
+
 def _against_restarts(
     facts: MobilityFacts, moves: Mapping[str, str], together: Sequence[Group], alike: Collection[str]
 ) -> dict[str, str]:
@@ -377,6 +390,33 @@ def _nodes_of_peers(sids: Collection[str], services: Sequence[Collection[str]], 
     """Return the nodes on which other members of these guests' services run."""
     peers = {peer for members in services if any(sid in members for sid in sids) for peer in members}
     return {nodes[peer] for peer in peers.difference(sids) if peer in nodes}
+
+
+def _joining_a_peer(
+    state: FailoverState, moves: Mapping[str, str], services: Sequence[Collection[str]]
+) -> tuple[str, ...]:
+    """Return the guests that share their target with another member of their service after the moves."""
+    nodes_afterwards = {**state.running, **moves}
+    return tuple(sid for sid, target in moves.items() if target in _nodes_of_peers([sid], services, nodes_afterwards))
+
+
+def _with_stuck_guests(facts: MobilityFacts, plan: Evacuation) -> Evacuation:
+    """Return the plan in which the guests that must not stop are listed as stuck, and neither move nor stop."""
+    # a container's move is a restart, so it must be allowed to stop too
+    containers = [sid for sid in plan.moves if GuestId.of(sid).is_container]
+    stuck = _stuck(facts, containers, plan.shutdowns)
+
+    def without_stuck(by_guest: Mapping[str, str]) -> dict[str, str]:
+        return {sid: value for sid, value in by_guest.items() if sid not in stuck}
+
+    return replace(
+        plan,
+        stuck=stuck,
+        moves=without_stuck(plan.moves),
+        shutdowns=without_stuck(plan.shutdowns),
+        elsewhere=without_stuck(plan.elsewhere),
+        for_memory=tuple(sid for sid in plan.for_memory if sid not in stuck),
+    )
 
 
 def _stuck(facts: MobilityFacts, containers: Sequence[str], immovable: Mapping[str, str]) -> dict[str, str]:
