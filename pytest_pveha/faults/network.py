@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
@@ -385,7 +385,8 @@ class LinkLoss(Fault):
         check_free(observer, self.tag, self.nodes)
         for name in self.nodes:
             links = corosync.links(observer.site.nodes[name])
-            if self.link not in links or not spare(links, (self.link,), len(self.silent)):
+            check_links(name, (self.link,), links)
+            if not spare(links, (self.link,), len(self.silent)):
                 raise refusal(
                     NO_SPARE_PATH,
                     f"node {name} has {len(links)} corosync links, and none but link {self.link} is up to every node: "
@@ -425,8 +426,8 @@ class LinkLoss(Fault):
 def link_loss(faults: Faults, nodes: Nodes, link: int, *, at_most: str = "10 min") -> Broken:
     """Keep that corosync link of these nodes cut."""
     site = faults.run.site
-    rings = site.cluster.ring_addresses()
-    addresses = tuple((name, ring[link]) for name, ring in sorted(rings.items()) if len(ring) > link)
+    rings = site.cluster.link_addresses()
+    addresses = tuple((name, ring[link]) for name, ring in sorted(rings.items()) if link in ring)
     silent = site.nodes - faults.run.reached
     reachable = nodes - silent
     return faults.run.break_with(
@@ -530,6 +531,16 @@ def check_addresses(name: str, addresses: Iterable[str], network: str = "a coros
                 f"corosync calls a link of {name} {address!r}, which doesn't resolve to one IP address: "
                 f"rules cannot name it; write addresses into corosync.conf",
             )
+
+
+def check_links(name: str, named: Iterable[int], present: Collection[int]) -> None:
+    """Raise PreflightRefused if the inventory or a test names a corosync link that the node doesn't have."""
+    if missing := set(named) - set(present):
+        keys = ", ".join(f"corosync{number}" for number in sorted(present))
+        raise refusal(
+            INVENTORY_DIFFERS,
+            f"node {name} has no corosync link {min(missing)}; under `networks`, its links must be called {keys}",
+        )
 
 
 def check_device(host: str) -> None:

@@ -28,6 +28,7 @@ from pytest_pveha.faults.network import (
     check_addresses,
     check_device,
     check_free,
+    check_links,
     everybody,
     none_left,
     remove_rules,
@@ -507,9 +508,10 @@ class SwitchLoss(Fault):
     def preflight(self, observer: Observer) -> None:
         """Refuse unless the loss would be visible, and each node keeps a working corosync link over another switch."""
         seen_to_fail(self.switch, self.links, device=bool(self.device))
+        check_link_names(observer)
         rings = dict(self.ring)
         for name in self.nodes:
-            if not rings.get(name) or set(range(len(rings[name]))) <= set(self.links):
+            if len(rings.get(name, ())) <= len(self.links):
                 raise refusal(
                     NO_SPARE_PATH,
                     f"{len(self.links)} of {len(rings.get(name, ()))} corosync links of {name} go over {self.switch} "
@@ -533,11 +535,8 @@ class SwitchLoss(Fault):
 
     def _traffic(self, name: str) -> list[rules.TrafficFilter]:
         """Return the traffic that the node must drop as if the switch were off."""
-        peer_rings = [addresses for node, addresses in self.ring if node != name]
-        traffic = [
-            rules.TrafficFilter(tuple(ring[link] for ring in peer_rings if link < len(ring)), _port(link))
-            for link in self.links
-        ]
+        peers = tuple(address for node, addresses in self.ring if node != name for address in addresses)
+        traffic = [rules.TrafficFilter(peers, _port(link)) for link in self.links]  # the port selects the link
         if other_networks := tuple(address for node, addresses in self.others if node != name for address in addresses):
             traffic.append(rules.TrafficFilter(other_networks))
         if self.bmcs:
@@ -607,6 +606,16 @@ def filtered(run: FaultScenario, switch: str) -> Callable[[str], SwitchLoss]:
 def links_of(networks: Iterable[str]) -> tuple[int, ...]:
     """Return the numbers of the corosync links among these networks."""
     return tuple(sorted(int(name.removeprefix("corosync")) for name in networks if name.startswith("corosync")))
+
+
+def check_link_names(observer: Observer) -> None:
+    """Raise PreflightRefused if the inventory numbers the corosync links differently than corosync does.
+
+    A switch's name would then stand for another link than the one that goes over it.
+    """
+    named = links_of(observer.site.layout.switches)
+    for name, present in observer.site.cluster.link_addresses().items():
+        check_links(name, named, present)
 
 
 def outward_only(hosts: Iterable[str]) -> tuple[str, ...]:

@@ -264,10 +264,9 @@ def _slowed(
     If corosync may not tolerate the values, all nodes count as victims, and the fault ends before any watchdog expires.
     """
     site, nodes = run.site, everybody(run, "a slow network")
-    link_numbers, rings = list(site.cluster.links()), site.cluster.ring_addresses()
+    addresses = site.cluster.link_addresses()
     for name in nodes.names:
-        check_addresses(name, rings.get(name, ()))
-    addresses = {name: dict(zip(link_numbers, rings[name], strict=False)) for name in nodes.names}
+        check_addresses(name, addresses.get(name, {}).values())
     all_ways = [(name, peer, link) for name in nodes.names for peer in nodes.names for link in addresses[peer]]
     ways = tuple(way for way in all_ways if way[0] != way[1] and is_slow(way))
     if not ways:

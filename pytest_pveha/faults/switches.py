@@ -15,7 +15,7 @@ from pytest_pveha.faults.mains import note_bmc
 from pytest_pveha.faults.news import LINK_LOST, News
 from pytest_pveha.faults.operator_steps import owed, until_done
 from pytest_pveha.faults.prerequisites import Prerequisites
-from pytest_pveha.faults.rooms import carried_elsewhere, filtered, links_of, seen_to_fail
+from pytest_pveha.faults.rooms import carried_elsewhere, check_link_names, filtered, links_of, seen_to_fail
 from pytest_pveha.faults.verbs import Broken, Faults, verb
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.rack_operator import RackOperator
@@ -94,6 +94,7 @@ class SwitchPulled(Fault):
     def preflight(self, observer: Observer) -> None:
         """Refuse unless the loss would be visible, corosync and our SSH would survive it, and its BMCs respond."""
         seen_to_fail(self.switch, self.links, device=self.device)
+        check_link_names(observer)
         carried_elsewhere(observer, self.switch, self.nodes, self.links)
         self._require_other_way_in(observer)
         if silent := [name for name in self.bmcs if note_bmc(observer, observer.site.nodes[name]) == "silent"]:
@@ -106,7 +107,7 @@ class SwitchPulled(Fault):
     def _require_other_way_in(self, observer: Observer) -> None:
         """Raise PreflightRefused if our SSH connection to a node uses a network that has no other switch."""
         layout = observer.site.layout
-        ring = observer.site.cluster.ring_addresses()
+        rings = observer.site.cluster.link_addresses()
         lost_networks = layout.on_switch(self.switch)
         lost_subnets = {name: ip_network(layout.cidrs[name]) for name in lost_networks if name in layout.cidrs}
         for name in self.nodes:
@@ -114,8 +115,7 @@ class SwitchPulled(Fault):
                 at = observer.site.nodes[name].way().at
             except SiteError as error:
                 raise refusal(SITE_UNREADABLE, f"over which switch we reach {name} cannot be told: {error}") from error
-            # the slice is the node's address on that link, or empty if it has none
-            lost = [f"link {link}" for link in self.links if ring.get(name, ())[link : link + 1] == (at,)]
+            lost = [f"link {link}" for link in self.links if rings.get(name, {}).get(link) == at]
             lost += [network for network, cidr in lost_subnets.items() if ip_address(at) in cidr]
             if lost:
                 raise refusal(
@@ -276,7 +276,7 @@ def switch_pulled(faults: Faults, switch: str, *, at_most: str = "20 min") -> Br
     """
     site = faults.run.site
     lost_networks, operator = site.layout.on_switch(switch), site.switch_operators.get(switch)
-    all_links = range(len(next(iter(site.cluster.ring_addresses().values()), ())))
+    all_links = next(iter(site.cluster.link_addresses().values()), {})
     links = links_of(lost_networks)
     pulled = SwitchPulled(
         switch,

@@ -7,7 +7,7 @@ In a node's ``wiring``, a *card* is a physical NIC, and a *link* is any interfac
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 
@@ -210,7 +210,7 @@ def corosync_bond_mode(observer: Observer) -> Answer:
 def bond_switches(observer: Observer) -> Answer:
     """Each bond reaches several switches, by the inventory or LLDP. A node without bonds is warned of its bridges."""
     site = observer.site
-    rings = _rings(observer)
+    rings = site.cluster.link_addresses()
     on_one_switch: dict[tuple[str, str, str], list[str]] = {}  # by the bond, its switch, and how we know that
     unbonded_bridges: dict[str, list[str]] = {}
     on_several, unknown = set[str](), set[str]()
@@ -223,7 +223,7 @@ def bond_switches(observer: Observer) -> Answer:
             members = wired.cards(bond)
             if len(members) < 2:
                 continue  # the check "bond-members" finds that
-            by_inventory = _declared_for_bond(site.layout, wired, rings[name], bond)
+            by_inventory = _declared_for_bond(site.layout, wired, rings.get(name, {}), bond)
             by_lldp = _lldp_switches(observer, site.nodes[name], [members])
             if len(by_inventory) == 1:
                 on_one_switch.setdefault((bond, min(by_inventory), "the inventory"), []).append(name)
@@ -252,9 +252,9 @@ def _rings(observer: Observer) -> dict[str, tuple[str, ...]]:
     return {name: rings.get(name, ()) for name in observer.site.nodes.names}
 
 
-def _declared_for_bond(layout: Layout, wired: RingWiring, ring_addresses: Iterable[str], bond: str) -> set[str]:
+def _declared_for_bond(layout: Layout, wired: RingWiring, ring: Mapping[int, str], bond: str) -> set[str]:
     """Return the switches that the inventory names for the networks over that bond."""
-    link_of = {f"corosync{number}": wired.addresses.get(address, "") for number, address in enumerate(ring_addresses)}
+    link_of = {f"corosync{number}": wired.addresses.get(address, "") for number, address in ring.items()}
     for network, cidr in layout.cidrs.items():
         if link := wired.link_in(cidr):
             link_of[network] = link

@@ -85,13 +85,13 @@ def _ceph_conf(source: Source, draft: Draft) -> str:
 
 def _corosync(source: Source, draft: Draft) -> None:
     """Put the network of each corosync link into the draft. If no node shows its prefix, guess /24."""
-    rings = source.cluster.ring_addresses(source.deadline())
+    rings = source.cluster.link_addresses(source.deadline())
     try:
         subnets = source.any_node(lambda node: _subnets(node, source))
     except SiteError:
         subnets = {}
-    for link in range(min(map(len, rings.values()))):
-        addresses = [rings[name][link] for name in rings]
+    for link in sorted(set().union(*rings.values())):
+        addresses = [ring[link] for ring in rings.values() if link in ring]
         read_subnet = next((subnets[address] for address in addresses if address in subnets), "")
         try:
             cidr = read_subnet or str(ip_interface(f"{ip_address(addresses[0])}/24").network)

@@ -42,7 +42,7 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
         "cluster": _only(written["cluster"], "name", "restarts_after_panic"),
         "nodes": {name: _node(node) for name, node in nodes.items()},
         "switches": {name: _operated(switch) for name, switch in written.get("switches", {}).items()},
-        "networks": {name: _network(name, network) for name, network in written.get("networks", {}).items()},
+        "networks": _networks(written.get("networks", {})),
         "guests": {sid: _guest(guest) for sid, guest in written.get("guests", {}).items()},
         "services": {name: _guest(service) for name, service in written.get("services", {}).items()},
         **{name: written[name] for name in _KEPT if name in written},
@@ -111,6 +111,17 @@ def _node(node: Mapping[str, Any]) -> dict[str, Any]:
 def _operated(place: Mapping[str, Any]) -> dict[str, Any]:
     """Return the operator of a node or switch without the paging command, so that a rehearsal pages no one."""
     return {"operator": _without(place["operator"], "page")} if "operator" in place else {}
+
+
+def _networks(networks: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the networks as the simulator has them. It numbers its corosync links from 0, without gaps."""
+    links = sorted(name for name in networks if name.startswith("corosync"))
+    renamed = {name: f"corosync{position}" for position, name in enumerate(links)}
+    copy = {}
+    for name, network in networks.items():
+        simulated_name = renamed.get(name, name)
+        copy[simulated_name] = _network(simulated_name, network)
+    return copy
 
 
 def _network(name: str, network: Mapping[str, Any]) -> dict[str, Any]:

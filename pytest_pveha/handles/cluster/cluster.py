@@ -178,7 +178,11 @@ class Cluster:
         return {node: row.count("nodeid", 0) for node, row in self._corosync_nodes(deadline).items()}
 
     def ring_addresses(self, deadline: Deadline | None = None) -> dict[str, tuple[str, ...]]:
-        """Return each node's addresses on the corosync links, in the order of the links.
+        """Return each node's addresses on the corosync links, in order. A position isn't the link's number."""
+        return {node: tuple(links.values()) for node, links in self.link_addresses(deadline).items()}
+
+    def link_addresses(self, deadline: Deadline | None = None) -> dict[str, dict[int, str]]:
+        """Return each node's address on each corosync link, by the link's number. The numbers may have gaps.
 
         Names are resolved on the nodes. A name with no address, or with several, is returned as it is.
         """
@@ -201,9 +205,9 @@ class Cluster:
             nodes.append((corosync_name(row), row))
         return once(nodes, f"GET {path}")
 
-    def _links(self, row: JsonObject, deadline: Deadline | None) -> tuple[str, ...]:
-        """Return the resolved addresses in a node's row of corosync's configuration."""
-        return tuple(self._resolve(host, deadline) for host in corosync_links(row).values())
+    def _links(self, row: JsonObject, deadline: Deadline | None) -> dict[int, str]:
+        """Return the resolved address of each link in a node's row of corosync's configuration."""
+        return {number: self._resolve(host, deadline) for number, host in corosync_links(row).items()}
 
     def _resolve(self, host: str, deadline: Deadline | None) -> str:
         """Return the host's only address, or else ``host``. The address is cached, because nodes may be down later."""

@@ -90,7 +90,7 @@ class BareCluster(Cluster):
     def node_ids(self, deadline: Deadline | None = None) -> dict[str, int]:
         return {row.name("name"): row.count("nodeid") for row in self._list(deadline)}
 
-    def ring_addresses(self, deadline: Deadline | None = None) -> dict[str, tuple[str, ...]]:
+    def link_addresses(self, deadline: Deadline | None = None) -> dict[str, dict[int, str]]:
         return {row.name("name"): self._links(row, deadline) for row in self._list(deadline)}
 
     def totem(self, deadline: Deadline | None, nodes: int) -> Totem:

@@ -194,7 +194,7 @@ def ruled_out(item: pytest.Item, inventory: InventoryFile) -> str | None:
 
 def _no_second_link(inventory: InventoryFile) -> str | None:
     """Return why corosync has no independent second link, with the remedy; None if it has one."""
-    links = corosync_links(inventory)
+    links = len(corosync_links(inventory))
     where = "simulator.links" if inventory.simulated else "networks"
     if not links:
         return f"the inventory names no corosync link, so a second one isn't known; add them to {where}"

@@ -96,7 +96,7 @@ def _guests(inventory: InventoryFile, test: MarkedTest) -> str | None:
 
 @word("links", is_number=True)
 def _links(inventory: InventoryFile, test: MarkedTest) -> str | None:
-    wanted, present = test.needs["links"], corosync_links(inventory)
+    wanted, present = test.needs["links"], len(corosync_links(inventory))
     return f"it needs {wanted} corosync links, the inventory names {present}" if present < wanted else None
 
 

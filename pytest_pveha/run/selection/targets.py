@@ -50,7 +50,7 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
         "minority": sides,
         "node": nodes,
         "guest": _guests(inventory, scope),
-        "link": [str(link) for link in range(corosync_links(inventory))],
+        "link": [str(link) for link in corosync_links(inventory)],
         "room": _rooms(roles),
         "feed": feeds(inventory),
         "switch": switches(inventory),
@@ -146,11 +146,12 @@ def names_switches(inventory: InventoryFile) -> bool:
     return any(_switches_of_links(inventory)) or bool(device and device.switch)
 
 
-def corosync_links(inventory: InventoryFile) -> int:
-    """Return the number of corosync links: that of the simulated site, or of the links that ``networks`` names."""
+def corosync_links(inventory: InventoryFile) -> list[int]:
+    """Return the numbers of the corosync links: those of the simulated site, or those that ``networks`` names."""
     if inventory.model.simulator is not None:
-        return inventory.model.simulator.links
-    return len(_switches_of_links(inventory))
+        return list(range(inventory.model.simulator.links))
+    names = [name for name in inventory.model.networks if name.startswith("corosync")]
+    return sorted(int(name.removeprefix("corosync")) for name in names)
 
 
 def only_ring_switch(inventory: InventoryFile) -> str | None:

@@ -486,6 +486,9 @@ ELSEWHERE = {
         "tests/simulated/staging/moves/test_move_decisions.py"
         "::test_a_sites_own_test_is_refused_a_move_that_would_kill_its_guest"
     ),
+    "network.py:check_links": (
+        "tests/unit/faults/test_link_numbers.py::test_an_inventory_that_counts_the_links_from_0_is_refused"
+    ),
     "guard.py:spare": "tests/proof/safeguards/test_around_a_fault.py::test_no_fault_is_injected_where_production_runs",
     "announced_targets.py:_refuse": f"{SPARED}::test_a_fault_is_refused_on_another_node_than_the_emptied_one",
     "shell_fault.py:preflight": "tests/simulated/faults/test_shell_faults.py"

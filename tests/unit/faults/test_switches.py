@@ -36,7 +36,7 @@ class Scene:
         self.site = fake_site(
             clock=self.clock,
             nodes=[self._node(1, 2), self._node(2, 1)],
-            cluster=dict(ring_addresses={"n1": ("10.0.0.1", "10.1.0.1"), "n2": ("10.0.0.2", "10.1.0.2")}),
+            cluster=dict(link_addresses={f"n{node}": {0: f"10.0.0.{node}", 1: f"10.1.0.{node}"} for node in (1, 2)}),
             layout=Layout(switches={"corosync0": ("sw-ring",), "guest": ("sw-ring",)}, cidrs={"guest": "10.3.0.0/24"}),
             switch_operators=self.operators,
         )

@@ -115,6 +115,14 @@ def test_mode_of_a_bond_below_corosync(link: str, mode: str, level: str) -> None
     assert found == ([("corosync-bond-mode", level, "bond0")] if level else [])
 
 
+def test_a_bond_has_the_switch_of_the_link_with_that_number() -> None:
+    site = wired("eno1", "vmbr0.5")
+    for row in site.replies["/cluster/config/nodes"]:
+        row["ring2_addr"] = row.pop("ring1_addr")
+    site.layout = Layout(switches={"corosync2": ("a",)})
+    assert site.found(bond_switches) == [("bond-switches", "warning", "bond0")]
+
+
 def test_a_bridge_over_one_nic_warns_on_a_node_without_bonds() -> None:
     site = wired("eno1", lldp="eno3=a eno4=b")
     links = [{"ifname": "eno1", "master": "vmbr0"}, {"ifname": "vmbr0", "linkinfo": {"info_kind": "bridge"}}]

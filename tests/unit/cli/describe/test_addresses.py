@@ -77,3 +77,10 @@ def test_assess_proposes_the_login_behind_an_ssh_alias(tmp_path: Path) -> None:
     config.write_text(f"Host first\nHostName {TYPED}\nProxyJump door\nHost door\nHostName {STORAGE}\nUser me\n")
     login = OwnSsh("root", "first", ["-p", "2222", "-F", str(config)], LiveClock(), asks=False)
     assert (login.host, *init_options(login)) == (TYPED, "--ssh-port", "2222", "--ssh-jump", f"me@{STORAGE}:22")
+
+
+def test_a_corosync_network_has_the_number_of_its_link() -> None:
+    cluster = SimpleNamespace(link_addresses=lambda deadline: {"pve1": {0: PRIVATE, 2: STORAGE}})
+    draft = Draft()
+    network_blocks._corosync(SimpleNamespace(cluster=cluster, deadline=lambda: None, any_node=lambda ask: {}), draft)
+    assert draft.get("networks") == {"corosync0": {"cidr": "198.51.100.0/24"}, "corosync2": {"cidr": "203.0.113.0/24"}}

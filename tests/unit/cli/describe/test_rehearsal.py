@@ -63,3 +63,10 @@ def test_a_copy_asks_no_real_storage_for_its_health() -> None:
     written = by_id(data_of(EXAMPLE))
     written["storages"] = {"drbd": {"healthy": ["x"]}, "vsan": {"healthy": ["x"], "redundant": True}, "nas": {}}
     assert rehearsal(written, None)["storages"] == {"vsan": {"redundant": True}, "nas": {}}
+
+
+def test_the_copy_numbers_its_links_as_the_simulator_does() -> None:
+    written = by_id(data_of(EXAMPLE))
+    without_gap = rehearsal(written, None)
+    written["networks"]["corosync2"] = written["networks"].pop("corosync1")
+    assert rehearsal(written, None) == without_gap

@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection.needs import not_applicable, ruled_out, unprovable
+from pytest_pveha.run.selection.targets import corosync_links
 
 
 def inventory(nodes: int, algorithm: str | None) -> InventoryFile:
@@ -86,6 +87,10 @@ def test_missing_redundancy_rules_a_test_out(switches: list[tuple[str, ...]], wh
     assert (ruled_out(item(second_link=True), site) or "").startswith(why)
     assert (ruled_out(item(second_link=True), site) is None) == (not why)
     assert ruled_out(item(links=2), site) is None  # what a user's suite needs stays a matter of scope
+
+
+def test_links_keep_the_numbers_that_the_inventory_gives_them() -> None:
+    assert corosync_links(networked(dict.fromkeys(["corosync2", "guest", "corosync0"]))) == [0, 2]
 
 
 def test_unknown_switches_are_no_redundancy() -> None:
