@@ -137,8 +137,7 @@ class Offers:
     def _for_immovable(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
         reasons = [f"{self._described([sid])} can't leave it: {evacuation.shutdowns[sid]}" for sid in sids]
         obstacle = f"{evacuation.node} can't be emptied, because {'; '.join(reasons)}."
-        question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to about {self._downtime(evacuation, sids)}?"
-        return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question)
+        return self._shutdown(evacuation, sids, obstacle)
 
     def _for_memory(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
         """Return the offer to shut these guests down, so that the node's other guests find room."""
@@ -150,8 +149,15 @@ class Offers:
             obstacle += ", which a real failure would stop too."
         else:
             obstacle += f". Guests of other nodes start again only when those of {evacuation.node} are back."
-        question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to about {self._downtime(evacuation, sids)}?"
-        return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question, has_alternatives=True)
+        return replace(self._shutdown(evacuation, sids, obstacle), has_alternatives=True)
+
+    def _shutdown(self, evacuation: Evacuation, sids: Sequence[str], obstacle: str) -> Offer:
+        """Return the offer to shut these guests down. The node has no tests yet, so the plan's time may differ."""
+        question = (
+            f"Shut {'them' if len(sids) > 1 else 'it'} down? That lasts up to about {self._downtime(evacuation, sids)} "
+            f"if {evacuation.node} gets the most tests. The plan will show the time for those that it gets."
+        )
+        return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question)
 
     def _downtime(self, evacuation: Evacuation, sids: Iterable[str]) -> str:
         """Return these guests' longest downtime in words, if their node's tests take as long as the busiest node's."""

@@ -40,3 +40,10 @@ def test_a_node_that_no_shutdown_helps_gets_the_missing_memory_and_the_price_of_
     (shortage,) = offers.shortages()
     assert list(offers.to_empty_nodes()) == []
     assert [words for words in ("20", "vm:110", "--production once", "2 guests") if words not in shortage] == []
+
+
+def test_a_question_says_that_its_time_is_for_the_node_with_the_most_tests(tmp_path) -> None:
+    """The plan that follows has the time of that node's own tests, which may be much shorter."""
+    site = Moving(tmp_path, sized(110, 10, ha=True), sized(111, 11), sized(112, 10), *OTHERS)
+    (offer,) = offers_for(site).to_empty_nodes()
+    assert "if pve1 gets the most tests. The plan will show" in offer.question
