@@ -77,12 +77,19 @@ def run(options: argparse.Namespace) -> int:
     sealed = stored.keep(result, evidence) if evidence else []
     if options.html:
         write_page(options.html, page.page(result))
-    for line in json.dumps(stored.to_json(result), indent=1).split("\n") if options.json else text.terminal(result):
+    lines = json.dumps(stored.to_json(result), indent=1).split("\n") if options.json else text.terminal(result)
+    for line in lines:
         say(line)
     for line in sealed:
         complain(line, prefix="")
-    if any(guest.rto_missed for outage in result.outages for guest in outage.guests):
-        return 1
+    return _exit_code(result)
+
+
+def _exit_code(result: Incident) -> int:
+    """Return 1 if a guest missed its RTO, 6 if we can't tell whether there was an outage, and otherwise 0."""
+    for outage in result.outages:
+        if any(guest.rto_missed for guest in outage.guests):
+            return 1
     return 6 if result.verdict == "unknown" else 0
 
 

@@ -14,7 +14,10 @@ Anchor = tuple[float, float]
 
 
 def align(journals: NodeLogs) -> None:
-    """Move all lines to the clock that agrees best with the others, and note which clocks differed."""
+    """Move all lines to the clock that agrees best with the others, and note which clocks differed.
+
+    All members log a new corosync membership at the same moment, so each one that two nodes share shows their offset.
+    """
     nodes = journals.boots
     if len(nodes) < 2:
         return
@@ -38,10 +41,12 @@ def align(journals: NodeLogs) -> None:
             _shift(boot, _anchors([boot], reference_times) or anchors)
         nodes[node].sort(key=lambda boot: boot.first)
         reference_times = _membership_times(nodes[node]) | reference_times  # later nodes may share only its memberships
-        if abs(skew := max((ahead for _, ahead in anchors), key=abs)) > 2 * SLACK:
+        skew = max((ahead for _, ahead in anchors), key=abs)
+        if abs(skew) > 2 * SLACK:
+            direction = "ahead of" if skew > 0 else "behind"
             journals.notes.append(
-                f"The clock of {node} was up to {duration(abs(skew))} {'ahead of' if skew > 0 else 'behind'} that of "
-                f"{reference}. Its times are corrected."
+                f"The clock of {node} was up to {duration(abs(skew))} {direction} that of {reference}. "
+                "Its times are corrected."
             )
 
 

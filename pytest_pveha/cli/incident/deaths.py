@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from math import inf
 from typing import NamedTuple
 
@@ -44,8 +45,8 @@ def deaths(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> list
     If HA gives up a guest that is down already, that is no new death: the line is appended to that guest's lines.
     """
     found: list[LoggedDeath] = []
-    for boots in members.journals.boots.values():
-        for kind, sid, lines in (evidence for boot in boots for evidence in _died(boot)):
+    for boot in chain.from_iterable(members.journals.boots.values()):
+        for kind, sid, lines in _died(boot):
             # with no line of the death itself: a container's unit ended 6 s after it (seen on PVE 9.2)
             seconds_earlier = ROUND if kind == "guest-stopped" else 0
             stopped = around(lines[0].at - seconds_earlier, lines[-1].at)

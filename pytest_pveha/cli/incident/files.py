@@ -55,17 +55,22 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
         if len(parts) == parts_before:
             raise UsageError(f"{path}: has no log line with a date that can be read; type on each node: {_EXPORT}")
         undated += [text for kind, text in parser.without_date.items() if kind in LISTED]
-        if parser.cut:
-            cut += parser.cut
-            notes.append(
-                f'{parser.cut} lines of {path.name} end in ">", because a pager has cut them. An outage may be missing '
-                f"or incomplete. Write the journal to a file instead: {_EXPORT}"
-            )
-        if parser.unread:
-            notes.append(f"Lines of {path.name} that aren't log lines were skipped: {parser.unread}.")
-        if parser.undated:
-            notes.append("Lines without a time zone or year were read as this machine's (TZ), in the last 12 months.")
+        cut += parser.cut
+        notes += _parser_notes(parser, path)
     return NodeLogs(joined(parts), list(dict.fromkeys(notes)), undated=undated, cut=cut)
+
+
+def _parser_notes(parser: Parser, path: Path) -> Iterator[str]:
+    """Yield notes on the file's lines that were cut off, were skipped, or lacked a part of their date."""
+    if parser.cut:
+        yield (
+            f'{parser.cut} lines of {path.name} end in ">", because a pager has cut them. An outage may be missing '
+            f"or incomplete. Write the journal to a file instead: {_EXPORT}"
+        )
+    if parser.unread:
+        yield f"Lines of {path.name} that aren't log lines were skipped: {parser.unread}."
+    if parser.undated:
+        yield "Lines without a time zone or year were read as this machine's (TZ), in the last 12 months."
 
 
 def _texts(path: Path) -> Iterator[tuple[str, io.TextIOWrapper]]:

@@ -87,7 +87,8 @@ class Parser:
         marked_boot: str | None = None  # the id in the last "-- Boot --" line, until an entry takes it
         last = None
         for raw in lines:
-            line = _COLOUR.sub("", raw) if "\x1b" in raw or raw[0] in "\0\x1e\ufeff" else raw
+            has_control_characters = "\x1b" in raw or raw[0] in "\0\x1e\ufeff"  # faster than the pattern
+            line = _COLOUR.sub("", raw) if has_control_characters else raw
             if short := _SHORT.match(line) or _from_dmesg(line):
                 if entry := self._short_entry(line, short, marked_boot):
                     yield entry
@@ -96,12 +97,11 @@ class Parser:
                 yield from self._json(line)
             elif mark := _MARK.match(line):
                 marked_boot = mark[1] or ""
-            elif line[:_CONTINUED].strip(_BETWEEN) and not line.startswith("-- "):
+            elif line[:_CONTINUED].strip(_BETWEEN) and not line.startswith("-- "):  # journalctl's remarks begin so
                 self._skip(line)
-        if last and marked_boot is not None:
-            yield LogEntry(last.at, last.host, "", False, MARK, NEW_BOOT)
-        elif last and self._earlier_boot:
-            yield LogEntry(last.at, last.host, "", False, MARK, self._earlier_boot)
+        sign_of_later_boot = NEW_BOOT if marked_boot is not None else self._earlier_boot
+        if last and sign_of_later_boot:
+            yield LogEntry(last.at, last.host, boot="", marked=False, unit=MARK, text=sign_of_later_boot)
         if self._unfinished_json:
             self.unread += 1
         self._unfinished_json, self._earlier_boot = [], ""

@@ -105,6 +105,7 @@ class GuestLogs:
         lines = self._lines[sid]
         node_stopped = loss.stopped or Bounds(loss.began.low, inf)
         recovery = _around_fence(lines, loss)
+        # HA's decisions on where the guest goes; ``about[1]`` is the fenced node
         decisions = [line for line in recovery if line.kind in DECISIONS and line.about[1] == loss.node]
         on_node = _on_lost_node(lines, loss, until=max(node_stopped.low + SLACK, loss.began.low))
         stop_lines = between(on_node, loss.began.low, inf, "stopping", "ended", "work-done")
@@ -115,12 +116,15 @@ class GuestLogs:
         last_seen_running = bool(on_node) and on_node[-1].kind in ("started", "spawned")
         ran = bool(decisions or stop_lines) or (last_seen_running and not elsewhere)
         stopped = _guest_stopped(stop_lines, loss, node_stopped)
-        attempt, failures = _start(between(lines, decisions[0].at - SLACK if decisions else stopped.low, inf, *LIFE))
+        earliest_start = decisions[0].at - SLACK if decisions else stopped.low
+        attempt, failures = _start(between(lines, earliest_start, inf, *LIFE))
         # a guest that wasn't seen running counts only if the node started it by itself after its boot
-        if not ran and (on_node or elsewhere or not (attempt and self._at_boot(attempt[0], loss))):
-            return None
+        if not ran:
+            left_no_trace = not on_node and not elsewhere
+            if not (left_no_trace and attempt and self._at_boot(attempt[0], loss)):
+                return None
 
-        started, target = self._bounds(loss, stopped, decisions, attempt)
+        started, target = self._when_and_where(loss, stopped, decisions, attempt)
         # count from the guest's own stop in a clean shutdown, and otherwise from the node's failure
         until_start = started.since(stopped if loss.kind in CLEAN and stop_lines else loss.began)
         shown = [*decisions[:1], *decisions[-1:], *failures[:1]]
@@ -128,7 +132,7 @@ class GuestLogs:
             return Restart(sid, loss.node, ran, stopped, until_start, target, started=None, lines=shown)
         return Restart(sid, loss.node, ran, stopped, until_start, target, started, lines=shown + attempt[-1:])
 
-    def _bounds(
+    def _when_and_where(
         self, loss: NodeLoss, stopped: Bounds, decisions: list[LogEvent], attempt: list[LogEvent]
     ) -> tuple[Bounds, str | None]:
         """Return the bounds of a guest's start, and its node if known. A node without a journal may have started it.
@@ -138,18 +142,22 @@ class GuestLogs:
         begin = decisions[-1].at if decisions else stopped.low
         ha_target = decisions[-1].about[-1] if decisions and decisions[-1].kind != "no-node" else None
         first = attempt[0] if attempt else None
-        if ha_target and (first is None or first.node == ha_target):
-            possible_nodes = [ha_target]
-        elif first and not ha_target and (first.unit == "pve-guests" or first.at < loss.began.low + LOCK):
-            possible_nodes = [first.node]  # it isn't under HA, or no fence was possible yet
-        else:
-            possible_nodes = self._members.nodes
-        seen_until = min(self._seen_until(node, loss, begin) for node in possible_nodes)
+        # a start that no line shows can't have happened before then
+        seen_until = min(self._seen_until(node, loss, begin) for node in self._possible_nodes(loss, ha_target, first))
         if first and first.at <= seen_until:
             return around(first.at, attempt[-1].at), first.node
         if ha_target or first is None:
             return around(seen_until if seen_until < inf else begin, inf), ha_target
         return around(seen_until, attempt[-1].at), None
+
+    def _possible_nodes(self, loss: NodeLoss, ha_target: str | None, first: LogEvent | None) -> list[str]:
+        """Return the nodes that may have started a guest first, by HA's choice and the first start that we see."""
+        if ha_target:
+            if first is None or first.node == ha_target:
+                return [ha_target]
+        elif first and (first.unit == "pve-guests" or first.at < loss.began.low + LOCK):
+            return [first.node]  # it isn't under HA, or no fence was possible yet
+        return self._members.nodes
 
     def _seen_until(self, node: str, loss: NodeLoss, begin: float) -> float:
         """Return until when the node's journal would show a start after ``begin``. A boot may lose its last lines."""

@@ -141,18 +141,16 @@ def add_bmc_log(loss: NodeLoss, entries: Sequence[SelEntry]) -> None:
 
 def _forecast(outage: PastOutage, state: ClusterState, measured: timing.MeasuredTimes) -> None:
     """Set each recovered guest's ``forecast`` of its start, if HA fenced all lost nodes and none shut down cleanly."""
-    if (
-        outage.death
-        or any(loss.kind in CLEAN for loss in outage.losses)
-        or not all(loss.fenced for loss in outage.losses)
-    ):
+    kinds = {loss.kind for loss in outage.losses}
+    if outage.death or kinds.intersection(CLEAN) or not all(loss.fenced for loss in outage.losses):
         return
+    lived_until_reset = kinds & {"ha-daemon", "watchdog", "kernel-crash"}
     fence = timing.fenced(
         master=any(step.line.kind == "master" for step in outage.chain),
         noticed=state.ring.settles,
-        lives_on=RESET if any(loss.kind in ("ha-daemon", "watchdog", "kernel-crash") for loss in outage.losses) else 0,
+        lives_on=RESET if lived_until_reset else 0,
     )
-    queues: dict[str | None, list[float]] = {}
+    queues: dict[str | None, list[float]] = {}  # for each target node, the seconds of its start tasks so far
     for guest in sorted(outage.guests, key=lambda guest: guest.sid):
         if any(line.kind == "recovered" for line in guest.lines):
             task = timing.start_task(GuestId.of(guest.sid).number, state.start_tasks)

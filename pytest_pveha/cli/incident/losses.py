@@ -171,40 +171,47 @@ def _add_fence(members: Members, loss: NodeLoss, until: float) -> None:
     if loss.fenced and loss.kind != "cut-off":  # a fence implies that its watchdog was armed
         low, high = loss.stopped or (loss.began.low, inf)
         # a node that shut down was off by the fence; any other was reset by its watchdog
-        latest_stop = loss.fenced.at if "shutdown" in loss.kind or loss.kind == "reboot" else loss.began.high + RESET
-        # only bounds that are wider than a watchdog's reset are narrowed
-        loss.stopped = Bounds(
-            low, min(high, latest_stop) if latest_stop > low + 2 * SLACK and high - low > RESET else high
-        )
+        shut_down = loss.kind in (*CLEAN, "unfinished-shutdown")
+        latest_stop = loss.fenced.at if shut_down else loss.began.high + RESET
+        is_wider_than_a_reset = high - low > RESET
+        if is_wider_than_a_reset and latest_stop > low + 2 * SLACK:
+            high = min(high, latest_stop)
+        loss.stopped = Bounds(low, high)
 
 
 def _loss_at_end(members: Members, boot: Boot, next_boot: Boot | None) -> NodeLoss | None:
     """Return the loss with which a boot ended; None if it is the last boot, and nothing shows that the node stopped."""
     booted = next_boot.first if next_boot else inf
-    # the absences that were noticed around the end of this boot, and lasted until the next one
-    absences = [
-        absence
-        for absence in members.absences[boot.node]
-        if boot.first <= absence.line.at <= booted + NOTICED
-        and absence.began.low <= booted
-        and absence.until >= (booted if next_boot else boot.last) - SLACK
-        and absence.line.at >= boot.last - (LOCK if absence.certain else SLACK)
-    ]
+    absences = [absence for absence in members.absences[boot.node] if _is_at_end(absence, boot, next_boot)]
     complete = _shows_shutdowns(members, boot, next_boot, absences)
     certain = [absence for absence in absences if absence.certain]
     kind, began, stopped = _ending(members, boot, certain or absences, booted, complete=complete)
     if next_boot is None and (stopped.high == inf or members.journals.live):  # a node that we have asked is running
         return None
     stopped = Bounds(stopped.low, max(stopped.low, min(stopped.high, booted + SLACK)))
-    back_at = [absence.until for absence in absences] + [
-        line.at for line in (next_boot.of("quorate") if next_boot else ())
-    ]
-    cause = None
-    if boot.of("going-down", "gone-down"):
-        cause = causes.of_shutdown(boot, began.high)
-    elif kind not in ("self-fenced", "ha-daemon", "booted-again"):  # they name their cause, or may have been planned
-        cause = causes.of_stop(boot, next_boot)
+    back_at = [absence.until for absence in absences]
+    if next_boot:
+        back_at += [line.at for line in next_boot.of("quorate")]
+    cause = _cause_of_end(boot, next_boot, kind, began)
     return NodeLoss(boot.node, kind, began, stopped, boot, booted, back=min(back_at, default=inf), cause=cause)
+
+
+def _is_at_end(absence: Absence, boot: Boot, next_boot: Boot | None) -> bool:
+    """Return whether the node's absence was noticed around the end of this boot, and lasted until the next one."""
+    booted = next_boot.first if next_boot else inf
+    # a node that is certainly out may keep logging until its watchdog resets it
+    earliest_notice = max(boot.first, boot.last - (LOCK if absence.certain else SLACK))
+    noticed_then = earliest_notice <= absence.line.at <= booted + NOTICED
+    lasted = absence.until >= (booted if next_boot else boot.last) - SLACK
+    return noticed_then and absence.began.low <= booted and lasted
+
+
+def _cause_of_end(boot: Boot, next_boot: Boot | None, kind: str, began: Bounds) -> causes.LossCause | None:
+    if boot.of("going-down", "gone-down"):
+        return causes.of_shutdown(boot, began.high)
+    if kind in ("self-fenced", "ha-daemon", "booted-again"):  # they name their cause, or may have been planned
+        return None
+    return causes.of_stop(boot, next_boot)
 
 
 def _shows_shutdowns(members: Members, boot: Boot, next_boot: Boot | None, absences: Sequence[Absence]) -> bool:
@@ -218,6 +225,8 @@ def _shows_shutdowns(members: Members, boot: Boot, next_boot: Boot | None, absen
 def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: float, *, complete: bool) -> _Ending:
     """Return the kind of a boot's end, when that began, and when the node stopped.
 
+    The first evidence in this order decides: a shutdown, a kernel crash, the watchdog's line, a loss of quorum.
+
     Args:
         absences: how the journals show it dropping out of the cluster then.
         booted: when the next boot began.
@@ -226,7 +235,7 @@ def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: f
     last = boot.last
     drop_out = _agreed(absences) if absences else None
     last_alive = max(last, drop_out.low) if drop_out else last
-    open_end = around(last_alive, inf)
+    open_end = around(last_alive, inf)  # the bounds of its stop if no line dates that
     watchdog_lines = between(boot.events, last_alive - 3 * WATCHDOG_RESETS, inf, *_FIRES)
     announced = any(absence.announced for absence in absences if absence.line.node != boot.node)
     if boot.of("gone-down") or (boot.of("going-down") and not watchdog_lines):
@@ -234,8 +243,7 @@ def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: f
 
     quorum_loss = _lost_quorum(members, boot, watchdog_lines[0].at if watchdog_lines else last)
     crashes = between(boot.events, last_alive - RESET, quorum_loss.line.at if quorum_loss else inf, "crashed")
-    ends_in_crash = complete and bool(crashes) and crashes[-1].at > last - ROUND
-    if crashes and (drop_out or watchdog_lines or "panic" in crashes[-1].text or ends_in_crash):
+    if crashes and (drop_out or watchdog_lines or _looks_fatal(crashes[-1], boot, complete=complete)):
         return _crash(boot, crashes, drop_out, open_end)
     if watchdog_lines:
         kind, began = _why_fired(boot, watchdog_lines[0], quorum_loss, drop_out)
@@ -244,13 +252,22 @@ def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: f
         return _Ending("left", drop_out or around(last, last), open_end)
     if quorum_loss and quorum_loss.until >= booted - SLACK:
         return _without_quorum(boot, quorum_loss, booted, open_end)
+    kind = "no-trace" if complete else "booted-again"
+    return _Ending("left" if announced else kind, _silent_begin(boot, drop_out, booted), open_end)
 
-    if drop_out and drop_out.low == -inf:
-        drop_out = around(last, min(drop_out.high, booted))
-    began = drop_out or around(last, booted)
-    if announced:
-        return _Ending("left", began, open_end)
-    return _Ending("no-trace" if complete else "booted-again", began, open_end)
+
+def _looks_fatal(crash: LogEvent, boot: Boot, *, complete: bool) -> bool:
+    """Return whether the kernel's line is a panic, or one of the last lines of a complete journal."""
+    return "panic" in crash.text or (complete and crash.at > boot.last - ROUND)
+
+
+def _silent_begin(boot: Boot, drop_out: Bounds | None, booted: float) -> Bounds:
+    """Return when a loss began of which the node logged nothing: as others saw it, or else between its two boots."""
+    if drop_out is None:
+        return around(boot.last, booted)
+    if drop_out.low == -inf:
+        return around(boot.last, min(drop_out.high, booted))
+    return drop_out
 
 
 def _shutdown(boot: Boot, open_end: Bounds, *, announced: bool) -> _Ending:

@@ -175,16 +175,20 @@ class Members:
         return event.at > absence.line.at + SLACK and self.quorate(event.node, event.at + SLACK)
 
     def _began(self, noticed: LogEvent) -> Bounds:
-        """Return when the contact was lost that this line reports. The token's lines say since when it is missing."""
+        """Return when the contact was lost that this line reports.
+
+        Corosync warns "Token has not been received in N ms". Only its warnings since the last join of a node count.
+        """
         lines = between(self.own[noticed.node], noticed.at - NOTICED, noticed.at, "token", "ring", "quorate")
         joins = [line.at for line in lines if line.kind == "ring" and line.present and line.at < noticed.at]
-        tokens = [line for line in lines if line.kind == "token" and line.at > max(joins, default=-inf)]
-        last_seen_well = max(
-            (line.at - ROUND for line in lines if line.kind == "quorate"), default=noticed.at - NOTICED
-        )
-        low = min((line.at - int(line.about[0]) / 1000 for line in tokens), default=last_seen_well)  # about[0] is in ms
+        last_join = max(joins, default=-inf)
+        tokens = [line for line in lines if line.kind == "token" and line.at > last_join]
+        if not tokens:
+            seen_well = [line.at - ROUND for line in lines if line.kind == "quorate"]
+            return around(max(seen_well, default=noticed.at - NOTICED), noticed.at)
+        token_missing_since = min(line.at - int(line.about[0]) / 1000 for line in tokens)
         is_single_loss = noticed.kind != "ring" or len(noticed.left) == 1  # a second node may have failed later
-        return around(low, tokens[-1].at if tokens and is_single_loss else noticed.at)
+        return around(token_missing_since, tokens[-1].at if is_single_loss else noticed.at)
 
 
 def _own_ids(events: Sequence[LogEvent]) -> set[str]:

@@ -115,28 +115,40 @@ def examine(journals: NodeLogs, since: float, now: float) -> Incident:
     result = Incident(journals, since, now, outages=[], brief=[])
     node_losses = losses(members)
     outage_groups = []
-    recent_losses = []
-    for loss in node_losses:
-        ended = loss.back if loss.back < inf else loss.booted
-        if ended >= since:
-            recent_losses.append(loss)
-    for group in _groups(recent_losses):
+    all_restarts = []
+    for group in _groups(loss for loss in node_losses if _ended(loss) >= since):
         if all(loss.brief for loss in group):
             result.brief += group
         else:
-            outage_groups.append((group, [restart for loss in group for restart in guests.of(loss)]))
-    for death in deaths(members, guests, [restart for _, restarts in outage_groups for restart in restarts]):
+            restarts = [restart for loss in group for restart in guests.of(loss)]
+            outage_groups.append((group, restarts))
+            all_restarts += restarts
+    for death in deaths(members, guests, all_restarts):
         if (death.guest.started or death.guest.stopped).high >= since:
             result.outages.append(_of_death(members, death))
     for group, restarts in outage_groups:
         steps_before = _steps_before(members, _began(group), {loss.node for loss in group})
         result.outages.append(PastOutage(group, restarts, _chain(members, group, restarts), steps_before))
     result.outages.sort(key=lambda outage: outage.began.high)
-    quoted_lines = [step.line for outage in result.outages for step in (*outage.before, *outage.chain)]
-    down = [guest for outage in result.outages for guest in outage.guests]
-    result.troubles = troubles(members, node_losses, down, quoted_lines, since)
+    result.troubles = _other_troubles(members, node_losses, result.outages, since)
     _note_gaps(members)
     return result
+
+
+def _ended(loss: NodeLoss) -> float:
+    """Return when the node was a member again, or else when it booted; infinity if no line shows either."""
+    return loss.back if loss.back < inf else loss.booted
+
+
+def _other_troubles(
+    members: Members, node_losses: list[NodeLoss], outages: Sequence[PastOutage], since: float
+) -> list[LoggedTrouble]:
+    """Return the troubles that these outages neither quote nor explain."""
+    quoted_lines, down = [], []
+    for outage in outages:
+        quoted_lines += [step.line for step in (*outage.before, *outage.chain)]
+        down += outage.guests
+    return troubles(members, node_losses, down, quoted_lines, since)
 
 
 def _groups(lost: Iterable[NodeLoss]) -> list[list[NodeLoss]]:
@@ -286,22 +298,33 @@ def _steps_before(members: Members, began: Bounds, lost: set[str]) -> list[Outag
             steps[line.node, line.kind] = _as_step(line)
     for node, boots in members.journals.boots.items():
         boot = next((boot for boot in reversed(boots) if boot.first <= begin), None)
-        work = ("work", "backup", "work-done", "backup-done")
-        running: dict[tuple[str, ...], LogEvent] = {}
-        for line in between(boot.events if boot else [], begin - LONGEST_TASK, began.high, *work):
-            if not line.kind.endswith("-done"):
-                running[line.about] = line
-                continue
-            running.pop(line.about, None)
-            if line.at >= since:
-                steps[node, line.about[0], "last"] = OutageStep(f"{_work(line)} ended", line)
-        for about, line in running.items():
-            # the scheduler logs no end of a backup job, so only a recent start is shown
-            if about[0] != tasks.BACKUP:
-                steps[node, *about] = OutageStep(f"{_work(line)} began, and had logged no end", line)
-            elif line.at >= since:
-                steps[node, *about] = OutageStep(f"{_work(line)} began", line)
+        if boot:
+            steps |= _task_steps(node, boot, begin, until=began.high)
     return sorted(steps.values(), key=lambda step: step.line.at)
+
+
+def _task_steps(node: str, boot: Boot, begin: float, until: float) -> dict[tuple[str, ...], OutageStep]:
+    """Return a step for each task that still ran at ``until``, and for the last of each type that had just ended.
+
+    The outage began between ``begin`` and ``until``. A later step replaces an earlier one with the same key.
+    """
+    since = begin - JUST_BEFORE
+    steps: dict[tuple[str, ...], OutageStep] = {}
+    running: dict[tuple[str, ...], LogEvent] = {}  # by the task's type and subject
+    for line in between(boot.events, begin - LONGEST_TASK, until, "work", "backup", "work-done", "backup-done"):
+        if not line.kind.endswith("-done"):
+            running[line.about] = line
+            continue
+        running.pop(line.about, None)
+        if line.at >= since:
+            steps[node, line.about[0], "last"] = OutageStep(f"{_work(line)} ended", line)
+    for about, line in running.items():
+        # the scheduler logs no end of a backup job, so only a recent start is shown
+        if about[0] != tasks.BACKUP:
+            steps[node, *about] = OutageStep(f"{_work(line)} began, and had logged no end", line)
+        elif line.at >= since:
+            steps[node, *about] = OutageStep(f"{_work(line)} began", line)
+    return steps
 
 
 def _work(line: LogEvent) -> str:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from itertools import count
+from itertools import chain
 from math import isfinite
+from pathlib import Path
 from typing import Any
 
 from pytest_pveha import __version__
@@ -59,13 +60,12 @@ def keep(result: Incident, evidence: ResultFiles) -> list[str]:
 
     Raises UsageError if the folder can't be written.
     """
-    parent, name = evidence.root / result.site / INCIDENTS, f"{datetime.fromtimestamp(result.at, UTC):%Y%m%dT%H%M%SZ}"
-    boots = [boot for own in result.journals.boots.values() for boot in own]
-    events = sorted((event for boot in boots for event in boot.events), key=AT)
+    parent = evidence.root / result.site / INCIDENTS
+    boots = chain.from_iterable(result.journals.boots.values())
+    events = sorted(chain.from_iterable(boot.events for boot in boots), key=AT)
     lines = (printable(f"{_utc(event.at)} {event.node} {event.unit}: {event.text}") + "\n" for event in events)
     try:
-        folders = (parent / (f"{name}-{number}" if number > 1 else name) for number in count(1))
-        folder = next(folder for folder in folders if not folder.exists())
+        folder = _unused_folder(parent, f"{datetime.fromtimestamp(result.at, UTC):%Y%m%dT%H%M%SZ}")
         folder.mkdir(mode=0o700, parents=True)
         write_durably(folder / INCIDENT, json.dumps(to_json(result) | {"signer": evidence.signer()}, indent=1) + "\n")
         write_durably(folder / "incident.html", page(result))
@@ -73,6 +73,15 @@ def keep(result: Incident, evidence: ResultFiles) -> list[str]:
         return [f"page: {folder / 'incident.html'}", *evidence.seal_folder(folder)]
     except OSError as error:
         raise UsageError(f"{error.filename or parent}: cannot be written: {error.strerror}") from None
+
+
+def _unused_folder(parent: Path, name: str) -> Path:
+    """Return the first of NAME, NAME-2, NAME-3 and so on that doesn't exist."""
+    folder, number = parent / name, 1
+    while folder.exists():
+        number += 1
+        folder = parent / f"{name}-{number}"
+    return folder
 
 
 def _utc(at: float) -> str | None:

@@ -118,34 +118,39 @@ def notes(result: Incident) -> list[str]:
     """Return what limits the result."""
     missing = [f"The journal of {node} is missing: {why}." for node, why in result.journals.missing.items()]
     undated = [f"This line shows trouble, but has no date that can be read: {line}" for line in result.journals.undated]
-    return list(dict.fromkeys([*undated, *missing, *result.journals.notes, *_the_rest(result)]))
+    return list(dict.fromkeys([*undated, *missing, *result.journals.notes, *_open_questions(result)]))
 
 
-def _the_rest(result: Incident) -> Iterator[str]:
+def _open_questions(result: Incident) -> Iterator[str]:
     """Yield sentences on what exported files leave open, and the command that exports the rest."""
-    journals = result.journals
-    if journals.live:
+    if result.journals.live:
         return
-    doubtful_times = [trouble.last.at for trouble in result.doubts]
     if result.outages and any(trouble.open_end for trouble in result.troubles):
         yield "We can't tell what followed the last trouble, because the text ends too soon."
     if unfinished := {number: outage for number, outage in enumerate(result.outages, 1) if not outage.over}:
         numbers = ", ".join(map(str, unfinished))
         yield f"We can't tell how these outages ended, because no line shows that everything is back: {numbers}."
-        doubtful_times += [outage.began.high for outage in unfinished.values()]
-    if unseen := [loss for loss in result.losses if loss.kind == "booted-again"]:
+    if any(loss.kind == "booted-again" for loss in result.losses):
         yield "To tell a reboot from a crash, we need the journal without filters such as -u, -p, -k or grep."
-        doubtful_times += [loss.began.high for loss in unseen]
-    if not result.outages:
-        doubtful_times += [boots[-1].last for boots in journals.boots.values()]
-        if not any(trouble.first.kind in ("rebooted", "going-down") for trouble in result.troubles):
-            yield (
-                "The text ends without a shutdown. If that is the end of a boot, as with journalctl -b -1, the node "
-                "crashed, hung or lost power after its last line, and the next boot may say why."
-            )
-    if doubtful_times:
+    shows_shutdown = any(trouble.first.kind in ("rebooted", "going-down") for trouble in result.troubles)
+    if not result.outages and not shows_shutdown:
+        yield (
+            "The text ends without a shutdown. If that is the end of a boot, as with journalctl -b -1, the node "
+            "crashed, hung or lost power after its last line, and the next boot may say why."
+        )
+    if doubtful_times := _doubtful_times(result):
         day = _local(min(doubtful_times) - _DAY).date()  # early enough in any time zone
         yield f"To export the rest, type on each node: journalctl --since {day} -o json > $(hostname).json"
+
+
+def _doubtful_times(result: Incident) -> list[float]:
+    """Return the moments about which a fuller export of the journals would tell more."""
+    times = [trouble.last.at for trouble in result.doubts]
+    times += [outage.began.high for outage in result.outages if not outage.over]
+    times += [loss.began.high for loss in result.losses if loss.kind == "booted-again"]
+    if not result.outages:
+        times += [boots[-1].last for boots in result.journals.boots.values()]
+    return times
 
 
 def about_node(loss: NodeLoss) -> list[str]:
