@@ -52,6 +52,8 @@ from pytest_pveha.terms.pasting import shell_word
 def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]:
     """Yield an answer for each endpoint, each rule and each readiness check.
 
+    Causes come before their consequences: first this machine, then the ways into the site, then the cluster itself.
+
     Raises:
         SiteBusy: the site is simulated, and a run uses it.
         UsageError: a file or secret that the inventory names can't be used.
@@ -75,9 +77,8 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
                 yield PreflightAnswer("no", "The API accepts our token", str(next(iter(refusals.values()))))
             not_refused = {name: reply for name, reply in replies.items() if name not in refusals}
             yield from starmap(causes.way_in, _ways_in(observer, not_refused, logins, powers))
-            yield from (
-                causes.folded(answer) if memberships else replace(answer, follows=True) for answer in guest_answers
-            )
+            for answer in guest_answers:  # without the API, no guest can be found
+                yield causes.folded(answer) if memberships else replace(answer, follows=True)
             yield causes.folded(ask_others(inventory, site))
             if memberships:
                 unusable_bmcs = [name for name, power in powers.items() if isinstance(power, SiteError) or name in down]
@@ -87,16 +88,19 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
                     causes.folded, _ask_cluster(inventory, observer, memberships[0], gate_answers, unusable_bmcs)
                 )
             else:
-                why = "the API refuses our token" if refusals else "no API endpoint can be used"
-                title = f"The {len(checks_about('site'))} readiness checks"
-                yield PreflightAnswer(
-                    "cant_tell", title, f"not run, because {why}", follows=bool(refusals or no_node_responds)
-                )
+                yield _checks_not_run(token_refused=bool(refusals), is_cut_off=no_node_responds is not None)
         if not refusals:
             with one_pass(site.clock):
                 yield from ask_backups(observer)
         yield from ask_alerts(site)
         yield from ask_papers(inventory, date_of(site.clock), partial(declared_key, inventory))
+
+
+def _checks_not_run(*, token_refused: bool, is_cut_off: bool) -> PreflightAnswer:
+    """Return the one answer that stands for all readiness checks if the API can't be used."""
+    why = "the API refuses our token" if token_refused else "no API endpoint can be used"
+    title = f"The {len(checks_about('site'))} readiness checks"
+    return PreflightAnswer("cant_tell", title, f"not run, because {why}", follows=token_refused or is_cut_off)
 
 
 def _with_guests(inventory: InventoryFile) -> tuple[InventoryFile, list[PreflightAnswer]]:

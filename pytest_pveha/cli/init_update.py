@@ -22,15 +22,15 @@ UNCHANGED, WRITTEN, CHANGED, CANT_TELL = 0, 0, 1, 6
 
 def update(path: Path, options: argparse.Namespace) -> int:
     """Print the changes, and with ``--write`` bring the inventory up to date. Return the exit code."""
-    from pytest_pveha.cli.describe.changes import apply, changes, only_listed
+    from pytest_pveha.cli.describe.changes import changes
     from pytest_pveha.cli.describe.describe import describe
-    from pytest_pveha.cli.describe.draft import Draft, by_id, value_at
-    from pytest_pveha.cli.describe.files import data_of, record_of, record_text, recorded, replace, updated
+    from pytest_pveha.cli.describe.draft import Draft, by_id
+    from pytest_pveha.cli.describe.files import data_of, record_of, record_text, recorded, replace
     from pytest_pveha.inventory import load
 
     inventory = load(path)
     inventory_data, old_record = by_id(data_of(path)), recorded(path)
-    forwards = options.forwards or (Path(old_record["forwards"]) if old_record and "forwards" in old_record else None)
+    forwards = options.forwards or _recorded_forwards(old_record)
     way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else inventory_data)
     description = describe(way_in, trusted=lambda draft: None, say=lambda what: None, any_size=True)
     if old_record is None:
@@ -38,29 +38,19 @@ def update(path: Path, options: argparse.Namespace) -> int:
         old_inventory, old_simulator = _common(inventory_data, description.draft.data), description.simulator
     else:
         old_inventory, old_simulator = old_record["inventory"], old_record["simulator"]
-    for name in description.draft.without_bmc:
-        if value_at(old_inventory, ("nodes", name, "bmc")):  # ipmitool may only have been removed
-            description.draft.unread.setdefault(("nodes", name, "bmc"), "the node shows no BMC any more")
+    _doubt_vanished_bmcs(old_inventory, description.draft)
     changed = list(changes(old_inventory, description.draft))
     simulator_changes = list(
         changes(_without_daily_changes(old_simulator), Draft(_without_daily_changes(description.simulator)))
     )
     _print_changes(changed, simulator_changes, description.draft)
-    if options.write and (changed or old_simulator != description.simulator or old_record is None):
-        if inventory.model.find_guests is not None or inventory.model.standby is not None:
-            to_apply, edited_by_hand = apply(only_listed(changed, inventory_data), inventory_data)
-        else:
-            to_apply, edited_by_hand = apply(changed, inventory_data)
-        for change in edited_by_hand:
-            say(f"kept as it is in {path}: {'.'.join(change.where)}")
-        if to_apply:
-            replace(path, updated(path, to_apply, description.draft))
-        record: dict[str, Any] = {
-            "inventory": _new_record(old_inventory, description.draft),
-            "simulator": description.simulator,
-        }
-        replace(record_of(path), record_text({**({"forwards": str(forwards)} if forwards else {}), **record}))
-        say(f"written: {path} ({len(to_apply)} changes), {record_of(path)}")
+    record_is_outdated = changed or old_simulator != description.simulator or old_record is None
+    if options.write and record_is_outdated:
+        count = _write_changes(path, inventory, inventory_data, changed, description.draft)
+        record: dict[str, Any] = {"forwards": str(forwards)} if forwards else {}
+        record |= {"inventory": _new_record(old_inventory, description.draft), "simulator": description.simulator}
+        replace(record_of(path), record_text(record))
+        say(f"written: {path} ({count} changes), {record_of(path)}")
         return WRITTEN
     if changed or simulator_changes:
         return CHANGED
@@ -68,6 +58,33 @@ def update(path: Path, options: argparse.Namespace) -> int:
         return CANT_TELL
     say(f"nothing has changed on {inventory.name}")
     return UNCHANGED
+
+
+def _recorded_forwards(record: Mapping[str, Any] | None) -> Path | None:
+    return Path(record["forwards"]) if record and "forwards" in record else None
+
+
+def _doubt_vanished_bmcs(old_inventory: Mapping[str, Any], now: Draft) -> None:
+    """Mark each BMC that its node no longer shows as unread, not as removed: the node may only lack ipmitool."""
+    from pytest_pveha.cli.describe.draft import value_at
+
+    for name in now.without_bmc:
+        if value_at(old_inventory, ("nodes", name, "bmc")):
+            now.unread.setdefault(("nodes", name, "bmc"), "the node shows no BMC any more")
+
+
+def _write_changes(path: Path, inventory: InventoryFile, data: Any, changed: list[InventoryChange], now: Draft) -> int:
+    """Write the changes into the inventory, except where the user has edited it. Return how many were written."""
+    from pytest_pveha.cli.describe.changes import apply, only_listed
+    from pytest_pveha.cli.describe.files import replace, updated
+
+    needs_no_guest_list = inventory.model.find_guests is not None or inventory.model.standby is not None
+    to_apply, edited_by_hand = apply(only_listed(changed, data) if needs_no_guest_list else changed, data)
+    for change in edited_by_hand:
+        say(f"kept as it is in {path}: {'.'.join(change.where)}")
+    if to_apply:
+        replace(path, updated(path, to_apply, now))
+    return len(to_apply)
 
 
 def _print_changes(changed: list[InventoryChange], elsewhere: list[InventoryChange], now: Draft) -> None:
@@ -91,7 +108,7 @@ def _way_in(inventory: InventoryFile, forwards: Path | None, options: argparse.N
 
 
 def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None) -> Access:
-    """Return how the inventory reaches its site.
+    """Return how the inventory reaches its site. The first node's SSH settings and the first BMC login serve for all.
 
     Args:
         renewed: the fingerprint of a certificate that isn't in the inventory yet.

@@ -54,14 +54,7 @@ def _is_installed(program: str, folder: Path) -> bool:
 def _needs(inventory: InventoryFile) -> Iterator[_Need]:
     """Yield each program that a run may start here, but not fence agents, ssh-keygen and the command for alerts."""
     model = inventory.model
-    probed = {guest.id: guest.probes for guest in model.guests}
-    probed |= {name: service.probes for name, service in model.services.items()}
-    for name, probes in probed.items():
-        for probe in probes:
-            if probe.icmp is not None:
-                yield _Need(("ping",), f"the probe of {name}")
-            if probe.command is not None:
-                yield _Need(probe.command.run, f"the probe of {name}", inventory.base)
+    yield from _needs_of_probes(inventory)
     for name, storage in model.storages.items():
         yield _Need(storage.healthy, f"storages.{name}.healthy", inventory.base)
         if storage.failover is not None:
@@ -78,3 +71,14 @@ def _needs(inventory: InventoryFile) -> Iterator[_Need]:
         yield _Need(("openssl",), "evidence.timestamp", is_optional=True)
     if model.standby is None:
         yield _Need(("ping",), "watching guests that migrate", is_optional=True)
+
+
+def _needs_of_probes(inventory: InventoryFile) -> Iterator[_Need]:
+    probed = {guest.id: guest.probes for guest in inventory.model.guests}
+    probed |= {name: service.probes for name, service in inventory.model.services.items()}
+    for name, probes in probed.items():
+        for probe in probes:
+            if probe.icmp is not None:
+                yield _Need(("ping",), f"the probe of {name}")
+            if probe.command is not None:
+                yield _Need(probe.command.run, f"the probe of {name}", inventory.base)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
@@ -72,8 +72,9 @@ def check_all(subject: AssessedSite, tell: Callable[[str], None]) -> Checked:
 def _rank(blocks: bool, finding: Finding) -> tuple[bool, ...]:
     """Return a key by which the worst comes first: what blocks tests before advice, the cluster before one guest."""
     code = finding.code
-    level = finding.level != "fail", not finding.counts
-    return *level, code not in GRAVE, code in REMOTE, not blocks, bool(finding.subject)
+    is_failure, is_of_cluster = finding.level == "fail", not finding.subject
+    reasons_to_come_first = is_failure, finding.counts, code in GRAVE, code not in REMOTE, blocks, is_of_cluster
+    return tuple(not reason for reason in reasons_to_come_first)
 
 
 def _name(check: Check) -> str:
@@ -102,14 +103,7 @@ def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
     yield quiet.quiet(subject.observer.tested, subject.observer.opened)
     if site.has_ceph:
         yield from (ceph.failure_domain(inventory), ceph.networks(inventory))
-    if not subject.declared:
-        checked.lacks("inventory", organisation.runbook(inventory))
-    elif inventory.model.organisation is not None:
-        yield organisation.runbook(inventory)
-    if "bmc" in inventory.model.networks and isinstance(
-        fence_network_check := organisation.fence_network(inventory), Check
-    ):
-        yield fence_network_check
+    yield from _checks_of_organisation(subject, checked)
     if not subject.declared or any(node.bmc for node in site.nodes):
         for check in (bmcs_respond, outage.after_outage(site.nodes)):
             checked.lacks("bmc" if subject.declared else "inventory", check)
@@ -118,6 +112,19 @@ def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
     elif site.backups is None:  # PVEAuditor doesn't see backups in a storage
         for check in checks_about("backups"):
             checked.lacks("ssh", check)
+
+
+def _checks_of_organisation(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
+    """Yield the checks of the runbook and of the BMCs' network, if the inventory describes these."""
+    inventory = subject.inventory
+    if not subject.declared:
+        checked.lacks("inventory", organisation.runbook(inventory))
+    elif inventory.model.organisation is not None:
+        yield organisation.runbook(inventory)
+    if "bmc" in inventory.model.networks:
+        check_or_why_not = organisation.fence_network(inventory)
+        if isinstance(check_or_why_not, Check):
+            yield check_or_why_not
 
 
 def _checks_of_parts(subject: AssessedSite) -> Iterator[Check]:
@@ -171,14 +178,7 @@ def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list
         return []
     findings = CheckResult(check, answer).findings
     token_lacks_right = not subject.logins and any(finding.code == NO_RIGHT.name for finding in findings)
-    unknown, undeclared, seen = [], [], []
-    for finding in findings:
-        if finding.verdict == "inconclusive":
-            unknown.append(finding)
-        elif finding.code in (UNDECLARED.name, backups.PLACE_UNKNOWN.name):
-            undeclared.append(finding)
-        else:
-            seen.append(finding)
+    unknown, undeclared, seen = _by_knowledge(findings)
 
     # the count has grown if the check asked something that a token alone can't answer
     if subject.denials.count > denials_before or token_lacks_right:
@@ -197,6 +197,19 @@ def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list
     if subject.declared:
         return subject.inventory.levels.of(seen)
     return list(_adapted_to_no_inventory(subject, check, seen))
+
+
+def _by_knowledge(findings: Iterable[Finding]) -> tuple[list[Finding], list[Finding], list[Finding]]:
+    """Split the findings into those that can't tell, those that lack a declaration, and those that were seen."""
+    unknown, undeclared, seen = [], [], []
+    for finding in findings:
+        if finding.verdict == "inconclusive":
+            unknown.append(finding)
+        elif finding.code in (UNDECLARED.name, backups.PLACE_UNKNOWN.name):
+            undeclared.append(finding)
+        else:
+            seen.append(finding)
+    return unknown, undeclared, seen
 
 
 def _adapted_to_no_inventory(subject: AssessedSite, check: Check, findings: list[Finding]) -> Iterator[Finding]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
+from math import ceil
 from typing import NamedTuple, TypeVar
 
 from pytest_pveha.cli.assess.situation import RUNS, GuestNow, Situation
@@ -107,8 +108,8 @@ def outage_bands(now: Situation) -> Iterator[Band]:
 
 def _side_by_side(nodes: Sequence[T]) -> Iterator[tuple[Sequence[T], int]]:
     """Split the nodes evenly into bands of at most ``ACROSS``. Yield each band's nodes, and the width of a box."""
-    band_count = -(-len(nodes) // ACROSS)
-    per_band = -(-len(nodes) // band_count)
+    band_count = ceil(len(nodes) / ACROSS)
+    per_band = ceil(len(nodes) / band_count)
     for start in range(0, len(nodes), per_band):
         yield nodes[start : start + per_band], min(_WIDEST, (WIDTH - LABELS) // per_band - GAP)
 
@@ -141,18 +142,13 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
     def bar(
         y: int, label: str, note: str, on: Collection[str], about: Sequence[FailureRow], *, joined: bool = True
     ) -> ConnectionBar:
+        """Return a bar that taps the nodes in ``on``. The forecast's rows ``about`` the part give its tooltip."""
         taps = tuple(x + width // 2 for name, x in x_by_node.items() if name in on)
         is_single_point = any(row.single_point for row in about)
         tip = " ".join(f"{row.title}: {' '.join(row.sentences)}" for row in about)
-        return ConnectionBar(
-            y,
-            _cut(label, LABELS - 30),
-            "single point of failure" if is_single_point else note,
-            taps,
-            joined,
-            is_single_point,
-            tip,
-        )
+        if is_single_point:
+            note = "single point of failure"
+        return ConnectionBar(y, _cut(label, LABELS - 30), note, taps, joined, is_single_point, tip)
 
     bars: list[ConnectionBar] = []
     if device := topology.quorum_device:
@@ -161,12 +157,10 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
         y = len(bars) * _BAR + _BAR // 2
         bars.append(bar(y, f"link {link.name}", "corosync", link.addresses, [rows["link", link.name]]))
     top = len(bars) * _BAR + GAP // 2
-    running = {
-        node.name: [guest for guest in topology.guests if guest.node == node.name and guest.running] for node in nodes
-    }
-    boxes = tuple(
-        _box(node, running[node.name], rows["node", node.name], x_by_node[node.name], top, width) for node in nodes
-    )
+    boxes = []
+    for node in nodes:
+        running = [guest for guest in topology.guests if guest.node == node.name and guest.running]
+        boxes.append(_box(node, running, rows["node", node.name], x_by_node[node.name], top, width))
     height = _height(boxes)
     y = top + height + GAP // 2 + _BAR // 2
     if hosts := [row for row in forecast.rows if row.kind == "ceph-host"]:
@@ -176,7 +170,7 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
         note = f"{storage.type}, {'shared' if storage.shared else 'local to each node'}"
         bars.append(bar(y, storage.name, note, storage.nodes, [rows["storage", storage.name]], joined=storage.shared))
         y += _BAR
-    return Band(y - _BAR // 2 + 2, top, width, height, tuple(bars), boxes)
+    return Band(y - _BAR // 2 + 2, top, width, height, tuple(bars), tuple(boxes))
 
 
 def _box(node: NodePart, guests: Sequence[GuestPart], row: FailureRow, x: int, top: int, width: int) -> Box:

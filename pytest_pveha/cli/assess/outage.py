@@ -84,14 +84,10 @@ def read_outage(site: Site, cluster: str) -> OutageFacts | None:
     Parts that can't be read are left out, and ``unread`` gets their sentences.
     """
     with one_pass(site.clock):
-        endpoints = site.cluster.endpoints if site.cluster.proxmox else ()
-        views = _views(site, cluster, endpoints)
-        # an endpoint is silent, but all still count as members, so corosync may not have noticed yet
-        if 0 < len(views) < len(endpoints) and all(all(seen.online.values()) for seen in views.values()):
-            site.clock.sleep(_NOTICING)
-            views = _views(site, cluster, list(views))
+        views = _settled_views(site, cluster)
         if not views:
             return None
+        # believe a quorate node, and then the one that sees the most members
         view = max(views.values(), key=lambda seen: (seen.quorate, sum(seen.online.values())))
         agreeing = {name for name, seen in views.items() if seen.online == view.online}
         # ask only the endpoints that share this view
@@ -107,16 +103,33 @@ def read_outage(site: Site, cluster: str) -> OutageFacts | None:
         stamps = [lrm.timestamp for name, lrm in manager.lrms.items() if view.quorate and name not in lost]
         now = max(stamps, default=site.clock.now().utc / SECOND)
         outage = OutageFacts(view, lost, frozenset(seen.local for seen in views.values()), manager, now)
-        outage.guarded = state.resetting(state.online)
-        state.optional(lambda: _guests(state, outage), "Not all guests could be read.")
-        # last, because a Ceph that hangs would hold up a shell's other requests
-        readers: dict[str, Callable[[], None]] = {
-            "The nodes' journals couldn't be read (needs SSH), so times are rough.": lambda: _journals(site, outage),
-            "Ceph didn't answer. If it has lost its quorum too, guests on it hang.": lambda: _ceph(state, outage),
-        }
-        in_parallel(readers, lambda sentence: state.optional(readers[sentence], sentence))
-        outage.unread = sorted(state.unknown)
+        _add_details(state, outage)
         return outage
+
+
+def _settled_views(site: Site, cluster: str) -> Mapping[str, Membership]:
+    """Return each responding endpoint's view. If one is silent, yet nobody misses a member, wait and ask again."""
+    endpoints = site.cluster.endpoints if site.cluster.proxmox else ()
+    views = _views(site, cluster, endpoints)
+    some_are_silent = 0 < len(views) < len(endpoints)
+    if some_are_silent and all(all(seen.online.values()) for seen in views.values()):
+        site.clock.sleep(_NOTICING)  # corosync may not have noticed yet
+        return _views(site, cluster, list(views))
+    return views
+
+
+def _add_details(state: ClusterState, outage: OutageFacts) -> None:
+    """Add the watchdogs, guests, journals and Ceph to ``outage``, and a sentence for each part that can't be read."""
+    site = state.site
+    outage.guarded = state.resetting(state.online)
+    state.optional(lambda: _guests(state, outage), "Not all guests could be read.")
+    # last, because a Ceph that hangs would hold up a shell's other requests
+    readers: dict[str, Callable[[], None]] = {
+        "The nodes' journals couldn't be read (needs SSH), so times are rough.": lambda: _journals(site, outage),
+        "Ceph didn't answer. If it has lost its quorum too, guests on it hang.": lambda: _ceph(state, outage),
+    }
+    in_parallel(readers, lambda sentence: state.optional(readers[sentence], sentence))
+    outage.unread = sorted(state.unknown)
 
 
 def _views(site: Site, cluster: str, endpoints: Sequence[str]) -> dict[str, Membership]:
@@ -138,10 +151,12 @@ def _guests(state: ClusterState, outage: OutageFacts) -> None:
     outage.wanted = cluster.wanted()
     with suppress(SiteError):  # ids will do
         for sid, key, value in _settings(state.site, outage):
-            if sid in guests and (key, value) == ("template", "1"):
-                del guests[sid]
-            elif sid in guests and key != "template":
+            if sid not in guests:
+                continue
+            if key != "template":  # the other settings are names
                 guests[sid] = replace(guests[sid], name=guests[sid].name or value)
+            elif value == "1":
+                del guests[sid]
     if not outage.view.quorate:  # the cluster's list stands still then
         for states in in_parallel(outage.members, cluster.guests_on).values():
             guests |= {sid: replace(guests[sid], status=states[sid]) for sid in states.keys() & guests.keys()}

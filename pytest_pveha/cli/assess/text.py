@@ -161,17 +161,26 @@ def _forecast(result: Assessment, width: int) -> Iterator[str]:
     marked = len(result.single_points) > len(result.single_parts)
     yield f"What happens if…{'   (! marks a single point of failure)' if marked else ''}"
     rows = alike(result.forecast.rows)
-    column = min(max(len(title) for titles, _ in rows for title in titles) + 2, width * 3 // 10)
+    longest_title = max(max(map(len, titles)) for titles, _ in rows)
+    column = min(longest_title + 2, width * 3 // 10)
     for titles, row in rows:
         for title in titles:
             sentences = row.sentences if title == titles[0] else ("The same.",)
-            left = textwrap.wrap(title, column - 2, subsequent_indent="  ", break_on_hyphens=False)
-            right = [line for said in sentences for line in _wrapped("", said, width - column - 2)]
-            for mark, name, said in zip_longest(["!"] if row.single_point else [], left, right, fillvalue=""):
-                yield f"{mark:<2}{name:<{column}}{said}".rstrip()
+            yield from _two_columns(title, sentences, column, width, marked=row.single_point)
     if notes := list(filter(None, (*result.missed_objectives, result.track_record, *result.forecast.unknown))):
         yield ""
-        yield from (line for note in notes for line in _wrapped("  ", note, width))
+        for note in notes:
+            yield from _wrapped("  ", note, width)
+
+
+def _two_columns(title: str, sentences: Sequence[str], column: int, width: int, *, marked: bool) -> Iterator[str]:
+    """Yield one row of the table: the title wrapped to ``column`` characters, and the sentences beside it."""
+    left = textwrap.wrap(title, column - 2, subsequent_indent="  ", break_on_hyphens=False)
+    right: list[str] = []
+    for sentence in sentences:
+        right += _wrapped("", sentence, width - column - 2)
+    for mark, name, said in zip_longest(["!"] if marked else [], left, right, fillvalue=""):
+        yield f"{mark:<2}{name:<{column}}{said}".rstrip()
 
 
 def _wrapped(prefix: str, text: str, width: int) -> list[str]:

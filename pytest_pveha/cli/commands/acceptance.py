@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import argparse
 import gc
-from collections.abc import Iterator
-from itertools import chain, repeat
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -90,13 +89,19 @@ def lines(page: AcceptanceDocument) -> Iterator[str]:
     for table in (table for table in page.tables if not table.background):
         yield from ("", table.title)
         columns = [column.lower() for column in list(table.columns)[1:]]
-        width = max(map(len, columns), default=0)
         for first, *cells in table.rows[:_MOST_ROWS]:
             yield f"  {first}"
-            for column, cell in zip(columns, cells, strict=True):
-                for label, line in zip(chain([column], repeat("")), cell.splitlines(), strict=False):
-                    yield f"      {label:<{width}}  {line}"
+            yield from _labelled(columns, cells)
         if len(table.rows) > _MOST_ROWS:
             yield f"  and {len(table.rows) - _MOST_ROWS} more"
     yield from ("", BEFORE_YOU_SIGN, *(f"  {note}" for note in summary.notes))
     yield from (line.text for line in terminal.page_one(summary))
+
+
+def _labelled(columns: Sequence[str], cells: Sequence[str]) -> Iterator[str]:
+    """Yield the lines of a row's cells one below the other, with the column's name before each cell's first line."""
+    width = max(map(len, columns), default=0)
+    for column, cell in zip(columns, cells, strict=True):
+        for number, line in enumerate(cell.splitlines()):
+            label = column if number == 0 else ""
+            yield f"      {label:<{width}}  {line}"

@@ -102,8 +102,9 @@ def run(options: argparse.Namespace) -> int:
         code = EXITS["fail" if options.strict and result.verdict == "warning" else result.verdict]
         width = min(shutil.get_terminal_size((120, 0)).columns, 140)
         lines = json.dumps(result.to_json(), indent=1).split("\n") if options.json else text.page(result, width)
-    for line in lines if code or not options.quiet else ():
-        say(line)
+    if code or not options.quiet:
+        for line in lines:
+            say(line)
     return code
 
 

@@ -188,8 +188,7 @@ def _consequence(failed: list[PreflightAnswer]) -> str:
 def _conclude(all_answers: list[PreflightAnswer]) -> int:
     """Print the last line, which sums up the answers, and return the exit code."""
     answers = [answer for answer in all_answers if not answer.warns]
-    words = Counter(map(_word, all_answers))
-    count, warned, unanswered = len(answers), words["WARNING"], words["UNKNOWN"]
+    count = len(answers)
     wrong = [answer for answer in answers if answer.verdict == "no"]
     unknown = [answer for answer in answers if answer.verdict == "cant_tell"]
     consequence = _consequence([*wrong, *unknown])
@@ -202,16 +201,22 @@ def _conclude(all_answers: list[PreflightAnswer]) -> int:
     if unknown:
         prose(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {consequence}")
         return CANT_TELL
-    not_applicable = sum(answer.verdict == "not_there" for answer in answers)
-    parts = [f"READY: {'' if unanswered else 'all '}{count - not_applicable} answers are OK"]
+    prose(_ready_line(all_answers))
+    return READY
+
+
+def _ready_line(all_answers: list[PreflightAnswer]) -> str:
+    """Return the last line for a site that is ready, with the number of answers of each kind."""
+    words = Counter(map(_word, all_answers))
+    not_applicable, warned, unanswered = words[WORDS["not_there"]], words["WARNING"], words["UNKNOWN"]
+    parts = [f"READY: {'' if unanswered else 'all '}{words[WORDS['yes']]} answers are OK"]
     if not_applicable:
         parts.append(f"{not_applicable} questions are about parts that the cluster doesn't have")
     if warned:
         parts.append(counted(warned, "warning"))
     if unanswered:
         parts.append(f"{counted(unanswered, 'question has', 'questions have')} no answer, which refuses no test")
-    prose("; ".join(parts))
-    return READY
+    return "; ".join(parts)
 
 
 def consent(site: InventoryFile) -> str:
@@ -228,19 +233,20 @@ def consent(site: InventoryFile) -> str:
     refusal = consent_refusal(site, now=when, cluster_name=None, node_names=None, fault=None, target=None)
     if refusal is not None:
         return f"REFUSED: {refusal}"
-    return (
-        f"by {given.granted_by}, ticket {given.ticket}, until {given.not_after.isoformat()}, "
-        f"{f'{given.window}, ' if given.window else ''}"
-        f"{f'purpose {given.purpose}, ' if given.purpose else ''}"
-        f"for {', '.join(given.faults)} on {', '.join(given.targets)}"
-        f"{', with a second signature (consent.approval)' if given.approval else ''}"
-    )
+    parts = [f"by {given.granted_by}", f"ticket {given.ticket}", f"until {given.not_after.isoformat()}"]
+    if given.window:
+        parts.append(str(given.window))
+    if given.purpose:
+        parts.append(f"purpose {given.purpose}")
+    parts.append(f"for {', '.join(given.faults)} on {', '.join(given.targets)}")
+    if given.approval:
+        parts.append("with a second signature (consent.approval)")
+    return ", ".join(parts)
 
 
 def warnings(site: InventoryFile) -> Iterator[str]:
     """Yield valid settings that limit what a run proves, or that apply to no test."""
     from pytest_pveha.cli.named_tests import unknown_tests
-    from pytest_pveha.inventory.power import controls
     from pytest_pveha.terms.site_size import too_large
 
     yield from unknown_tests(site)
@@ -248,6 +254,15 @@ def warnings(site: InventoryFile) -> Iterator[str]:
         yield f"the inventory has {size}; runs may be slow, and may end with “can't tell”"
     if site.model.standby is not None:  # the rest is about tests that don't apply to it
         return
+    yield from _power_warnings(site)
+    if site.model.backup is not None and site.model.backup.pbs is None and not site.simulated:
+        yield "backup.pbs: missing, so the backup server itself isn't checked; if you have one, add a read-only token"
+
+
+def _power_warnings(site: InventoryFile) -> Iterator[str]:
+    """Yield a warning for the nodes without power control, and one for each control that can't work."""
+    from pytest_pveha.inventory.power import controls
+
     if unswitchable := [name for name, has in controls(site.model).items() if not any(has)]:
         yield (
             f"{', '.join(unswitchable)}: no power control, so tests lose a node by isolation and cut no power; "
@@ -261,5 +276,3 @@ def warnings(site: InventoryFile) -> Iterator[str]:
         for key, device in (("bmc", node.bmc), ("pdu", node.pdu)):
             if device is not None and (problem := device.unusable()):
                 yield f"nodes.{name}.{key}.driver: {problem}"
-    if site.model.backup is not None and site.model.backup.pbs is None and not site.simulated:
-        yield "backup.pbs: missing, so the backup server itself isn't checked; if you have one, add a read-only token"

@@ -335,13 +335,12 @@ class _Site:
 
 def _write(path: Path, description: Description, site: _Site, packages: MissingPackages) -> None:
     """Complete the description by the user's answers, write the inventory and its record, and print a summary."""
-    from pytest_pveha.cli.describe.files import record_of, record_text, write_new
+    from pytest_pveha.cli.describe.files import record_of
     from pytest_pveha.cli.describe.guest_blocks import as_rules
     from pytest_pveha.cli.describe.people import ask_names, fill_in
     from pytest_pveha.cli.describe.power_control import choose_power
     from pytest_pveha.cli.describe.yaml_text import YamlText
     from pytest_pveha.clock import LiveClock
-    from pytest_pveha.inventory import load
 
     person = None if site.options.no_questions else site
     if person is not None:
@@ -372,6 +371,17 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     record: dict[str, Any] = {"inventory": description.draft.data, "simulator": description.simulator}
     if site.options.forwards:
         record = {"forwards": str(site.options.forwards.absolute()), **record}
+    _write_both(path, text, record)
+    _print_summary(path, draft, text, guests_in_words)
+    instructions(packages.remaining(draft))
+    say(f"next:    pveha check {shell_word(path)}")
+
+
+def _write_both(path: Path, text: str, record: dict[str, Any]) -> None:
+    """Write the inventory and its record, or neither of them."""
+    from pytest_pveha.cli.describe.files import record_of, record_text, write_new
+    from pytest_pveha.inventory import load
+
     write_new(path, text)
     try:
         write_new(record_of(path), record_text(record))
@@ -379,6 +389,12 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
         path.unlink()  # or the next attempt would be refused
         raise
     load(path)  # raises if we have written an invalid inventory
+
+
+def _print_summary(path: Path, draft: Draft, text: str, guests_in_words: str) -> None:
+    """Print what couldn't be read, the warnings, the written files, and how many marks the inventory's ``text`` has."""
+    from pytest_pveha.cli.describe.files import record_of
+
     say()
     for where, why in draft.unread.items():
         prose(f"not read: {'.'.join(where)}: {why}")
@@ -388,8 +404,6 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
     marks = re.findall(r"# (guess|confirm|missing|not read): ", text)
     say(f"marked:  {', '.join(f'{count} times `{word}:`' for word, count in Counter(marks).items())}")
-    instructions(packages.remaining(draft))
-    say(f"next:    pveha check {shell_word(path)}")
 
 
 def _head(draft: Draft, day: str) -> list[str]:

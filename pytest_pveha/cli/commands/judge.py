@@ -68,21 +68,11 @@ def run(options: argparse.Namespace) -> int:
     if written != rejudged and (missing := lacking_for(folder)):
         report(f"can't tell whether the journal gives {path}, and nothing was written: {missing}")
         return SAME if earlier_rules and written else CANT_TELL  # under other rules, the sealed verdict counts anyway
-    if written is None:
-        if options.print_json:
-            report(f"{path}: there is none to compare with")
-            return SAME
-        if is_sealed(folder):
-            report(
-                f"{path} is missing or empty, and a sealed folder must not change. Restore the file from a copy, or "
-                f"write the reports beside the folder with: pveha report {shell_word(folder)}"
-            )
-            return DIFFERENT
-        _write(path, rejudged)
-        report(f"{path}: there was none; written")
-        _write_report(folder, verdict)
-        report("the run counts only once it is sealed; after a crash or a full disk, `pveha heal` does that")
+    if written is None and options.print_json:
+        report(f"{path}: there is none to compare with")
         return SAME
+    if written is None:
+        return _write_missing(path, verdict, rejudged)
     if written == rejudged:
         if not options.print_json:
             _write_report(folder, verdict)
@@ -99,6 +89,22 @@ def run(options: argparse.Namespace) -> int:
         f"compare with: pveha judge --print {shell_word(options.run_folder)}"
     )
     return DIFFERENT
+
+
+def _write_missing(path: Path, verdict: Verdict, dumped: bytes) -> int:
+    """Write the missing verdict.json and the report, unless the run's folder is sealed. Return the exit code."""
+    folder = path.parent
+    if is_sealed(folder):
+        say(
+            f"{path} is missing or empty, and a sealed folder must not change. Restore the file from a copy, or "
+            f"write the reports beside the folder with: pveha report {shell_word(folder)}"
+        )
+        return DIFFERENT
+    _write(path, dumped)
+    say(f"{path}: there was none; written")
+    _write_report(folder, verdict)
+    say("the run counts only once it is sealed; after a crash or a full disk, `pveha heal` does that")
+    return SAME
 
 
 def _write_report(folder: Path, verdict: Verdict) -> None:

@@ -107,6 +107,7 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
     draft.put("site", "name", value=re.sub(r"[^a-z0-9._-]", "-", name.lower()))
     draft.put("cluster", "name", value=name)
     node_ids = cluster.node_ids(clock.deadline(SITE_TIMEOUT))
+    # the given endpoint that has answered us
     entrance = next(
         (place for place in access.endpoints if joined(*place) == members.asked.endpoint), access.endpoints[0]
     )
@@ -128,10 +129,25 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
             endpoints.append(joined(*place))
             fingerprints[endpoints[-1]] = fingerprint_by_node.get(node, "")
         error = _put_ssh(access, node, address.host, draft, clock)
-        if isinstance(error, ProtocolError):
-            draft.unread["nodes", node, "ssh"] += f". {_OTHER_ALGORITHMS}"
-        elif error and members.online.get(node):
-            draft.unread["nodes", node, "ssh"] += f". {_OTHER_PORT if address.responds else _OTHER_ADDRESS}"
+        if hint := _ssh_hint(error, is_online=members.online.get(node, False), api_responds=address.responds):
+            draft.unread["nodes", node, "ssh"] += f". {hint}"
+    _put_api(access, endpoints, fingerprints, draft, trusts_ca=trusts_ca)
+    return draft
+
+
+def _ssh_hint(error: SiteError | None, *, is_online: bool, api_responds: bool) -> str | None:
+    """Return what to try if a node's host key couldn't be fetched; None without an error, or if the node is down."""
+    if isinstance(error, ProtocolError):
+        return _OTHER_ALGORITHMS
+    if error is None or not is_online:
+        return None
+    return _OTHER_PORT if api_responds else _OTHER_ADDRESS
+
+
+def _put_api(
+    access: Access, endpoints: list[str], fingerprints: dict[str, str], draft: Draft, *, trusts_ca: bool
+) -> None:
+    """Put the block ``cluster.api`` into the draft. Without a CA, it has only the endpoints with a fingerprint."""
     if not trusts_ca:
         fingerprints = {endpoint: pin for endpoint, pin in fingerprints.items() if pin}
         endpoints = list(fingerprints)
@@ -142,7 +158,6 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
         draft.put("cluster", "api", "ca_file", value=access.ca_file)
     else:
         draft.put("cluster", "api", "fingerprints", value=fingerprints)
-    return draft
 
 
 def _endpoint_by_name(access: Access, node: str) -> Place | None:

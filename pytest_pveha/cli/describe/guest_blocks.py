@@ -150,7 +150,10 @@ def _tier(source: Source, draft: Draft, sid: str) -> None:
 def _probes(
     source: Source, draft: Draft, sid: str, addresses: list[str], first_open: Place | None, proposed: Proposal | None
 ) -> None:
-    """Put a guest's probes into the draft: its application, a port or a ping, its agent, or else only its process."""
+    """Put a guest's probes into the draft: its application, a port or a ping, its agent, or else only its process.
+
+    ``proposed`` is the probe of an application that was recognised. With a condition (``but``), it is only mentioned.
+    """
     probes: list[dict[str, Any]] = []
     guess = ""
     if first_open is not None:
@@ -161,7 +164,8 @@ def _probes(
         probes.append({"icmp": {"host": echo}})
         guess = "no port of a usual application is open; name the port that its users need"
     if proposed is not None and not proposed.but:
-        probes = [proposed.probe] if proposed.alone and proposed.place == first_open else [*probes, proposed.probe]
+        replaces_port_probe = proposed.alone and proposed.place == first_open
+        probes = [proposed.probe] if replaces_port_probe else [*probes, proposed.probe]
         guess = f"{proposed.application} answers there"
         if "command" in proposed.probe:
             guess += f"; the machine that runs the tests needs {proposed.probe['command']['run'][0]}"

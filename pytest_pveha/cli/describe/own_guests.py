@@ -6,7 +6,7 @@ from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.guest_blocks import SILVER
 from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.cli.describe.storage_blocks import free_range, restores_onto, served
-from pytest_pveha.handles.storage.storages import PBS
+from pytest_pveha.handles.storage.storages import PBS, Defined
 
 _FIRST, _FEWEST = 9100, 40
 
@@ -26,20 +26,25 @@ def propose(source: Source, draft: Draft) -> None:
             draft.note("test_guests", line="left out, because no shared or replicated storage takes new disks of VMs")
             return
         if has_no_ha_guests:
-            served(source, draft, shared)
-            if backups := _for_backups(source):
-                draft.put("backup", "storage", value=backups, guess="a test guest is backed up there")
-                restores_onto(source, draft, usable[0])
-        if has_no_ha_guests and not shared:
-            draft.put("replication", "max_age", value="30 min", guess="twice Proxmox's default interval of a job")
-            tier = {"rto": "10 min", "rpo": "30 min"}
-            draft.put("objectives", "tiers", SILVER, value=tier, guess="what you promise for replicated guests")
+            _propose_proofs(source, draft, shared, usable[0])
         # the test guests' VMIDs stay clear of those for restored copies
         low, high = draft.get("backup", "restore", "ids") or (0, 0)
         first, restore_vmids = max(_FIRST, high + 1), range(low, high + 1)
         count = max(_FEWEST, len(draft.get("nodes")) * len(for_vm_disks))
         draft.put("test_guests", "ids", value=free_range(source, first, count, restore_vmids), guess="free numbers")
         draft.put("production", value="spare")
+
+
+def _propose_proofs(source: Source, draft: Draft, shared: list[Defined], for_restores: Defined) -> None:
+    """Add what test guests can prove on a site without HA guests: backups, and shared storages or else replication."""
+    served(source, draft, shared)
+    if backups := _for_backups(source):
+        draft.put("backup", "storage", value=backups, guess="a test guest is backed up there")
+        restores_onto(source, draft, for_restores)
+    if not shared:
+        draft.put("replication", "max_age", value="30 min", guess="twice Proxmox's default interval of a job")
+        tier = {"rto": "10 min", "rpo": "30 min"}
+        draft.put("objectives", "tiers", SILVER, value=tier, guess="what you promise for replicated guests")
 
 
 def _for_backups(source: Source) -> str | None:

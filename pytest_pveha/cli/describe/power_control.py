@@ -76,8 +76,8 @@ def _list_choices(draft: Draft, hypervisor: str) -> None:
         draft.note("nodes", line='  pdu: {"off": [COMMAND], "on": [COMMAND]}  # or by hand, operator: {who: NAME}')
 
 
-def _ask_for_choice(machines: Mapping[str, Machine], person: Person, bmc_login: Mapping[str, str]) -> Blocks | None:
-    """Ask how these nodes' power is switched, until the answer is valid. Return each node's keys; None if skipped."""
+def _introduce(machines: Mapping[str, Machine], person: Person) -> str:
+    """Tell the user what was found about these nodes' BMCs and hypervisors. Return the choice that fits best."""
     unread = [name for name, machine in machines.items() if machine.has_bmc]
     if unread:
         person.say(f"These nodes have a BMC whose address couldn't be read: {', '.join(unread)}.")
@@ -85,12 +85,17 @@ def _ask_for_choice(machines: Mapping[str, Machine], person: Person, bmc_login: 
         person.say(f"No BMC was found on {', '.join(without)}.")
     if virtual := [name for name, machine in machines.items() if machine.hypervisor]:
         person.say(f"These are VMs, so a fence agent can switch them at their hypervisor: {', '.join(virtual)}.")
+    if unread:
+        return "bmc"
+    return "agent" if virtual else "none"
+
+
+def _ask_for_choice(machines: Mapping[str, Machine], person: Person, bmc_login: Mapping[str, str]) -> Blocks | None:
+    """Ask how these nodes' power is switched, until the answer is valid. Return each node's keys; None if skipped."""
+    default = _introduce(machines, person)
     choices = _choices(bmc_login)
     for word, (meaning, _) in choices.items():
         person.say(f"  {word:<10}{meaning}")
-    default = "agent" if virtual else "none"
-    if unread:
-        default = "bmc"
     while word := person.ask("How should tests switch their power?", default).lower():
         if word not in choices:
             person.say(f"Type one of: {', '.join(choices)}.")

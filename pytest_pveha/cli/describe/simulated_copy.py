@@ -144,16 +144,22 @@ def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
     if resource is None:
         guest["ha"] = False
     else:
-        state = resource.get("state", "started")
-        if state in ("stopped", "disabled", "ignored"):
-            guest["state"] = state
-        guest |= {key: int(resource[key]) for key in ("max_restart", "max_relocate") if key in resource}
-        if resource.get("failback") == "0":
-            guest["failback"] = False
-        if resource.get("group", "") in (source.ha.groups or {}):
-            guest["group"] = resource["group"]
+        guest |= _ha_settings(source, resource)
     disks = [disk.name for disk in source.disks_of(sid) if disk.name in storages]
     return {**guest, "storage": disks[0]} if disks else guest
+
+
+def _ha_settings(source: Source, resource: Mapping[str, str]) -> dict[str, Any]:
+    """Return an HA resource's requested state, limits of restarts, failback and group in the simulator's form."""
+    settings: dict[str, Any] = {}
+    if resource.get("state") in ("stopped", "disabled", "ignored"):
+        settings["state"] = resource["state"]
+    settings |= {key: int(resource[key]) for key in ("max_restart", "max_relocate") if key in resource}
+    if resource.get("failback") == "0":
+        settings["failback"] = False
+    if resource.get("group", "") in (source.ha.groups or {}):
+        settings["group"] = resource["group"]
+    return settings
 
 
 def _rules(source: Source) -> dict[str, Any]:

@@ -57,9 +57,8 @@ def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool
     for storage, on_storage in stored.items():
         if storage not in ignored_storages:
             found |= on_storage
-    _put_standby(
-        source, draft, dict(sorted(found.items(), key=lambda pair: GuestId.of(pair[0]).vmid)), ignored_storages
-    )
+    by_vmid = {sid: found[sid] for sid in sorted(found, key=lambda sid: GuestId.of(sid).vmid)}
+    _put_standby(source, draft, by_vmid, ignored_storages)
     if person is not None and (name := person.ask("What do you call the site on which they run?")):
         draft.put("standby", "first_site", value=name)
     return True
@@ -148,15 +147,20 @@ def _drop_ha(draft: Draft) -> None:
             del marks[where]
 
 
+def _still_backed_up(guests: dict[str, _Found]) -> dict[str, _Found]:
+    """Return the guests, without templates, whose newest backup is less than a week older than the newest of all."""
+    startable = {sid: guest for sid, guest in guests.items() if not guest.is_template}
+    latest = max(guest.newest.taken for guest in startable.values())
+    return {sid: guest for sid, guest in startable.items() if latest - guest.newest.taken < WEEK}
+
+
 def _put_standby(source: Source, draft: Draft, guests: dict[str, _Found], ignored_storages: list[str]) -> None:
     """Put the standby's objectives, storages and guests into the draft. Templates and retired guests are left out."""
     if "standby" not in (name := draft.get("site", "name")):  # the runs of its HA tests have a folder of their own
         draft.put("site", "name", value=f"{name}-standby")
     promise = {"rto": "4 h", "rpo": "48 h"}
     draft.put("objectives", "tiers", GOLD, value=promise, guess="what you promise if the first site is lost")
-    startable = {sid: guest for sid, guest in guests.items() if not guest.is_template}
-    latest = max(guest.newest.taken for guest in startable.values())
-    current = {sid: guest for sid, guest in startable.items() if latest - guest.newest.taken < WEEK}
+    current = _still_backed_up(guests)
     storages = [guest.newest.storage for guest in current.values()]
     usual = max(storages, key=storages.count)
     doubt = f", but {' or '.join(ignored_storages)} may be that copy" if ignored_storages else ""

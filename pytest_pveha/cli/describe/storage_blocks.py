@@ -34,7 +34,8 @@ def ceph(source: Source, draft: Draft) -> None:
     try:
         Ceph(source.api).status(source.deadline())
     except SiteError as error:
-        if not (isinstance(error, ProtocolError) and has_none(error)):
+        has_no_ceph = isinstance(error, ProtocolError) and has_none(error)
+        if not has_no_ceph:
             draft.unread["ceph",] = str(error)
         return
     draft.put("ceph", value={"pools": sorted(rbd_pools)} if rbd_pools else {})
@@ -44,10 +45,15 @@ def ceph(source: Source, draft: Draft) -> None:
         domains = {rules[pool.rule].failure_domain for pool in pools if pool.name in rbd_pools and pool.rule in rules}
         if len(domains) == 1 and domains != {"osd"}:
             draft.put("ceph", "failure_domain", value=domains.pop())
-        for place in source.any_node(lambda node: shell.places(node, source.deadline())).values():
-            room = next((place.where[kind] for kind in _ROOMS if kind in place.where), "")
-            if room and place.host in source.nodes:
-                draft.put("nodes", place.host, "room", value=room, guess="from Ceph's CRUSH map")
+        _rooms_from_crush(source, draft)
+
+
+def _rooms_from_crush(source: Source, draft: Draft) -> None:
+    """Give each node the room, datacenter or rack in which Ceph's CRUSH map places its OSDs."""
+    for place in source.any_node(lambda node: shell.places(node, source.deadline())).values():
+        room = next((place.where[kind] for kind in _ROOMS if kind in place.where), "")
+        if room and place.host in source.nodes:
+            draft.put("nodes", place.host, "room", value=room, guess="from Ceph's CRUSH map")
 
 
 def storages(source: Source, draft: Draft) -> None:

@@ -33,9 +33,9 @@ def moves(state: ClusterState, home: str) -> Iterator[ManualMove]:
         if node != home or sid in state.manager.services:
             continue
         obstacle_by_node = {other: _obstacle(state, sid, home, other) for other in sorted(free)}
-        if target := max(
-            (other for other in obstacle_by_node if not obstacle_by_node[other]), key=free.__getitem__, default=""
-        ):
+        suitable = [other for other, obstacle in obstacle_by_node.items() if not obstacle]
+        target = max(suitable, key=lambda other: free[other], default="")
+        if target:
             free[target] -= state.guests[sid].memory
         why_not = "" if target else next(iter(obstacle_by_node.values()), "there is no other node")
         yield ManualMove(sid, state.names[sid], home, target, why_not, bool(state.replicas(sid, home)))
