@@ -118,25 +118,34 @@ def reindented(lines: Sequence[str], number: int) -> Correction | None:
     if not 0 <= index < len(lines) or not lines[index].strip():
         return None
     line = lines[index]
+    # the block begins at the nearest top-level key above
     block_start = next((above for above in range(index - 1, -1, -1) if re.match(r"[^\s#]", lines[above])), 0)
     block = list(lines[block_start:index])
     if _parses([*block, line]):
         return None
-    # the parser may stop one line after a missing blank
-    for earlier in (index, index - 1):
-        spaced = _NO_BLANK.sub(r"\1: ", lines[earlier]) if earlier >= block_start else ""
-        if spaced and spaced != lines[earlier]:
-            changed = [*lines[block_start:earlier], spaced, *lines[earlier + 1 : index + 1]]
-            if _parses(changed):
-                return Correction(earlier + 1, "has no blank after the colon", spaced)
+    return _with_blank(lines, block_start, index) or _with_other_indent(block, line, number)
+
+
+def _with_blank(lines: Sequence[str], block_start: int, index: int) -> Correction | None:
+    """Return the correction of a missing blank after a colon, if the block then parses up to the line at ``index``."""
+    for suspect in (index, index - 1):  # the parser may stop one line after a missing blank
+        if suspect < block_start:
+            continue
+        spaced = _NO_BLANK.sub(r"\1: ", lines[suspect])
+        if spaced != lines[suspect] and _parses([*lines[block_start:suspect], spaced, *lines[suspect + 1 : index + 1]]):
+            return Correction(suspect + 1, "has no blank after the colon", spaced)
+    return None
+
+
+def _with_other_indent(block: Sequence[str], line: str, number: int) -> Correction | None:
+    """Return the line with an indentation that lets it parse after the lines of ``block``; None if none does."""
     present_width = _indent(line)
     widths_above = [_indent(above) for above in reversed(block) if above.strip() and not above.lstrip().startswith("#")]
     if not widths_above:
         return None
     # try the indentations of the lines above, and one level deeper, the nearest first
-    for width in sorted(
-        dict.fromkeys([*widths_above, widths_above[0] + 2]), key=lambda width: abs(width - present_width)
-    ):
+    widths = dict.fromkeys([*widths_above, widths_above[0] + 2])
+    for width in sorted(widths, key=lambda width: abs(width - present_width)):
         better = " " * width + line.lstrip(" ")
         if width != present_width and _parses([*block, better]):
             spaces = "1 space" if present_width == 1 else f"{present_width} spaces"

@@ -270,31 +270,35 @@ def _compose(document: Document, text: str) -> Node | None:
     except RecursionError:
         raise _file_error(document, "the file is nested too deeply") from None
     except YAMLError as error:
-        mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
-        position = getattr(error, "position", None)  # of a character that YAML doesn't allow
-        line = 1 if mark is None else mark.line + 1
-        if mark is None and isinstance(position, int):
-            line = text.count("\n", 0, position) + 1
-        # ``refuse`` names an odd character as the cause by itself; without one, try another indentation
-        has_odd_character = any(slip.spoils or slip.line == line for slip in slips(document.written))
-        if not has_odd_character and (correction := reindented(document.written, line)) is not None:
-            raise document.refuse([corrected(correction)]) from None
-        opened = getattr(error, "context_mark", None)
-        if opened is not None and "quoted scalar" in str(getattr(error, "context", "")):
-            raise document.refuse(
-                [InventoryFinding((), "a quote that opens here is never closed", opened.line + 1)]
-            ) from None
-        # without the mark's snippet, because the line may contain a secret
-        parts = [getattr(error, name, None) or getattr(error, other, None) for name, other in _PROBLEM]
-        problem = _without_file_text(", ".join(str(part) for part in parts if part)) or type(error).__name__
-        raise document.refuse([InventoryFinding((), f"not valid YAML: {shown(problem, 200)}", line)]) from None
+        raise document.refuse([_likely_cause(error, document, _line_of(error, text))]) from None
     except Exception as error:
         # the parser itself may fail on odd input, for example with a ValueError in a directive
         raise _file_error(document, f"not valid YAML ({type(error).__name__})") from None
     return node
 
 
-_PROBLEM = (("context", "context"), ("problem", "reason"))
+def _line_of(error: YAMLError, text: str) -> int:
+    """Return the number of the line at which the parser stopped; 1 if it doesn't say."""
+    mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
+    if mark is not None:
+        return int(mark.line) + 1
+    position = getattr(error, "position", None)  # of a character that YAML doesn't allow
+    return text.count("\n", 0, position) + 1 if isinstance(position, int) else 1
+
+
+def _likely_cause(error: YAMLError, document: Document, line: int) -> InventoryFinding:
+    """Return why the parser stopped at that line: wrong spacing, an open quote, or else the parser's own reason."""
+    # ``Document.refuse`` names an odd character as the cause by itself; without one, try another indentation
+    has_odd_character = any(slip.spoils or slip.line == line for slip in slips(document.written))
+    if not has_odd_character and (correction := reindented(document.written, line)) is not None:
+        return corrected(correction)
+    context, opened = getattr(error, "context", None), getattr(error, "context_mark", None)
+    if opened is not None and "quoted scalar" in str(context):
+        return InventoryFinding((), "a quote that opens here is never closed", opened.line + 1)
+    # without the mark's snippet, because the line may contain a secret
+    parts = context, getattr(error, "problem", None) or getattr(error, "reason", None)
+    problem = _without_file_text(", ".join(str(part) for part in parts if part)) or type(error).__name__
+    return InventoryFinding((), f"not valid YAML: {shown(problem, 200)}", line)
 
 
 def _without_file_text(problem: str) -> str:

@@ -24,10 +24,7 @@ def findings(
     """Yield one finding for each of the errors in ``data``, at the key it is about."""
     details = error.errors(include_url=False, include_context=True, include_input=True)
     for detail in details:
-        with_inner_errors = (
-            other["loc"][: len(detail["loc"])] for other in details if len(other["loc"]) > len(detail["loc"])
-        )
-        if detail["type"] == "too_short" and detail["loc"] in with_inner_errors:
+        if detail["type"] == "too_short" and _has_errors_inside(detail["loc"], details):
             continue  # the list only became too short because invalid entries were removed
         where = tuple(key for key in detail["loc"] if key != "[key]")
         models = _Models(root, data)
@@ -43,6 +40,10 @@ def findings(
 
 def _cause(detail: ErrorDetails) -> object:
     return detail.get("ctx", {}).get("error")
+
+
+def _has_errors_inside(place: tuple[int | str, ...], details: list[ErrorDetails]) -> bool:
+    return any(len(other["loc"]) > len(place) and other["loc"][: len(place)] == place for other in details)
 
 
 def _misplaced(where: Where, models: _Models, document: Document) -> InventoryFinding | None:
@@ -84,12 +85,7 @@ def _message(detail: ErrorDetails, where: Where, models: _Models) -> str:
         case "missing":
             return f"is missing; expected: {_meaning(models.at(where[:-1]), where)}"
         case "extra_forbidden":
-            model = models.at(where[:-1])
-            if isinstance(model, type) and issubclass(model, Driver) and (others := model.drivers_with(str(where[-1]))):
-                own = model.model_fields["driver"].annotation
-                return f"is for driver {' or '.join(others)}, and the driver is {get_args(own)[0]}; remove it"
-            known = _keys(model)
-            return f"unknown key;{meant(str(where[-1]), known)} expected one of {', '.join(known)}"
+            return _unknown_key(models.at(where[:-1]), str(where[-1]))
         case "value_error":
             return str(context["error"])
         case "literal_error":
@@ -97,28 +93,23 @@ def _message(detail: ErrorDetails, where: Where, models: _Models) -> str:
         case unknown if unknown == UNKNOWN_DRIVER:
             hint = "; if a package of yours has it, install that package here" if isinstance(value, str) else ""
             return f"{_literal(value, context)}{hint}"
-        case "string_type":
-            if isinstance(value, int | float) and not isinstance(value, bool):
-                return f"{kind(value)[4:]} is read as a number; write it {quoted(value)}"
-            return f"is {kind(value)}; expected text"
         case "model_type" | "model_attributes_type":
             return f"is {kind(value)}; expected a block with {', '.join(_keys(models.at(where)))}"
         case "dict_type" | "mapping_type":
             return f"is {kind(value)}; expected a block of names, each with its own keys"
         case "tuple_type" | "list_type":
             return f"is {kind(value)}; expected a list"
+        case "string_type":
+            return _not_text(value)
         case "int_type" | "int_from_float":
-            # this raises Rewrite if the value is only in quotes, as the calls below do
+            # this raises Rewrite if the value is only in quotes, as the call below does
             unquoted(value, r"-?\d{1,18}", "a whole number")
             return f"is {kind(value)}; expected a whole number"
         case "float_type":
             unquoted(value, r"-?\d{1,18}(\.\d{1,18})?", "a number")
             return f"is {kind(value)}; expected a number"
         case "bool_type":
-            unquoted(value, "true|false", "true or false")
-            if isinstance(value, str) and (word := _FLAGS.get(value.lower())):
-                raise Rewrite("is text; expected true or false", word)
-            return f"is {kind(value)}; expected true or false"
+            return _not_a_flag(value)
         case "too_short":
             return f"has too few entries; expected at least {context['min_length']}"
         case "too_long":
@@ -135,6 +126,29 @@ _FLAGS = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 """YAML 1.1 had these words for true and false; 1.2 reads them as text."""
 
 _LIMITS = {"ge": "at least", "le": "at most", "gt": "more than", "lt": "less than"}
+
+
+def _unknown_key(model: Any, key: str) -> str:
+    """Return the message for a key that the block's model lacks: it belongs to another driver, or is misspelt."""
+    if isinstance(model, type) and issubclass(model, Driver) and (others := model.drivers_with(key)):
+        own = model.model_fields["driver"].annotation
+        return f"is for driver {' or '.join(others)}, and the driver is {get_args(own)[0]}; remove it"
+    known = _keys(model)
+    return f"unknown key;{meant(key, known)} expected one of {', '.join(known)}"
+
+
+def _not_text(value: Any) -> str:
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        return f"{kind(value).removeprefix('the ')} is read as a number; write it {quoted(value)}"
+    return f"is {kind(value)}; expected text"
+
+
+def _not_a_flag(value: Any) -> str:
+    """Return the message for a value that isn't true or false. Raises Rewrite for text that means one of them."""
+    unquoted(value, "true|false", "true or false")
+    if isinstance(value, str) and (word := _FLAGS.get(value.lower())):
+        raise Rewrite("is text; expected true or false", word)
+    return f"is {kind(value)}; expected true or false"
 
 
 def _literal(value: object, context: Mapping[str, Any]) -> str:

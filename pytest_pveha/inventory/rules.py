@@ -8,11 +8,13 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from pytest_pveha.inventory.alerts import Alertmanager
+from pytest_pveha.inventory.cluster import Api
 from pytest_pveha.inventory.document import InventoryFinding, Where, shown
 from pytest_pveha.inventory.driver import Bmc
 from pytest_pveha.inventory.findings import meant
 from pytest_pveha.inventory.hardware import Node
 from pytest_pveha.inventory.model import Inventory
+from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.inventory.simulated import Simulator
 from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.inventory.values import is_guest_id
@@ -56,6 +58,22 @@ def unique_names(inventory: Inventory) -> Iterator[InventoryFinding]:
         for name, node in inventory.nodes.items()
         if node.address
     )
+    yield from _duplicate_bmcs(inventory)
+    yield from _duplicate_numbers(("guests",), [guest.id for guest in inventory.guests])
+    yield from _duplicates(
+        (("guests", index, "name"), guest.name, f'name "{shown(guest.name)}" is used twice')
+        for index, guest in enumerate(inventory.guests)
+        if guest.name
+    )
+    if inventory.cluster.api:
+        yield from _duplicates(
+            (("cluster", "api", "endpoints", index), endpoint, f"endpoint {endpoint} is listed twice")
+            for index, endpoint in enumerate(inventory.cluster.api.endpoints)
+        )
+
+
+def _duplicate_bmcs(inventory: Inventory) -> Iterator[InventoryFinding]:
+    """Yield a finding for each BMC with the address, MAC or GUID of an earlier one, however that is spelt."""
     yield from _duplicates(
         (
             ("nodes", name, "bmc", "address"),
@@ -75,24 +93,14 @@ def unique_names(inventory: Inventory) -> Iterator[InventoryFinding]:
             for name, bmc in _bmcs(inventory)
             if bmc.identity and (value := getattr(bmc.identity, key))
         )
+
+
+def _duplicate_numbers(where: Where, sids: list[str]) -> Iterator[InventoryFinding]:
+    """Yield a finding for each guest of that list with the VMID of an earlier one. VMs and containers share VMIDs."""
+    numbers = [GuestId.of(sid).number for sid in sids]
     yield from _duplicates(
-        (
-            ("guests", index, "id"),
-            GuestId.of(guest.id).number,
-            f"guest number {GuestId.of(guest.id).number} is used twice",
-        )
-        for index, guest in enumerate(inventory.guests)
+        ((*where, index, "id"), number, f"guest number {number} is used twice") for index, number in enumerate(numbers)
     )
-    yield from _duplicates(
-        (("guests", index, "name"), guest.name, f'name "{shown(guest.name)}" is used twice')
-        for index, guest in enumerate(inventory.guests)
-        if guest.name
-    )
-    if inventory.cluster.api:
-        yield from _duplicates(
-            (("cluster", "api", "endpoints", index), endpoint, f"endpoint {endpoint} is listed twice")
-            for index, endpoint in enumerate(inventory.cluster.api.endpoints)
-        )
 
 
 def _bmcs(inventory: Inventory) -> Iterator[tuple[str, Bmc]]:
@@ -528,26 +536,12 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
     if inventory.simulator is not None:
         return
     tail = "; it is needed on a real site (without a simulator block)"
-    api = inventory.cluster.api
-    if api is None and not inventory.cluster.proxmox:
-        pass
-    elif api is None:
+    if inventory.cluster.api is not None:
+        yield from _real_api(inventory.cluster.api, len(inventory.nodes), tail)
+    elif inventory.cluster.proxmox:
         yield InventoryFinding(
             ("cluster", "api"), f"is missing; expected endpoints, token_id, token_secret and ca_file{tail}"
         )
-    else:
-        where: Where = ("cluster", "api")
-        if len(api.endpoints) < min(2, len(inventory.nodes)):
-            saw = f"{len(api.endpoints)} endpoint" if len(api.endpoints) == 1 else "no endpoints"
-            yield InventoryFinding(
-                (*where, "endpoints"), f"{saw}; expected two or more, because a test takes one of them away"
-            )
-        if api.token_id is None:
-            yield InventoryFinding((*where, "token_id"), f"is missing; expected USER@REALM!NAME{tail}")
-        if api.token_secret is None:
-            yield InventoryFinding((*where, "token_secret"), f"is missing; expected a reference to a secret{tail}")
-        if api.ca_file is None and not api.fingerprints:
-            yield InventoryFinding(where, f"has neither ca_file nor fingerprints; expected one of them{tail}")
     for name, node in inventory.nodes.items():
         yield from _real_node(("nodes", name), node)
     for where, probes in _probed(inventory):
@@ -557,6 +551,22 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
         for number, probe in enumerate(probes):
             if probe.tcp and probe.tcp.host is None:
                 yield InventoryFinding((*where, number, "tcp", "host"), f"is missing; expected its address{tail}")
+
+
+def _real_api(api: Api, node_count: int, tail: str) -> Iterator[InventoryFinding]:
+    """Yield a finding for each setting that a real cluster's API lacks. ``tail`` says why it is needed."""
+    where: Where = ("cluster", "api")
+    if len(api.endpoints) < min(2, node_count):
+        saw = "1 endpoint" if api.endpoints else "no endpoints"
+        yield InventoryFinding(
+            (*where, "endpoints"), f"{saw}; expected two or more, because a test takes one of them away"
+        )
+    if api.token_id is None:
+        yield InventoryFinding((*where, "token_id"), f"is missing; expected USER@REALM!NAME{tail}")
+    if api.token_secret is None:
+        yield InventoryFinding((*where, "token_secret"), f"is missing; expected a reference to a secret{tail}")
+    if api.ca_file is None and not api.fingerprints:
+        yield InventoryFinding(where, f"has neither ca_file nor fingerprints; expected one of them{tail}")
 
 
 def _real_node(where: Where, node: Node) -> Iterator[InventoryFinding]:
@@ -606,33 +616,31 @@ def numbers_make_sense(inventory: Inventory) -> Iterator[InventoryFinding]:
             for index, step in enumerate(inventory.replication.steps)
         )
     if inventory.simulator:
-        yield from _duplicates(
-            (
-                ("simulator", "guests", index, "id"),
-                GuestId.of(guest.id).number,
-                f"guest number {GuestId.of(guest.id).number} is used twice",
+        yield from _simulated_duplicates(inventory, inventory.simulator)
+
+
+def _simulated_duplicates(inventory: Inventory, simulator: Simulator) -> Iterator[InventoryFinding]:
+    """Yield a finding for each repeated entry of the simulator block, and each VMID that is both VM and container."""
+    yield from _duplicate_numbers(("simulator", "guests"), [guest.id for guest in simulator.guests])
+    id_by_number = {GuestId.of(guest.id).number: guest.id for guest in inventory.guests}
+    for index, played in enumerate(simulator.guests):
+        declared = id_by_number.get(GuestId.of(played.id).number, played.id)
+        if declared != played.id:
+            yield InventoryFinding(
+                ("simulator", "guests", index, "id"), f"{played.id} is {declared} in guests; expected the same kind"
             )
-            for index, guest in enumerate(inventory.simulator.guests)
-        )
-        id_by_number = {GuestId.of(guest.id).number: guest.id for guest in inventory.guests}
-        for index, played in enumerate(inventory.simulator.guests):
-            declared = id_by_number.get(GuestId.of(played.id).number, played.id)
-            if declared != played.id:
-                yield InventoryFinding(
-                    ("simulator", "guests", index, "id"), f"{played.id} is {declared} in guests; expected the same kind"
-                )
-        yield from _duplicates(
-            (("simulator", "bmcs", index), bmc.node or "", f"{bmc.node or 'every other node'} is listed twice")
-            for index, bmc in enumerate(inventory.simulator.bmcs)
-        )
-        yield from _duplicates(
-            (("simulator", "defects", index), name, f"{name} is listed twice")
-            for index, name in enumerate(inventory.simulator.defects)
-        )
-        yield from _duplicates(
-            (("simulator", "nodes", index, "name"), node.name, f"{node.name} is listed twice")
-            for index, node in enumerate(inventory.simulator.nodes)
-        )
+    yield from _duplicates(
+        (("simulator", "bmcs", index), bmc.node or "", f"{bmc.node or 'every other node'} is listed twice")
+        for index, bmc in enumerate(simulator.bmcs)
+    )
+    yield from _duplicates(
+        (("simulator", "defects", index), name, f"{name} is listed twice")
+        for index, name in enumerate(simulator.defects)
+    )
+    yield from _duplicates(
+        (("simulator", "nodes", index, "name"), node.name, f"{node.name} is listed twice")
+        for index, node in enumerate(simulator.nodes)
+    )
 
 
 def own_guests_fit(inventory: Inventory) -> Iterator[InventoryFinding]:
@@ -651,9 +659,13 @@ def own_guests_fit(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield InventoryFinding(("test_guests", "bridge"), 'needs addresses; expected addresses: ["192.0.2.50/24", …]')
     if not block.bridge and (block.addresses or block.vlan or block.gateway):
         yield InventoryFinding(("test_guests",), "has network settings and no bridge; expected one, like bridge: vmbr0")
-    address_owners = {node.address: f"node {name}" for name, node in inventory.nodes.items()} | {
-        block.gateway: "the gateway"
-    }
+    yield from _addresses_of_test_guests(inventory, block)
+
+
+def _addresses_of_test_guests(inventory: Inventory, block: OwnGuests) -> Iterator[InventoryFinding]:
+    """Yield a finding for each address that the inventory uses otherwise, and one for a gateway in another network."""
+    address_owners = {node.address: f"node {name}" for name, node in inventory.nodes.items()}
+    address_owners[block.gateway] = "the gateway"
     for guest in inventory.guests:
         address_owners |= {target.host: guest.id for probe in guest.probes if (target := probe.tcp or probe.icmp)}
     for index, address in enumerate(block.addresses):

@@ -20,7 +20,7 @@ DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
 def json_schema() -> dict[str, Any]:
     """Return the schema of an inventory file, with the drivers of installed packages.
 
-    What must agree between blocks only ``load`` checks.
+    The schema lacks the rules between blocks, which only ``load`` checks.
     """
     extensions.load()
     kinds: tuple[type[Driver], ...] = (Bmc, Pdu)
@@ -29,8 +29,12 @@ def json_schema() -> dict[str, Any]:
     references, generated = models_json_schema([(model, "validation") for model in top_models])
     definitions = generated["$defs"]
 
+    def name_of(model: type[Block]) -> str:
+        """Return the model's key in ``$defs``, which ends its reference."""
+        return str(references[model, "validation"]["$ref"]).rpartition("/")[2]
+
     def definition(model: type[Block]) -> Any:
-        return definitions[references[model, "validation"]["$ref"].rpartition("/")[2]]
+        return definitions[name_of(model)]
 
     for model in top_models:
         _describe(model, definition(model))
@@ -44,7 +48,7 @@ def json_schema() -> dict[str, Any]:
         definitions[kind.__name__] = _of_any_driver(kind, schemas)
     schema = definition(Inventory)
     for model in top_models:
-        del definitions[references[model, "validation"]["$ref"].rpartition("/")[2]]
+        del definitions[name_of(model)]
     schema["$defs"] = definitions
     schema["$defs"]["Probe"] |= {"minProperties": 1, "maxProperties": 1}
     return {
@@ -95,11 +99,11 @@ def _of_any_driver(kind: type[Driver], schemas: Mapping[str, dict[str, Any]]) ->
 
     That ``if`` forbids the keys of other drivers, and sets those about which drivers differ.
     """
-    given = [(key, value) for schema in schemas.values() for key, value in schema["properties"].items()]
-    properties: dict[str, Any] = {key: value for key, value in reversed(given)}
-    for key, value in given:
-        if value != properties[key]:
-            properties[key] = {}  # drivers differ about it
+    properties: dict[str, Any] = {}
+    for schema in schemas.values():
+        for key, value in schema["properties"].items():
+            if properties.setdefault(key, value) != value:
+                properties[key] = {}  # drivers differ about it
     ordered = {key: properties[key] for key in kind.all_fields()}
     ordered["driver"] = {
         "type": "string",
@@ -150,20 +154,25 @@ def _tidy(part: Any) -> None:
             _tidy(item)
     if not isinstance(part, dict):
         return
-    choices = part.get("anyOf")
-    if isinstance(choices, list) and {"type": "null"} in choices:
-        rest = [choice for choice in choices if choice != {"type": "null"}]
-        part["anyOf"] = rest
-        if len(rest) == 1:
-            del part["anyOf"]
-            for key, value in rest[0].items():
-                part.setdefault(key, value)
-    if "default" in part and (
-        part["default"] is None or (part.get("type") == "string" and not isinstance(part["default"], str))
-    ):
-        del part["default"]
+    _drop_null_alternative(part)
+    default = part.get("default")
+    is_converted = part.get("type") == "string" and not isinstance(default, str)
+    if default is None or is_converted:
+        part.pop("default", None)
     for key, value in list(part.items()):
         if key == "properties":
             for field in value.values():
                 field.pop("title", None)
         _tidy(value)
+
+
+def _drop_null_alternative(part: dict[str, Any]) -> None:
+    """Remove null from the part's ``anyOf``. If only one alternative is left, its keys take the place of ``anyOf``."""
+    choices = part.get("anyOf")
+    if not isinstance(choices, list) or {"type": "null"} not in choices:
+        return
+    part["anyOf"] = [choice for choice in choices if choice != {"type": "null"}]
+    if len(part["anyOf"]) == 1:
+        (only,) = part.pop("anyOf")
+        for key, value in only.items():
+            part.setdefault(key, value)

@@ -43,7 +43,7 @@ from pytest_pveha.terms.guest_id import GuestId
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory.model import Inventory
-    from pytest_pveha.inventory.workload import Probe
+    from pytest_pveha.inventory.workload import Guest, Probe
 
 
 def _seconds(value: object) -> float:
@@ -410,31 +410,38 @@ def _guests_spec(inventory: Inventory, simulator: Simulator) -> list[dict[str, A
     guests = []
     for index, sid in enumerate(dict.fromkeys([*declared, *simulated_by_id])):
         simulated, guest = simulated_by_id.get(sid) or SimulatedGuest(id=sid), declared.get(sid)
-        kind, number = sid.split(":")
-        served = served_probes(guest.probes if guest else ())
         preferred = guest.preferred_node if guest else None
-        guests.append(
-            {
-                "vmid": int(number),
-                "kind": kind,
-                "name": (guest and guest.name) or simulated.name or (guest and guest.found_as) or f"{kind}{number}",
-                "node": simulated.node or preferred or nodes[index % len(nodes)],
-                "ha": simulated.ha and not simulated.template and (guest is None or guest.ha),
-                "onboot": simulated.onboot and not simulated.template,
-                "template": simulated.template,
-                "tags": ";".join(simulated.tags),
-                "pool": simulated.pool or "",
-                "boot_seconds": simulated.boot_seconds or simulator.guest_boot_seconds,
-                "memory_bytes": simulated.memory or simulator.guest_memory,
-                "used_bytes": simulated.memory_used,
-                **_guest_behaviour(simulated),
-                # the number of its open ports; ``tls`` has the indexes of those that speak TLS
-                "probes": 0 if guest and _only_agent(guest.probes) else max(1, len(served)),
-                "tls": [at for at, probe in enumerate(served) if speaks_tls(inventory, probe)],
-                **_texts(served),
-            }
-        )
+        node = simulated.node or preferred or nodes[index % len(nodes)]
+        guests.append(_guest_spec(inventory, simulator, simulated, guest, node))
     return guests
+
+
+def _guest_spec(
+    inventory: Inventory, simulator: Simulator, simulated: SimulatedGuest, declared: Guest | None, node: str
+) -> dict[str, Any]:
+    """Merge a guest's entry in the simulator block with its entry in ``guests``, if it has one, for the simulator."""
+    kind, number = simulated.id.split(":")
+    name = (declared.name or simulated.name or declared.found_as) if declared else simulated.name
+    served = served_probes(declared.probes if declared else ())
+    open_ports = 0 if declared and _only_agent(declared.probes) else max(1, len(served))
+    return {
+        "vmid": int(number),
+        "kind": kind,
+        "name": name or f"{kind}{number}",
+        "node": node,
+        "ha": simulated.ha and not simulated.template and (declared is None or declared.ha),
+        "onboot": simulated.onboot and not simulated.template,
+        "template": simulated.template,
+        "tags": ";".join(simulated.tags),
+        "pool": simulated.pool or "",
+        "boot_seconds": simulated.boot_seconds or simulator.guest_boot_seconds,
+        "memory_bytes": simulated.memory or simulator.guest_memory,
+        "used_bytes": simulated.memory_used,
+        **_guest_behaviour(simulated),
+        "probes": open_ports,
+        "tls": [index for index, probe in enumerate(served) if speaks_tls(inventory, probe)],
+        **_texts(served),
+    }
 
 
 def _services_spec(inventory: Inventory) -> list[dict[str, Any]]:

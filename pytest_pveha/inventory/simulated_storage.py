@@ -73,12 +73,14 @@ def storages_spec(storages: Mapping[StorageId, SimulatedStorage]) -> list[dict[s
     """Return the storages for the simulator. A server that is given by name gets a made-up address."""
     hosts = {name: one.server or "10.99.8.8" for name, one in storages.items() if one.type in ("nfs", "iscsi")}
     servers = {host: located(host, f"10.99.8.{number}") for number, host in enumerate(hosts.values(), 10)}
-    return [
-        {
+    specs = []
+    for name, storage in storages.items():
+        address, server_name = servers[hosts[name]] if name in hosts else ("", "")
+        spec = {
             "name": name,
             "kind": storage.type,
-            "server": servers[hosts[name]][0] if name in hosts else "",
-            "server_name": servers[hosts[name]][1] if name in hosts else "",
+            "server": address,
+            "server_name": server_name,
             "soft": storage.soft,
             "timeo": storage.timeo,
             "retrans": storage.retrans,
@@ -91,8 +93,8 @@ def storages_spec(storages: Mapping[StorageId, SimulatedStorage]) -> list[dict[s
             "plugin": storage.plugin or "",
             "no_path_retry": None if storage.no_path_retry == "queue" else storage.no_path_retry,
         }
-        for name, storage in storages.items()
-    ]
+        specs.append(spec)
+    return specs
 
 
 def replication_spec(jobs: Sequence[SimulatedReplication]) -> list[dict[str, Any]]:
