@@ -178,6 +178,7 @@ def _verification(sid: str, state: str | None) -> list[Finding]:
     about="backups",
 )
 def _key(observer: Observer) -> Answer:
+    """Every node has the key of each storage with encrypted backups, and that key fits the newest backups."""
     site, listed = observer.site, _newest_of_protected(observer)
     # ``backup.key`` is set if the backup is encrypted
     encrypted_storages = {backup.storage for backup in listed.newest.values() if backup.key}

@@ -15,7 +15,7 @@ from itertools import chain, combinations
 from typing import NamedTuple
 
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.ceph.maps import OsdMap, Pool
+from pytest_pveha.handles.ceph.maps import Osd, OsdMap, Pool
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
@@ -24,7 +24,7 @@ from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, check
-from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.finding import Finding, define
 
 WHOLE = "ceph-whole"
 ONLY_REBALANCES = "only_rebalances"
@@ -513,6 +513,18 @@ def _networks_apart(observer: Observer, inventory: InventoryFile) -> Answer:
     osds = [osd for osd in _osd_map(observer).osds.values() if osd.public and osd.back]
     if not osds:
         return cant_tell("Ceph lists no addresses of OSDs")
+    findings = _address_findings(osds, inventory)
+    declared = inventory.model.networks
+    switches = {name: set(declared[name].switch) for name in _APART if name in declared and declared[name].switch}
+    if shared := _shared_switches(switches):
+        findings.append(SHARED_SWITCH("", "; ".join(shared)))
+    undeclared = sorted(set(_APART) - switches.keys())
+    note = f"; which switch {', '.join(undeclared)} uses is not declared" if undeclared else ", and separate switches"
+    return unless(findings, yes(f"public and cluster network have separate addresses{note}"))
+
+
+def _address_findings(osds: list[Osd], inventory: InventoryFile) -> list[Finding]:
+    """Return a finding if OSDs use one address for both of Ceph's networks, and one if the inventory has others."""
     findings = []
     # ``back`` is its address in the cluster network
     if with_one_address := sorted(f"osd.{osd.id}" for osd in osds if osd.public == osd.back):
@@ -522,14 +534,7 @@ def _networks_apart(observer: Observer, inventory: InventoryFile) -> Answer:
     outside += _outside_of(inventory, "ceph_cluster", {osd.id: osd.back for osd in osds})
     if outside:
         findings.append(OTHER_ADDRESSES("", "; ".join(outside)))
-
-    declared = inventory.model.networks
-    switches = {name: set(declared[name].switch) for name in _APART if name in declared and declared[name].switch}
-    if shared := _shared_switches(switches):
-        findings.append(SHARED_SWITCH("", "; ".join(shared)))
-    undeclared = sorted(set(_APART) - switches.keys())
-    note = f"; which switch {', '.join(undeclared)} uses is not declared" if undeclared else ", and separate switches"
-    return unless(findings, yes(f"public and cluster network have separate addresses{note}"))
+    return findings
 
 
 def _outside_of(inventory: InventoryFile, network: str, addresses: Mapping[int, str]) -> list[str]:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from pytest_pveha.handles.ceph.api import Mds
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
+from pytest_pveha.terms.finding import Finding
 
 _STANDBY, _FOLLOWING = "up:standby", "up:standby-replay"
 
@@ -28,16 +32,21 @@ def standby_mds(observer: Observer) -> Answer:
     active = [mds for mds in up if mds.state not in (_STANDBY, _FOLLOWING)]
     if not active:
         return yes("no MDS is active")
-    findings = []
+    findings: list[Finding] = []
     for host in sorted({mds.host for mds in active}):
-        # A standby can take over any rank; one in standby-replay only the rank that it follows (Ceph's documentation,
-        # "CephFS: Terminology" and "Configuring standby-replay").
-        elsewhere = [mds for mds in up if mds.host != host]
-        followed_ranks = {mds.serves for mds in elsewhere if mds.state == _FOLLOWING}
-        standbys = sum(mds.state == _STANDBY for mds in elsewhere)
-        need_a_standby = [mds.name for mds in active if mds.host == host and mds.serves not in followed_ranks]
-        if len(need_a_standby) > standbys:
-            findings.append(
-                standby_mds.code(host, f"active there: {', '.join(need_a_standby)}; standby elsewhere: {standbys}")
-            )
+        active_there = [mds for mds in active if mds.host == host]
+        findings += _lack_of_standbys(host, active_there, [mds for mds in up if mds.host != host])
     return unless(findings, yes(f"{len(active)} active, {len(up) - len(active)} standby"))
+
+
+def _lack_of_standbys(host: str, active_there: list[Mds], elsewhere: list[Mds]) -> Iterator[Finding]:
+    """Yield a finding if the metadata servers on other hosts can't take over all ranks that this host serves.
+
+    A standby can take over any rank; one in standby-replay only the rank that it follows (Ceph's documentation,
+    "CephFS: Terminology" and "Configuring standby-replay").
+    """
+    followed_ranks = {mds.serves for mds in elsewhere if mds.state == _FOLLOWING}
+    standbys = sum(mds.state == _STANDBY for mds in elsewhere)
+    need_a_standby = [mds.name for mds in active_there if mds.serves not in followed_ranks]
+    if len(need_a_standby) > standbys:
+        yield standby_mds.code(host, f"active there: {', '.join(need_a_standby)}; standby elsewhere: {standbys}")

@@ -394,7 +394,9 @@ def _busy_guests(observer: Observer) -> dict[str, str]:
     if not tasks:
         return {}
     task_by_guest = {}
-    if nodes_at_work := {task.node for task in tasks if task_type(task.type).begun == "also by HA"}:
+    # the nodes whose HA workers may be taken by these tasks
+    nodes_at_work = {task.node for task in tasks if task_type(task.type).begun == "also by HA"}
+    if nodes_at_work:
         for sid, service in cluster.manager().services.items():
             if service.state in _ON_ITS_WAY and service.node in nodes_at_work:
                 task_by_guest[sid] = ""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 
+from pytest_pveha.handles.layout import Layout
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.failover.model import GuestOutcome, LostParts
 from pytest_pveha.observe.observer import Observer
@@ -197,6 +198,13 @@ def _power(observer: Observer) -> Answer:
             only_ups_of[upses[0]].append(name)
             if len(node_feeds) > 1:
                 problems.append(f"{name} has {len(node_feeds)} feeds ({_list(node_feeds)}), all behind {upses[0]}")
+    problems += _across_rooms(layout, only_ups_of)
+    return no("; ".join(problems)) if problems else yes("; ".join(seen))
+
+
+def _across_rooms(layout: Layout, only_ups_of: Mapping[str, list[str]]) -> list[str]:
+    """Return a sentence for each UPS on which nodes of several rooms depend. ``only_ups_of`` has those nodes by UPS."""
+    problems = []
     for ups, names in only_ups_of.items():
         rooms = {layout.room_of(name) for name in names}
         if len(rooms) > 1:
@@ -204,7 +212,7 @@ def _power(observer: Observer) -> Answer:
             problems.append(
                 f"{ups} is the only UPS of {len(names)} of {len(layout.feeds)} nodes, in {len(rooms)} rooms: {nodes}"
             )
-    return no("; ".join(problems)) if problems else yes("; ".join(seen))
+    return problems
 
 
 @check(

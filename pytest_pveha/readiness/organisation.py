@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import codecs
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import date, datetime
 from pathlib import Path
 from typing import NamedTuple
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.hardware import Network
 from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
@@ -73,24 +74,29 @@ def fence_network(inventory: InventoryFile) -> Check | str:
 
     def ask(observer: Observer) -> Answer:
         del observer
-        if bmc is None or not bmc.switch:
-            return wrong(UNDECLARED(what="which switch the BMCs use", keys="networks.bmc.switch"))
-        if not others:
-            return wrong(UNDECLARED(what="which switches the production networks use", keys="networks.NAME.switch"))
-        sharing, undeclared = [], []
-        for name in sorted(others):
-            if common := set(others[name].switch).intersection(bmc.switch):
-                sharing.append(f"{name} over {', '.join(sorted(common))}")
-            elif not others[name].switch:
-                undeclared.append(name)
-        if sharing:
-            return no("; ".join(sharing))
-        if undeclared:
-            what = f"which switch {', '.join(undeclared)} uses"
-            return wrong(UNDECLARED(what=what, keys=f"networks.{undeclared[0]}.switch"))
-        return yes(f"the BMCs use {', '.join(bmc.switch)}; {', '.join(sorted(others))} use none of these")
+        return _switches_apart(bmc, others)
 
     return Check.of(SHARED_SWITCH, "Fencing network", "The fencing network shares no switch with another network", ask)
+
+
+def _switches_apart(bmc: Network | None, others: Mapping[str, Network]) -> Answer:
+    """Return whether, by the inventory, the BMCs' network uses none of the other networks' switches."""
+    if bmc is None or not bmc.switch:
+        return wrong(UNDECLARED(what="which switch the BMCs use", keys="networks.bmc.switch"))
+    if not others:
+        return wrong(UNDECLARED(what="which switches the production networks use", keys="networks.NAME.switch"))
+    sharing, undeclared = [], []
+    for name in sorted(others):
+        if common := set(others[name].switch).intersection(bmc.switch):
+            sharing.append(f"{name} over {', '.join(sorted(common))}")
+        elif not others[name].switch:
+            undeclared.append(name)
+    if sharing:
+        return no("; ".join(sharing))
+    if undeclared:
+        what = f"which switch {', '.join(undeclared)} uses"
+        return wrong(UNDECLARED(what=what, keys=f"networks.{undeclared[0]}.switch"))
+    return yes(f"the BMCs use {', '.join(bmc.switch)}; {', '.join(sorted(others))} use none of these")
 
 
 def runbook(inventory: InventoryFile) -> Check:

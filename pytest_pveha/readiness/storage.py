@@ -389,9 +389,10 @@ def _replicated_with_rpo(site: Site) -> list[str]:
 def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
     """Return whether each guest's replicas, on the nodes that it ``may`` run on, are never older than its RPO."""
     site = observer.site
-    sids = _replicated_with_rpo(site) if site.replica_age is None else site.guests.sids
+    promises_replicas = site.replica_age is not None  # the inventory has the block replication
+    sids = site.guests.sids if promises_replicas else _replicated_with_rpo(site)
     homes = {sid: manager.services[sid].node for sid in sids if sid in manager.services}
-    if not homes and site.replica_age is None:
+    if not homes and not promises_replicas:
         return yes("no HA guest is replicated")
     jobs_by_node = {node: site.replication.on(node).values() for node in sorted(set(homes.values()))}
     too_seldom, without_job, lags = [], [], []
@@ -409,6 +410,11 @@ def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
         return wrong(*too_seldom)
     if without_job:
         return cant_tell("; ".join(without_job))
+    return _within_rpo(site, lags)
+
+
+def _within_rpo(site: Site, lags: list[float]) -> Answer:
+    """Return the answer if no replica breaks its RPO. ``lags`` has each replicated guest's worst lag in seconds."""
     if lags:
         return yes(f"each guest loses at most {max(lags):.0f} s of writes, within its RPO")
     if _tests_only_test_guests(site):

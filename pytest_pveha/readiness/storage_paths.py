@@ -252,16 +252,13 @@ def _differing_wwids(storage: Defined, sans: Mapping[str, San]) -> list[tuple[st
 )
 @_of_sans
 def paths_work(observer: Observer, seen: _Seen) -> Answer:
-    """Only a LUN of a known storage that is down to its last working path fails.
+    """Count each node's paths to each LUN. Only a known storage's LUN that is down to its last working path fails.
 
     A map without any working path only warns: a LUN that was removed from the SAN leaves one. So does a LUN that guests
     may not use. A path that stays down for dev_loss_tmo leaves its map, so only other nodes show its lack.
     """
     luns = list(seen.luns())
-    best: dict[str, tuple[str, int]] = {}  # for each WWID, the node with the most working paths, and their number
-    for node, lun, _ in luns:
-        if lun.wwid not in best or len(lun.working) >= best[lun.wwid][1]:
-            best[lun.wwid] = node, len(lun.working)
+    best = _most_working_paths(luns)
 
     last_path, last_path_if_used, reduced, vanished, single = [], [], [], [], []
     for node, lun, owners in luns:
@@ -288,6 +285,16 @@ def paths_work(observer: Observer, seen: _Seen) -> Answer:
     findings += by_subject(FEWER, reduced) + by_subject(VANISHED, vanished) + by_subject(SINGLE, single)
     fewest = min((len(lun.working) for _, lun, _ in luns), default=0)
     return unless(findings, yes(f"{seen.names}: at least {fewest} working paths to each LUN"))
+
+
+def _most_working_paths(luns: list[tuple[str, Lun, list[Defined]]]) -> dict[str, tuple[str, int]]:
+    """Return for each WWID the node with the most working paths to it, and their number. In a tie, the last wins."""
+    best: dict[str, tuple[str, int]] = {}
+    for node, lun, _ in luns:
+        _, most = best.get(lun.wwid, ("", 0))
+        if len(lun.working) >= most:
+            best[lun.wwid] = node, len(lun.working)
+    return best
 
 
 @check(
