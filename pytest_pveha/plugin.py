@@ -254,18 +254,23 @@ def _refuse_lost_config(config: pytest.Config) -> None:
     spaced = [word for word in words if word in path_options]  # typed as `--option PATH`, not `--option=PATH`
     if not spaced:
         return
-    directory = config.invocation_params.dir
-    # the nearest configuration that has our ini key must be the one that pytest has read
+    settings = _nearest_settings(config.invocation_params.dir)
+    if settings is None or settings == config.inipath:
+        return
+    corrected = shlex.join(words)
+    for option in spaced:
+        corrected = corrected.replace(f"{option} ", f"{option}=")
+    raise pytest.UsageError(
+        f"pytest took the path after {spaced[0]} for a test, looked for its settings there and so missed "
+        f"{settings}; nothing was run. Type instead: pytest {corrected}"
+    )
+
+
+def _nearest_settings(directory: Path) -> Path | None:
+    """Return the nearest of pytest's configuration files that has our ini key, in this directory or above it."""
     for folder in (directory, *directory.parents):
-        for settings in (folder / name for name in _SETTINGS):
-            if not settings.is_file() or not _OURS.search(settings.read_text(encoding="utf-8", errors="replace")):
-                continue
-            if settings != config.inipath:
-                corrected = shlex.join(words)
-                for option in spaced:
-                    corrected = corrected.replace(f"{option} ", f"{option}=")
-                raise pytest.UsageError(
-                    f"pytest took the path after {spaced[0]} for a test, looked for its settings there and so missed "
-                    f"{settings}; nothing was run. Type instead: pytest {corrected}"
-                )
-            return
+        for name in _SETTINGS:
+            settings = folder / name
+            if settings.is_file() and _OURS.search(settings.read_text(encoding="utf-8", errors="replace")):
+                return settings
+    return None

@@ -39,8 +39,8 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
     site, gaps = status.evidence, dict(foreseen)
     for guest in status.of(Kind.GUEST):
         answer = site.answers.get(guest.id)
-        # ``QUICK`` means that any run would prove it
-        has_boot_time = guest.way == QUICK and answer is not None and answer.forecast.boot is not None
+        any_run_proves_it = guest.way == QUICK
+        has_boot_time = any_run_proves_it and answer is not None and answer.forecast.boot is not None
         if has_boot_time and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
             del gaps[guest.id]  # the plan can't time its boot, but an earlier run has
         if lack := site.lack_of_memory(guest.id):

@@ -45,6 +45,7 @@ class Outlet:
                 self._lost(BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE)))
 
     def _try(self, act: Callable[[], Any]) -> None:
+        """Write to or flush the output. Report its first error instead of raising it, and drop all later output."""
         if self.gone:
             return
         try:

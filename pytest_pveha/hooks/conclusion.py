@@ -62,18 +62,21 @@ def outlook(
     """Return for environment.json how complete the site's acceptance is with this run, and what to do next.
 
     Args:
-        arguments: pytest's.
-        record: the acceptance record that the session writes next. That has the further steps.
+        arguments: pytest's command line.
+        record: the acceptance record that the session writes next, if any. It names the next steps itself.
     """
     completeness = None
     if run.asked.destructive and not run.declared.updating:
-        with contextlib.suppress(OSError, ValueError, LookupError, TypeError, PvehaError):  # that spoils no run
+        # the completeness is only advice, so an error in it must not spoil this run's record
+        with contextlib.suppress(OSError, ValueError, LookupError, TypeError, PvehaError):
             completeness = _completeness(progress, run, record)
     steps = _how_to_continue(run, verdict, arguments, progress.path(run.folder))
     if _is_updating(run, verdict):  # its command isn't stored, because it may hold a secret
         steps.append(NextStep("Continue the update: repeat its command with --continue.", ()))
     elif words.word(verdict.verdict) == "accepted" and run.asked.destructive and record is None:
-        steps += [*(completeness.steps[:1] if completeness else ()), _how_to_sign(run, arguments)]
+        if completeness:
+            steps += completeness.steps[:1]
+        steps.append(_how_to_sign(run, arguments))
     return {
         "completeness": completeness and completeness.to_json(),
         "next": [asdict(step) for step in steps],
@@ -201,10 +204,9 @@ def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folde
     open_verdicts = [word for test, word in rest.left(verdict.to_json()).items() if test in selected]
     if run.declared.updating or run.asked.draw is not None or not open_verdicts:  # ``draw`` is a random campaign
         return []
-    tests = f"the {len(open_verdicts)} tests that" if len(open_verdicts) > 1 else "the test that"
+    tests = f"the {len(open_verdicts)} tests that are" if len(open_verdicts) > 1 else "the test that is"
     begin = "After the fix, continue" if "rejected" in open_verdicts else "Continue"
-    text = f"{begin} with {tests} {'are' if len(open_verdicts) > 1 else 'is'} left:"
-    return [NextStep(text, (rest.command(arguments, folder),))]
+    return [NextStep(f"{begin} with {tests} left:", (rest.command(arguments, folder),))]
 
 
 def register_unsealed(progress: Progress, run: Run, files: ResultFiles, arguments: Sequence[str]) -> None:
@@ -221,21 +223,24 @@ def register_unsealed(progress: Progress, run: Run, files: ResultFiles, argument
         progress.prose(f"warning: a crash would lose the tests that this run has finished: {error}", "yellow")
 
 
+def _command_to_continue_update() -> str:
+    """Return the ``pveha update`` that the user typed, with ``--continue`` and without the choice of nodes."""
+    typed = [word for word in shlex.split(os.environ.get(rest.TYPED, "")) if not word.startswith("--node=")]
+    return shlex.join([*typed, "--continue", "--", *update_command.typed()])
+
+
 def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
     """Return the advice after an update: how to repair a node, to continue, or to bring production back."""
-    rows = [row for row in verdict.updated_nodes if row.node not in run.declared.never_touch]
     codes = {finding.code for test in verdict.tests for finding in test.findings}
     lines = []
-    for row in rows:
-        if row.state in TO_REPAIR:
+    for row in verdict.updated_nodes:
+        if row.state in TO_REPAIR and row.node not in run.declared.never_touch:
             lines += how_to_boot_old_kernel(row, stayed_down=REBOOT_ENDS in codes)
     if rebalancing.is_left_off(run.journal.lines):
         lines.append(f"{rebalancing.STAYS_OFF}.")
     if _is_updating(run, verdict):
-        typed = [word for word in shlex.split(os.environ.get(rest.TYPED, "")) if not word.startswith("--node=")]
-        command = shlex.join([*typed, "--continue", "--", *update_command.typed()])
         when = "with the other nodes" if verdict.exit_code == 0 else "after the repair"
-        lines += [f"to continue the update {when}:", f"  {printable(command)}"]
+        lines += [f"to continue the update {when}:", f"  {printable(_command_to_continue_update())}"]
     if run.stage.servicing.distrusted:
         lines += [
             "to bring production back without a proof:",

@@ -27,6 +27,7 @@ class FirstGuesses:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
+        """Let a suite test pass names, such as ``"pve1"``, to our functions that take guests, nodes or OSDs."""
         run, test = item.config.stash.get(OPEN_RUN, None), suite_test(item)
         if run is None or test is None:
             return (yield)

@@ -141,11 +141,13 @@ def home(site: Site, guest: Guest) -> Node:
 def protected(guest: Guest, site: Site, request: pytest.FixtureRequest) -> Guest:
     """``guest``, if it must be backed up, and the run's budget for restores isn't used up."""
     site_guests.protected(guest, site)
-    whole, terms = open_run(request.config), site.backups.block.restore if site.backups else None
-    unlimited = whole.asked.scope == "all" or request.config.getoption(RESTORE_ALL)
+    whole_run = open_run(request.config)
+    terms = site.backups.block.restore if site.backups else None
+    unlimited = whole_run.asked.scope == "all" or request.config.getoption(RESTORE_ALL)
     if terms is not None and terms.budget is not None and not unlimited:
         budgets = request.config.stash.setdefault(_BUDGETS, {})
-        budget = budgets.setdefault(without_target(request.node.nodeid), restores.Budget(whole.observer, terms.budget))
+        test = without_target(request.node.nodeid)  # all guests of one test share a budget
+        budget = budgets.setdefault(test, restores.Budget(whole_run.observer, terms.budget))
         request.addfinalizer(budget.begin())  # noqa: PT021  only sites with a budget need one
     return guest
 
@@ -261,8 +263,11 @@ def _choose(
     run, manager = open_run(request.config), site.cluster.leading()
     facts, tests = before_a_test(run), suite_tests(request.session.items)
     judging, turns = judging_with(test, tests), turns_for(tests, facts)
-    names, rooms, master, fit = site.nodes.names, site.layout.rooms, manager.master, facts.fits(judging)
+    names, rooms = site.nodes.names, site.layout.rooms
+    master, fit = manager.master, facts.fits(judging)
     ha_guests_by_node = manager.having(site.guests.sids)
+
+    # Roles are defined by the CRM master, so another master can give this role to a better suited node.
     replicated_by_node = None
     if "procedure" in request.fixturenames and (replication := run.declared.model.replication):
         replicated_by_node = manager.having(replication.guests)  # the runbook is about the loss of their room
@@ -272,18 +277,18 @@ def _choose(
     if new_masters:
         why_not_moved = _make_master(site.nodes.only(*(site.nodes[name] for name in new_masters)), request)
         master = site.cluster.leading().master
+
+    # Choose the nodes, and prefer those that earlier tests haven't hit.
     footprint = test.footprint
     earlier_choices = run.cast.hits(
         test.of_all_roles, footprint.families, turns, waits_for_watchdog=footprint.waits_for_watchdog
     )
     with run.deciding.open():
         cast = cast_side(role, names, master, ha_guests_by_node, rooms, earlier_choices, fit)
-        # without the hand-over, the test goes on only if another node can play its role
-        needs_exact_node = test.pin.node or role not in LED
-        if why_not_moved and (
-            needs_exact_node or (ha_guests in test.needs and cast and facts.lacks(ha_guests, cast[0]))
-        ):
-            raise skip_for(MASTER_NOT_MOVED(master, why_not_moved, role=role, why=why_not_moved))
+        if why_not_moved:  # then the test goes on only if another node can play its role
+            needs_exact_node = test.pin.node or role not in LED
+            if needs_exact_node or (ha_guests in test.needs and cast and facts.lacks(ha_guests, cast[0])):
+                raise skip_for(MASTER_NOT_MOVED(master, why_not_moved, role=role, why=why_not_moved))
         if cast is None:
             raise SiteError(f"no node of the inventory plays {role}; the CRM master is {master or '(none)'}")
         run.cast.note(test.of_all_roles, footprint.families, cast, tries_watchdog=footprint.tries_watchdog)
@@ -386,13 +391,11 @@ def procedure(pytestconfig: pytest.Config) -> Procedure:
     """The runbook's steps for a failover by hand. The test is skipped if the inventory has no steps or no runbook."""
     model = open_run(pytestconfig).declared.model
     steps = model.replication.steps if model.replication is not None else ()
-    if not any(not step.back for step in steps) or model.organisation is None:
+    failover = tuple(Step(step.name, step.text, step.within) for step in steps if not step.back)
+    way_back = tuple(Step(step.name, step.text, step.within) for step in steps if step.back)
+    if not failover or model.organisation is None:
         pytest.skip("not proven: the inventory has no replication.steps, or no organisation.runbook that they are of")
-    there, back = (
-        tuple(Step(step.name, step.text, step.within) for step in steps if step.back is returning)
-        for returning in (False, True)
-    )
-    return Procedure(model.organisation.runbook.name, there, back)
+    return Procedure(model.organisation.runbook.name, failover, way_back)
 
 
 @pytest.fixture

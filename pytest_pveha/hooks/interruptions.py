@@ -54,8 +54,10 @@ class Interruptions:
             writer._file = self._output = Outlet(writer._file, self._output_lost)
         if threading.current_thread() is not threading.main_thread():
             return
-        ignored = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-        for number in (signal.SIGINT, signal.SIGTERM, *([] if ignored else [signal.SIGHUP])):
+        handled = [signal.SIGINT, signal.SIGTERM]
+        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
+            handled.append(signal.SIGHUP)
+        for number in handled:
             self._previous_handlers[number] = signal.signal(number, self._signalled)
 
     def release(self) -> None:

@@ -17,13 +17,16 @@ from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, UNCOUNTED
 
 
 def _is_entry(test: TestVerdict) -> bool:
-    """A step such as ``return[pve1]`` is one if it went wrong, because all of pytest's tests may have passed."""
+    """Return whether a result that is no pytest test needs a JUnit case of its own.
+
+    A step such as ``return[pve1]`` does only if it went wrong, because all of pytest's tests may have passed.
+    """
     is_step = "::" not in test.id and test.id.endswith("]")
     return test.id in (ALERTS, COME_BACK, END) or (is_step and test.verdict not in ("accepted", *UNCOUNTED))
 
 
 def _cases(verdict: Verdict) -> Iterator[tuple[str, str | None, Iterable[tuple[str, object]]]]:
-    """Yield the name, the failure and the properties of each case."""
+    """Yield name, failure and properties of each JUnit case that is no pytest test, such as an unfinished update."""
     for test in filter(_is_entry, verdict.tests):
         entry = JudgedTest.read(test.to_json())
         failure = None if entry.is_accepted else message(entry)

@@ -16,6 +16,7 @@ class LastFailed:
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_finish(self, session: pytest.Session) -> None:
+        """Warn if ``--lf`` finds no failure among the tests, because pytest then runs all destructive ones."""
         cache = session.config.pluginmanager.get_plugin("lfplugin")
         if cache is None or not session.config.getoption("lf") or cache._previously_failed_count:
             return

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge.guest_outages import probed_outages
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.journal import Line, of_kind
@@ -56,33 +57,43 @@ class Outages:
 
     def now(self, run: Run) -> list[LiveOutage]:
         """Update the outages from the new journal lines and the guests' responses. Return those of the present test."""
-        now, responses = run.clock.now().mono, run.observer.guest_answers
+        now = run.clock.now().mono
         if run.journal.test != self._test:
             self._test, self._outages, self._updated_at = run.journal.test, {}, now
             self._lines, self._last_good = [], {}
+        self._read_journal(run)
+        for guest in (*run.site.guests, *run.site.without_ha):
+            self._update_outage(run, guest, now)
+        self._updated_at = now
+        return list(self._outages.values())
+
+    def _read_journal(self, run: Run) -> None:
+        """Collect the present test's new lines about probes, and note when each guest last responded."""
         new_lines = run.journal.lines[self._read :]
+        self._read += len(new_lines)
         probe_lines = [
             line for line in new_lines if line.test == self._test and line.kind in (Samples.KIND, WatchLine.KIND)
         ]
         self._lines += probe_lines
         self._last_good |= {row.subject: row.last for _, row in of_kind(probe_lines, Samples) if row.answer == "good"}
-        for guest in (*run.site.guests, *run.site.without_ha):
-            outage, silent = self._outages.get(guest.sid), responses.silent(guest)
-            if outage is None or outage.is_over:
-                if silent:
-                    rto = self._objectives(run).rto.of(guest) if guest.sid in run.site.guests.sids else None
-                    since = self._last_good.get(guest.sid, self._updated_at)
-                    self._outages[guest.sid] = LiveOutage(_label(run, guest.sid), rto, since, now)
-            elif silent:
-                outage.until, outage.state = now, "down for"
-            elif (back_at := responses.good_since(guest)) is not None:
-                outage.until, outage.state = back_at, "back after"
-                if (judged_length := longest_outage(self._lines, guest.sid)) is not None:
-                    outage.since = back_at - judged_length  # show the same length as the report will
-            else:
-                outage.state = "unknown after"
-        self._updated_at, self._read = now, self._read + len(new_lines)
-        return list(self._outages.values())
+
+    def _update_outage(self, run: Run, guest: Guest, now: int) -> None:
+        """Begin or extend the guest's outage if it doesn't respond, and end the outage if it responds again."""
+        responses = run.observer.guest_answers
+        outage, silent = self._outages.get(guest.sid), responses.silent(guest)
+        if outage is None or outage.is_over:
+            if silent:
+                rto = self._objectives(run).rto.of(guest) if guest.sid in run.site.guests.sids else None
+                since = self._last_good.get(guest.sid, self._updated_at)
+                self._outages[guest.sid] = LiveOutage(_label(run, guest.sid), rto, since, now)
+        elif silent:
+            outage.until, outage.state = now, "down for"
+        elif (back_at := responses.good_since(guest)) is not None:
+            outage.until, outage.state = back_at, "back after"
+            if (judged_length := longest_outage(self._lines, guest.sid)) is not None:
+                outage.since = back_at - judged_length  # show the same length as the report will
+        else:
+            outage.state = "unknown after"
 
     def _objectives(self, run: Run) -> Objectives:
         function = function_of(self._test or "")
@@ -98,7 +109,8 @@ def longest_outage(lines: Sequence[Line], sid: str) -> int | None:
     )
     # The good streak that ends the outage isn't in the journal yet. Add it for each probe: it began when the line
     # of that probe's last streak was written.
-    for line, last in {row.probe: (line, row) for line, row in streaks}.values():
+    last_streak_by_probe = {row.probe: (line, row) for line, row in streaks}
+    for line, last in last_streak_by_probe.values():
         moment = line.mono
         test.runs.append(replace(last, answer="good", first=moment, first_end=moment, last=moment, last_end=moment))
     lengths = [(outage.low + outage.high) // 2 for outage in probed_outages(test, sid) if outage.high is not None]

@@ -128,17 +128,10 @@ class Outcomes:
             return (yield)
         declared = test.declared
         self.begun.add(test.id)
-        target_name = target(test.id)
+        # several tests may judge one event, and only the first of them injects its faults
         event_has_begun = test.event in run.events and run.events[test.event].begun
         expected_seconds = 0.0 if event_has_begun else seconds_of(test, run.asked.history.seconds, self.pace)
-        self._progress.begin(
-            run.clock.now().mono / 1e9,
-            0.0 if event_has_begun else self._planned_seconds(test),
-            f"{test.title}{f' [{target_name}]' if target_name else ''}",
-            only_looks=test.only_looks,
-            test=test.id,
-            event=test.event,
-        )
+        self._show_beginning(run, test, 0.0 if event_has_begun else self._planned_seconds(test))
         try:
             run.begin(test.id, test.title, expected_seconds)
             run.declare(declared)
@@ -159,6 +152,12 @@ class Outcomes:
             if error is caught:
                 raise
             raise error from None
+
+    def _show_beginning(self, run: Run, test: SuiteTest, planned_seconds: float) -> None:
+        target_name = target(test.id)
+        title = f"{test.title} [{target_name}]" if target_name else test.title
+        now = run.clock.now().mono / 1e9
+        self._progress.begin(now, planned_seconds, title, only_looks=test.only_looks, test=test.id, event=test.event)
 
     def _planned_seconds(self, test: SuiteTest) -> float:
         return self.estimate.each.get(test.event or test.id, 0.0)
@@ -188,13 +187,15 @@ class Outcomes:
         run.journal.write_for(None, line.KIND, line.to_json())
         self.estimate = estimate
         self._progress.correct(estimate.seconds, self._planned_seconds(first))
+
         destructive = [test.id for test in tests if test.declared is not None]
         for name in destructive:
             if name not in self._decisions or self._decisions[name].verdict == "not applicable":
                 self._progress.leave_out(name)
         if not_running := len(destructive) - estimate.tests:
             rest = f"; new estimate: {estimate}" if estimate.tests else ""
-            self._progress.prose(f"{not_running} test{'s' if not_running > 1 else ''} will be refused or skipped{rest}")
+            noun = "tests" if not_running > 1 else "test"
+            self._progress.prose(f"{not_running} {noun} will be refused or skipped{rest}")
 
     def _unfit_nodes(self, run: Run, tests: Sequence[SuiteTest]) -> list[Finding]:
         """Return what the record must know about the nodes whose loss can't be tested. A shut gate hides that."""
@@ -253,15 +254,16 @@ class Outcomes:
                 pass_on_evacuation(test, _tests_after(test))
             raise
         self._plan_remaining_tests(run, test)
-        if lacks_prerequisite(
-            self._planned_decision(test).refused
-        ):  # the fault would notice that only when it is armed
-            _obey(self._planned_decision(test))
+        planned = self._planned_decision(test)
+        if lacks_prerequisite(planned.refused):  # the fault would notice that only when it is armed
+            _obey(planned)
+
         facts = self._decision_facts(run)
         targets = candidates(run.declared, facts.scene, subject_of(test))
         with run.deciding.open():
             decision = facts.decide(test, targets, self._judged)
         _obey(decision)
+
         run.guard.endangered = facts.stops(test, self._judged)
         run.guard.may_crash = bool(test.pin.node) and not test.pin.emptied
         run.guard.emptied = test.pin.node if test.pin.emptied else ""
@@ -385,29 +387,36 @@ class Outcomes:
         run, test, excinfo = self._run, suite_test(item), call.excinfo
         if run is None or test is None or excinfo is None:
             return (yield)
-        if call.when == "setup":
-            self._close(run, test, excinfo.value)
-            if isinstance(excinfo.value, PvehaError):
-                excinfo.traceback = excinfo.traceback[:0]  # drop it, or pytest would parse our source to show it
-            if run.unrecorded:
-                report = yield
-                report.longrepr = f"not proven: {run.unrecorded}"
-                return report
-            verdict = _verdict_of(run, test.id)
-            if verdict is not None:
-                did_harm = verdict.verdict in ("rejected", "invalid", "dirty")  # a fixture may inject faults too
-                # only such results decide whether later tests may run
-                if did_harm or test.footprint.tries_watchdog or test.id in run.asked.history.failed:
-                    self._judged.append(_result(run, test, verdict))
-                self._progress.result(verdict)
-                item.user_properties += properties(verdict, simulated=run.declared.simulated)
-                report = yield
-                if isinstance(excinfo.value, PvehaError):
-                    report.longrepr = message(verdict)
-                return report
         if call.when == "teardown":
             run.record_late_failure(test.id, class_name(excinfo.value), f"when it was over: {excinfo.value}")
-        return (yield)
+        if call.when != "setup":
+            return (yield)
+        short_text = self._close_failed_setup(run, test, excinfo)
+        report = yield
+        if short_text is not None:
+            report.longrepr = short_text
+        return report
+
+    def _close_failed_setup(
+        self, run: Run, test: SuiteTest, excinfo: pytest.ExceptionInfo[BaseException]
+    ) -> str | None:
+        """Close and judge a test whose setup failed. Return the text for pytest's report; None keeps pytest's own."""
+        self._close(run, test, excinfo.value)
+        is_our_error = isinstance(excinfo.value, PvehaError)
+        if is_our_error:
+            excinfo.traceback = excinfo.traceback[:0]  # drop it, or pytest would parse our source to show it
+        if run.unrecorded:
+            return f"not proven: {run.unrecorded}"
+        verdict = _verdict_of(run, test.id)
+        if verdict is None:
+            return None
+        did_harm = verdict.verdict in ("rejected", "invalid", "dirty")  # a fixture may inject faults too
+        # only such results decide whether later tests may run
+        if did_harm or test.footprint.tries_watchdog or test.id in run.asked.history.failed:
+            self._judged.append(_result(run, test, verdict))
+        self._progress.result(verdict)
+        test.item.user_properties += properties(verdict, simulated=run.declared.simulated)
+        return message(verdict) if is_our_error else None
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Note failures that the judge does not know of: of other tests, in a teardown, or found by other plugins."""

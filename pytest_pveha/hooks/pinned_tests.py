@@ -45,7 +45,11 @@ class PinnedTests:
     """Plans the test guests, and pins each test to a node that production leaves. It may read the site for that."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile, update: UpdateRequest | None = None) -> None:
-        """Raises pytest.UsageError if the inventory or its consent doesn't allow the mode in ``--pveha-production``."""
+        """Apply the command line to the inventory, and plan the test guests if the session may break something.
+
+        Raises:
+            pytest.UsageError: the inventory or its consent doesn't allow the mode in ``--pveha-production``.
+        """
         self._config = config
         self._new_consent = only_plans(config) and bool(config.getoption("--pveha-plan-consent"))
         self._update = update
@@ -70,13 +74,19 @@ class PinnedTests:
         if inventory.chosen and not self._new_consent and (why := production_refusal(inventory)):
             raise pytest.UsageError(why)
         if inventory.model.test_guests is not None and self._may_break:
-            try:
-                only = config.getoption(NODE_OPTION) if self._new_consent else None
-                self.inventory, guests = with_test_guests(inventory, only)
-                staging = Staging(guests, tried_before=tuple(update.earlier.baseline.trials) if update else ())
-                self.staging = with_trials(staging, inventory, new_consent=self._new_consent)
-            except PvehaError as error:
-                self._trouble = error
+            self._plan_test_guests()
+
+    def _plan_test_guests(self) -> None:
+        """Add the test guests to ``inventory``, and them and their trials to ``staging``. Keep an error for later."""
+        inventory = self.inventory
+        try:
+            only_nodes = self._config.getoption(NODE_OPTION) if self._new_consent else None
+            self.inventory, guests = with_test_guests(inventory, only_nodes)
+            tried_before = tuple(self._update.earlier.baseline.trials) if self._update else ()
+            staging = Staging(guests, tried_before=tried_before)
+            self.staging = with_trials(staging, inventory, new_consent=self._new_consent)
+        except PvehaError as error:
+            self._trouble = error
 
     @property
     def _may_break(self) -> bool:
@@ -118,19 +128,27 @@ class PinnedTests:
                         left_out |= {test: why_spared(test, inventory) for test in hitting}
                         tests = by_node(tests, inventory.production) if reorder else tests
                         staying = [test for test in tests if test not in left_out]
-                        pins = self._pins(site, known)
-                        pins.give(staying)
-                        if one_run:
-                            pins = self._affordable(pins, staying, site)
+                        pins = self._pinned(staying, site, known, one_run=one_run)
                         left_out |= pins.left_out
                         self._stage(pins)
             except PvehaError as error:
                 self._trouble = error
         tests = [test for test in tests if test not in left_out]
+        self._note_uses_of_test_guests(tests)
+        return tests, left_out
+
+    def _pinned(self, tests: list[SuiteTest], site: Site, known: DecisionFacts, *, one_run: bool) -> Pins:
+        """Give each test its node. The tests of one run must also fit the price that the consent allows."""
+        pins = self._pins(site, known)
+        pins.give(tests)
+        return self._affordable(pins, tests, site) if one_run else pins
+
+    def _note_uses_of_test_guests(self, tests: Sequence[SuiteTest]) -> None:
+        """Note in ``staging`` which test guests the tests restore, so that they need a backup, and which they move."""
+        test_guests = self.inventory.own_ids
         restored = {test.footprint.guest for test in tests if "restore" in test.footprint.families}
         moved = {test.footprint.guest for test in tests if GuestMoved.kind in test.footprint.kinds}
-        self.staging = replace(self.staging, to_back_up=inventory.own_ids & restored, to_move=inventory.own_ids & moved)
-        return tests, left_out
+        self.staging = replace(self.staging, to_back_up=test_guests & restored, to_move=test_guests & moved)
 
     def _stage(self, pins: Pins) -> None:
         """Note in ``staging`` which nodes this run empties, and which must wait."""

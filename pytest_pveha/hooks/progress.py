@@ -142,7 +142,8 @@ class Progress:
 
         Args:
             test: its id.
-            event: what takes that time, if several tests judge it. It is taken from the time left only once.
+            only_looks: it is a readiness test. A log shows its title only if it doesn't pass.
+            event: the fault that several tests judge, if any. Its time is taken from the time left only once.
         """
         self._only_looks, self._held_title = only_looks, ""
         if not only_looks:
@@ -268,12 +269,15 @@ class Progress:
         """Draw the present test, what is broken, the wait, and the guests' outages."""
         run = self._config.stash.get(OPEN_RUN, None)
         title = self.step or self._title
-        lines = [(f"{self._position(now)}{f': {title}' if title else ''}", "bold")]
+        position = self._position(now)
+        lines = [(f"{position}: {title}" if title else position, "bold")]
         if broken:  # a recovery time counts from the fault, and a guest that is cut off still responds for a minute
             incident = run.observer.incident if run is not None else None
             age = f", {length(now - incident.broken_at / SECOND)} ago" if incident and incident.in_force else ""
             lines.append((f"  broken: {broken}{age}", "red"))
-        lines += [(f"  {waiting_for}", ""), *([(f"  last seen: {saw}", "light")] if saw else [])]
+        lines.append((f"  {waiting_for}", ""))
+        if saw:
+            lines.append((f"  last seen: {saw}", "light"))
         self._draw(lines, self._outages.now(run) if run is not None else ())
 
     def _print_verbose(self, now: float, waiting_for: str, saw: str) -> None:
@@ -290,14 +294,12 @@ class Progress:
         self._uncaptured(_check_output)
         if broken and broken != self._broken:
             self.line(f"  broken: {broken}")
-        elif self._real() - self._printed_at < HEARTBEAT:
-            self._broken = broken
-            return
-        else:
-            text = f"  {waiting_for}{f': {saw}' if saw else ''}"
+            self._printed_at = self._real()
+        elif self._real() - self._printed_at >= HEARTBEAT:
+            text = f"  {waiting_for}: {saw}" if saw else f"  {waiting_for}"
             self.line(f"  {self._position(now)}" if text == self._waiting_for else text)
-            self._waiting_for = text
-        self._broken, self._printed_at = broken, self._real()
+            self._waiting_for, self._printed_at = text, self._real()
+        self._broken = broken
 
     def _position(self, now: float) -> str:
         """Return the run's position, such as ``test 12 of 46, 31 min left``."""
@@ -396,12 +398,14 @@ class Progress:
 
         def replace(reporter: Any) -> None:
             # while output is captured, every terminal seems to have 80 × 24 characters
-            writer, (width, height) = reporter._tw, shutil.get_terminal_size()
-            fitting = [*lines, *outages.rows(down, height - len(lines) - _KEPT_FREE)][: height - 1]
-            styled = [
-                writer.markup(short(printable(text).replace("\n", " "), width - 1), **({style: True} if style else {}))
-                for text, style in fitting
-            ]
+            width, height = shutil.get_terminal_size()
+            writer = reporter._tw
+            all_lines = [*lines, *outages.rows(down, height - len(lines) - _KEPT_FREE)]
+            styled = []
+            for text, style in all_lines[: height - 1]:
+                one_row = short(printable(text).replace("\n", " "), width - 1)
+                markup = {style: True} if style else {}
+                styled.append(writer.markup(one_row, **markup))
             if not self._has_live_lines:
                 _end_line(reporter)
             writer._file.write(_live_lines(styled))  # not by the reporter, which would count the characters
@@ -517,7 +521,8 @@ class Progress:
             return None
         if report.failed:
             return str(dict(report.user_properties)[PROPERTY]), "", ""
-        return (report.outcome if report.when == "call" or report.skipped else ""), "", ""
+        is_counted = report.when == "call" or report.skipped  # a passed setup or teardown is no test
+        return report.outcome if is_counted else "", "", ""
 
 
 class ActiveFaults:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import gc
 import os
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
@@ -59,7 +59,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import left_out
 from pytest_pveha.run.selection.waivers import expired
 from pytest_pveha.terms.purposes import ACCEPTANCE, PURPOSES, QUICK
-from pytest_pveha.terms.run_plan import Price
+from pytest_pveha.terms.run_plan import Price, RunPlan
 
 KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR)
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""
@@ -72,6 +72,16 @@ def _why_stopped(session: pytest.Session) -> str | None:
         return "pytest's option -x or --maxfail ended it after a failure"
     why = session.shouldfail or session.shouldstop
     return why if isinstance(why, str) else None
+
+
+def _store_approval(run: Run, run_folder: RunFolder) -> None:
+    """Keep the signed plan, if there is one, with the run's evidence. End the session if it can't be written."""
+    if run_folder.approved is None:
+        return
+    try:
+        run_folder.approved.store(run.folder)
+    except OSError as error:
+        pytest.exit(f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED)
 
 
 class RunSession:
@@ -132,28 +142,32 @@ class RunSession:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
         """Before pytest's loop, refuse the session, print the plan, or open the run on the site."""
-        option, tests = session.config.option, suite_tests(session.items)
+        option, tests, inventory = session.config.option, suite_tests(session.items), self._inventory
+        is_planning, runs_tests = only_plans(session.config), not option.collectonly
         collection_failed = session.testsfailed and not option.continue_on_collection_errors
-        if self._inventory and not option.collectonly and (tests or self._why_no_guests):
-            self._refuse_after_crash(self._inventory)
-        if self._inventory:
-            self._end_if_hindered(session, tests, self._inventory)
-        if tests and (only_plans(session.config) or not option.collectonly):
+        if inventory is not None:
+            if runs_tests and (tests or self._why_no_guests):
+                self._refuse_after_crash(inventory)
+            self._end_if_hindered(session, tests, inventory)
+        if tests and (is_planning or runs_tests):
             for line in self._selected.own_tests_left_out(tests):
                 self._progress.prose(f"warning: {line}", "yellow")
-        nothing_is_due = not tests and self._inventory is not None and self._inventory.updating
-        if only_plans(session.config) and not collection_failed and self._inventory is not None and not nothing_is_due:
-            self._tell_expired(self._inventory)
-            self._tell_plan(session, tests, self._inventory)
+
+        no_node_to_update = not tests and inventory is not None and inventory.updating
+        if collection_failed:
+            pass  # pytest's own loop reports that, and runs no test
+        elif is_planning and inventory is not None and not no_node_to_update:
+            self._tell_expired(inventory)
+            self._tell_plan(session, tests, inventory)
             session.items.clear()  # another plugin may have a test loop of its own
             return (yield)
-        to_judge = bool(tests) or self._selected.lacks_redundancy
-        if not to_judge and not collection_failed and (nothing_is_due or not option.collectonly):
+        elif tests or self._selected.lacks_redundancy:  # a lack of redundancy gets a verdict even without tests
+            if inventory is not None and self._run_folder is not None:
+                self._selected.refuse_unasked(tests)
+                self._refuse_unsigned(inventory)
+                self._open_if_due(session, tests, inventory, self._run_folder)
+        elif no_node_to_update or runs_tests:
             self._selected.explain_empty(self._progress)
-        if to_judge and not collection_failed and self._inventory is not None and self._run_folder is not None:
-            self._selected.refuse_unasked(tests)
-            self._refuse_unsigned(self._inventory)
-            self._open_if_due(session, tests, self._inventory, self._run_folder)
         self._tests_began = True
         return (yield)
 
@@ -248,8 +262,8 @@ class RunSession:
     def _due(self, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
         """Return what is due, and print why. If nothing is, exit as not proven unless the site is known to be fine."""
         status, nodes = self._selected.status, self._selected.nodes_to_lose(tests)
-        present = status.evidence.present
-        ids, refused = [test.id for test in tests], [test.id for test in tests if test.pin.refused]
+        ids = [test.id for test in tests]
+        refused = [test.id for test in tests if test.pin.refused]
         if acceptance.is_whole(self._config):
             losses = [test.id for test in tests if EVENT in test.fixtures]
             due = due_steps(status, ids, losses, nodes, refused)
@@ -257,8 +271,13 @@ class RunSession:
             due = due_run(status, ids, nodes, refused)
         for reason in due.reasons:
             self._progress.prose(f"due: {reason}")
-        if due.reasons:
-            return due
+        if not due.reasons:
+            self._end_without_run(due, inventory)
+        return due
+
+    def _end_without_run(self, due: DueRun, inventory: InventoryFile) -> None:
+        """Say that nothing is due. Exit as not proven if the site lacks a proof that no run can give now."""
+        present = self._selected.status.evidence.present
         if due.given_up:
             self._not_proven(
                 inventory,
@@ -279,7 +298,6 @@ class RunSession:
         self._renewals = list(present.renewals)
         if warnings := self._tell_renewals():
             self._notify(inventory, "renewal", self._exit_code_with_renewals(0), warnings)
-        return due
 
     def _tell_renewals(self) -> list[str]:
         """Print what somebody must renew, and return those lines."""
@@ -297,6 +315,7 @@ class RunSession:
         pytest.exit(f"not proven: {clean(why)}", returncode=6)
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
+        """Print what the tests would break, and note for the exit code whether the plan would be refused."""
         gaps = partial(foresee_record, self._selected.status)
         with self._progress.busy("running the readiness checks, and the safety check of each test"):
             preview = Preview(self._config, inventory, self._selected.plan(session, tests), tests)
@@ -314,23 +333,14 @@ class RunSession:
         if acceptance.is_whole(self._config):
             self._progress.prose(f"preset {ACCEPTANCE}: {PURPOSES[ACCEPTANCE]}; then the record", "bold")
         self._warn(inventory)
-        try:
+        with self._exiting_on_error(inventory):
             run_folder.choose_baseline(asked.history, destructive=asked.destructive)
             run_folder.approved = planner.approval(asked, tests)
             run.open(asked, run_folder.approval)
-        except SiteError as error:
-            self._not_proven(inventory, str(error))
-        except Unrecorded as error:
-            pytest.exit(
-                f"not proven: {error}. Nothing is broken that cannot be written down first, and nothing was: make room "
-                f"there, or name another place with --pveha-reports",
-                returncode=conclusion.UNRECORDED,
-            )
-        except PvehaError as error:
-            raise pytest.UsageError(str(error)) from None
         self._config.stash[OPEN_RUN] = run
         self._renewals = expiring(inventory, run.site)
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
+
         scene = scene_with(found_scene(inventory, run.found), asked.staging.guests)
         scene = with_ceph(scene, run.observer, tests)
         run_folder.plan = planned = planner.document(asked, tests, scene)
@@ -341,24 +351,38 @@ class RunSession:
             run.announce(run_folder.plan.price or Price())
         run_estimate = estimate(tests, asked.history.seconds, self._outcomes.pace, scene, run_folder.plan)
         self._outcomes.estimate = run_estimate
-        if run_folder.approved is not None:
-            try:
-                run_folder.approved.store(run.folder)
-            except OSError as error:
-                pytest.exit(
-                    f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED
-                )
+        _store_approval(run, run_folder)
         arguments = [str(word) for word in self._config.invocation_params.args]
         conclusion.register_unsealed(self._progress, run, run_folder, arguments)
+
         if missing := planner.missing_papers(tests, run.clock):
             self._progress.prose("The sealed report will lack the following:", "yellow")
             for answer in missing:
                 self._progress.prose(f"  {'' if answer.warns else 'NO  '}{answer}", "yellow")
         self._progress.prose(f"site {inventory.name}: run {run.id}, evidence in {self._progress.path(run.folder)}")
         self._progress.expect([test.id for test in tests], run_estimate.seconds)
-        if not run_estimate.tests:
-            return
-        self._progress.prose(f"estimate: {run_estimate}")
+        if run_estimate.tests:
+            self._progress.prose(f"estimate: {run_estimate}")
+            self._tell_limits(asked, tests, inventory, planned)
+
+    @contextlib.contextmanager
+    def _exiting_on_error(self, inventory: InventoryFile) -> Iterator[None]:
+        """End the session with the fitting exit code if the block can't open the run."""
+        try:
+            yield
+        except SiteError as error:
+            self._not_proven(inventory, str(error))
+        except Unrecorded as error:
+            pytest.exit(
+                f"not proven: {error}. Nothing is broken that cannot be written down first, and nothing was: make room "
+                f"there, or name another place with --pveha-reports",
+                returncode=conclusion.UNRECORDED,
+            )
+        except PvehaError as error:
+            raise pytest.UsageError(str(error)) from None
+
+    def _tell_limits(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile, planned: RunPlan) -> None:
+        """Say what the consent doesn't grant, whether nobody can answer the run's question, and what is left out."""
         for line in not_granted(planned.not_granted):
             self._progress.prose(line)
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
@@ -374,6 +398,7 @@ class RunSession:
             self._progress.prose(f"warning: {line}", "yellow")
 
     def _warn(self, inventory: InventoryFile) -> None:
+        """Warn of expired waivers, and of a run that would end with the user's SSH connection."""
         self._tell_expired(inventory)
         if not inventory.simulated and ends_with_ssh(os.environ):
             self._progress.prose(

@@ -15,6 +15,7 @@ class Transcript:
     """Writes the full transcript until pytest ends, if the command line asks for it."""
 
     def __init__(self, config: pytest.Config) -> None:
+        """With ``--pveha-transcript``, append every request and reply to that file until pytest ends."""
         self._saw_unexpected_error = False
         if file := config.getoption("--pveha-transcript"):
             stack = ExitStack()

@@ -68,15 +68,15 @@ class UpdateSession(Steering):
         test = self._present
         if test is not None and is_update(test) and not self._window_is_over:
             command_seconds = max([USUAL_COMMAND, *(steps.command_seconds for steps in self._steps)])
-            self._turn_takes = (
-                longest(takes + self._rollout.run.asked.staging.proof_seconds(test.pin.node)) + command_seconds
-            )
+            proof_seconds = self._rollout.run.asked.staging.proof_seconds(test.pin.node)
+            self._turn_takes = longest(takes + proof_seconds) + command_seconds
             # there are no steps before the first node, whose time ``when_staged`` checks
             self._window_is_over = bool(self._steps) and not self._fits(self._turn_takes)
         if self._window_is_over:
             pytest.skip("not applicable: the window has no time for another node, so it is left for --continue")
 
     def _fits(self, seconds: float) -> bool:
+        """Return whether the consent's window has so many seconds left. Any other refusal is raised."""
         try:
             self._rollout.run.require_time(seconds)
         except PreflightRefused as error:
@@ -162,8 +162,8 @@ class UpdateSession(Steering):
         else:
             verdict = rollout.run.verdict_of(test.id) or {}
             rollout.add_result(node, _FENCE, has_passed=verdict.get("verdict") == "accepted")
-        *_, last = (other for other in self._tests if other.pin.node == node)
-        if test is last or rollout.run.over:
+        tests_of_node = [other for other in self._tests if other.pin.node == node]
+        if test is tests_of_node[-1] or rollout.run.over:
             rollout.bring_back(node)
             self._progress.line(f"{node}: {result_of(rollout.record.nodes[node])}", green=True)
             if not self._has_watched and node in rollout.run.stage.watched_nodes and not rollout.run.over:

@@ -98,7 +98,7 @@ class CrashedRuns:
             if self._only is None:
                 self._print_next_steps(run)
                 register.remove(run.folder)
-            else:
+            else:  # the supervisor has sealed it, so the next `pveha heal` must still tell a person
                 register.keep_untold(run.folder)
 
     def _runs(self, inventory: InventoryFile) -> list[UnsealedRun]:
@@ -231,6 +231,8 @@ def _next_steps(run: UnsealedRun, verdict: Verdict) -> Sequence[NextStep]:
 
 
 def _results(run: UnsealedRun, verdict: Verdict) -> list[str]:
+    """Return the lines that tell a crashed run's verdict, how many of its tests count, and which have failed."""
+    # only pytest's tests have "::" in their id; the other entries are steps of the run
     passed = [test for test in verdict.tests if "::" in test.id and test.verdict == "accepted"]
     lines = [
         f"{run.folder} was cut off by a crash or a full disk, so we have judged it now: {verdict.verdict}",

@@ -97,11 +97,11 @@ class DirectChanges:
         self._permission = permission
         self._register = register
         self._undos: list[DirectUndo] = []
-        self._nodes = {
-            id(part): node.name
-            for node in observer.site.nodes
-            for part in (node, node.bmc, node.pdu, node.units, node.disk)
-        }
+        self._nodes: dict[int, str] = {}
+        """The ``id`` of each object that can change a node → the node's name."""
+        for node in observer.site.nodes:
+            for part in (node, node.bmc, node.pdu, node.units, node.disk):
+                self._nodes[id(part)] = node.name
         self.declared: Declared | None = None
         """The marker of the latest test, which also holds for its teardown; None if it isn't destructive."""
         self.touched = False
@@ -159,11 +159,13 @@ class DirectChanges:
         undo = change.undo(observer, target, arguments)
         self._register.opened()
         self.touched = True
-        requested = [sid] if (sid := arguments.get("sid")) else []
+        sid = arguments.get("sid")
+        requested = [sid] if sid else []  # so that a change of that guest counts as ours
         observer.requested.update(requested)
         text = f"the test itself calls {name} on {target}"
         Note(text, requested=requested or None, undo=undo.to_json() if undo else None).write_to(observer.write)
-        self._undos += [undo] if undo else []
+        if undo:
+            self._undos.append(undo)
 
 
 def _is_called_by_a_test(guard: FrameType | None) -> bool:
@@ -171,10 +173,13 @@ def _is_called_by_a_test(guard: FrameType | None) -> bool:
 
     ``guard`` is the frame of the method's wrapper.
     """
-    modules = []
+    callers = []  # their modules, the nearest first
     while guard is not None and (guard := guard.f_back) is not None:
         module = str(guard.f_globals.get("__name__"))
         if module.partition(".")[0] not in sys.stdlib_module_names:  # such as ExitStack, which only passes calls on
-            modules.append(module)
-    caller_is_ours = not modules or (modules[0].partition(".")[0] == _PACKAGE and ".suites." not in modules[0])
-    return not caller_is_ours and not any(module.startswith(_FOR_FAULTS) for module in modules)
+            callers.append(module)
+    if not callers:
+        return False
+    nearest = callers[0]
+    is_our_code = nearest.partition(".")[0] == _PACKAGE and ".suites." not in nearest  # a wheel has the suites inside
+    return not is_our_code and not any(module.startswith(_FOR_FAULTS) for module in callers)

@@ -27,19 +27,17 @@ class Ending:
         """Describe the error; ``why`` is the reason for an interruption if it is known."""
         if error is None:
             return cls("passed", None, "")
-        outcome = "failed"
         if isinstance(error, KeyboardInterrupt):
-            outcome = "interrupted"
-        elif isinstance(error, pytest.skip.Exception):
-            outcome = "skipped"
+            outcome, reason = "interrupted", why or str(error) or "a signal ended the run"
+        else:
+            outcome = "skipped" if isinstance(error, pytest.skip.Exception) else "failed"
+            reason = str(error) or type(error).__name__
         notes = "; ".join(getattr(error, "__notes__", []))
-        reason = str(error) or type(error).__name__
-        if outcome == "interrupted":
-            reason = why or str(error) or "a signal ended the run"
         findings = carried_by(error)
         if notes:
             reason = f"{reason} ({notes})"
-            findings = (*findings[:-1], *(last.noting(notes) for last in findings[-1:]))  # the last gets the notes
+            if findings:
+                findings = (*findings[:-1], findings[-1].noting(notes))
         return cls(outcome, class_name(error), reason, findings)
 
 

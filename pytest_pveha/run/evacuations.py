@@ -129,11 +129,8 @@ class Evacuations:
             usable = software.keys() - self._inventory.never_touch
             targets = [target for target in usable if node not in software or self._may_take(node, target)]
             reserved = {target: self._for_test_guests(node, target) for target in targets}
-            # we prefer targets with the same software, and an update fills only a few of them
-            preferred = [target for target in targets if software[target] == software.get(node)]
+            preferred = self._preferred_targets(node, targets)
             if self._inventory.updating:
-                same_software = [target for target in preferred if target != node]
-                preferred = self._roomiest(same_software or [*{*targets} - {node}])
                 # production may stay away from an updated node for days, so no guest of a target makes room
                 guests_of_node = {sid for sid, home in self._facts.state.running.items() if home == node}
                 allowed = replace(allowed, for_memory=allowed.for_memory & guests_of_node)
@@ -143,9 +140,15 @@ class Evacuations:
             self._unread[node] = error
             return Evacuation(node)
 
-    def _roomiest(self, targets: Sequence[str]) -> list[str]:
+    def _preferred_targets(self, node: str, targets: Sequence[str]) -> list[str]:
+        """Return the targets with the node's software. An update fills only the few with the most free memory."""
+        software = self._software
+        same_software = [target for target in targets if software[target] == software.get(node)]
+        if not self._inventory.updating:
+            return same_software
+        candidates = ({*same_software} - {node}) or ({*targets} - {node})
         free = free_memory(self._facts.state.memory)
-        return sorted(targets, key=lambda target: (-free.get(target, 0), target))[:UPDATE_TARGETS]
+        return sorted(candidates, key=lambda target: (-free.get(target, 0), target))[:UPDATE_TARGETS]
 
     @cached_property
     def _software(self) -> dict[str, routes.Software]:

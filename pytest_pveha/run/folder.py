@@ -28,6 +28,7 @@ class RunFolder(ResultFiles):
     """Writes and seals the run folder. Until it exists, pytest-html and JUnit write to a temporary folder."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile) -> None:
+        """Have pytest's HTML and JUnit reports written for the run folder, in a temporary one unless the user asked."""
         typed = " ".join(["pytest", *map(str, config.invocation_params.args)])
         super().__init__(inventory, reports(config), given_key(config), typed)
         self._config = config
@@ -41,11 +42,11 @@ class RunFolder(ResultFiles):
             ) from None
         config.add_cleanup(lambda: shutil.rmtree(self._temporary, ignore_errors=True))
         config.add_cleanup(self.unsealed.let_go)
-        self._reports = {
-            name: path
-            for name, option in (("pytest.html", "htmlpath"), ("junit.xml", "xmlpath"))
-            if (path := self._report_path_for(option, self._temporary / name)) is not None
-        }
+        self._reports: dict[str, Path] = {}
+        for name, option in (("pytest.html", "htmlpath"), ("junit.xml", "xmlpath")):
+            path = self._report_path_for(option, self._temporary / name)
+            if path is not None:
+                self._reports[name] = path
         if "pytest.html" in self._unrequested_reports():
             config.option.self_contained_html = True
 

@@ -35,7 +35,7 @@ class Gate:
 
     @classmethod
     def of(cls, results: Iterable[CheckResult], inventory: InventoryFile) -> Gate:
-        """Sort the findings of these checks."""
+        """Sort the checks' findings: those that stop every test, only tests of one node or guest, or none."""
         answered = [result for result in results if result.answer.verdict != "not_there"]
         shut: list[Finding] = []
         narrow: list[Finding] = []

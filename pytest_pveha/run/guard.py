@@ -148,8 +148,8 @@ class Guard:
         """Refuse a fault that would hit a protected production guest, and remember the guests that it may crash.
 
         Raises:
-            PreflightRefused: it does.
-            SiteError: a node doesn't tell.
+            PreflightRefused: the fault would hit such a guest.
+            SiteError: we couldn't read which guests run on a node.
         """
         inventory, reach, site = self._inventory, fault.reach, self._observer.site
         if not empties_nodes(inventory.production):

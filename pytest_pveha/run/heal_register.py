@@ -86,8 +86,11 @@ class HealRegister:
             record_fired(self._journal.write, fault, fired)
         if self.changes:
             self.keep()
-        elif not (self._journal.unrecorded and (open_faults(self._journal.lines) or open_changes(self._journal.lines))):
-            self._runs.remove(self._journal.folder)
+            return
+        journal = self._journal
+        if journal.unrecorded and (open_faults(journal.lines) or open_changes(journal.lines)):
+            return
+        self._runs.remove(journal.folder)
 
     def dismiss(self) -> None:
         """End the supervisor, if there is one."""

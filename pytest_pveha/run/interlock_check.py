@@ -62,7 +62,7 @@ def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     """Turn the interlock's objections into the check's answer. Those that end by themselves are only mentioned.
 
     Args:
-        consented: faults are planned here. What stands in the way of the run alone is then a warning.
+        consented: faults are planned on this site. An objection that concerns only our run is then a warning.
 
     Raises:
         PreflightRefused: an objection is about the site itself, or about something that couldn't be read.
@@ -70,7 +70,8 @@ def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     lasting = [finding for finding in objections if cause_of(finding) in (ObjectionKind.SITE, ObjectionKind.UNKNOWN)]
     if lasting:
         raise carrying(PreflightRefused(f"the safety check would refuse: {in_words(lasting, len(lasting))}"), *lasting)
-    if consented and (about_the_run := [finding for finding in objections if cause_of(finding) is ObjectionKind.RUN]):
+    about_the_run = [finding for finding in objections if cause_of(finding) is ObjectionKind.RUN]
+    if consented and about_the_run:
         return wrong(
             *(WILL_REFUSE(why.subject, why.details, why=why.headline).advising(why.remedy) for why in about_the_run)
         )

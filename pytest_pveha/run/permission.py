@@ -43,7 +43,8 @@ class Permission:
             UnsafeTarget: it does not.
         """
         # without any family, ask once whether the consent allows faults at all
-        for family in (self._declared and self._declared.families) or (None,):
+        families = self._declared.families if self._declared else ()
+        for family in families or (None,):
             self._refuse(family, None)
         self._refuse_unsaid()
 
@@ -121,6 +122,7 @@ class Permission:
             )
 
     def _refuse(self, family: str | None, target: str | None) -> None:
+        """Raise UnsafeTarget unless the consent now grants this family of faults on the target, and the run's price."""
         why = consent_refusal(
             self._inventory,
             now=LiveClock().utc(),

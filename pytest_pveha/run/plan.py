@@ -199,7 +199,10 @@ def period_of(consent: Consent) -> ConsentPeriod:
 
 
 def _with_guests_in_tests(planned: RunPlan) -> RunPlan:
-    """Copy each target's guests into its test. Above ``REPEATED``, only tests of emptied nodes get them."""
+    """Copy into each test the guests that go down with its targets.
+
+    If that would make more than ``REPEATED`` entries, only the tests of emptied nodes get them, to keep the plan small.
+    """
     count = 0
     for test in planned.tests:
         count += sum(len(planned.down[name]) for name in test.target_names)
@@ -248,6 +251,7 @@ def _choose_targets(
 
 
 def _entry(subject: PlannedTest, targets: Sequence[str]) -> PlanEntry:
+    """Return the test's entry in the plan. Its targets don't list their guests yet."""
     declared, footprint = subject.declared or Declared(), subject.footprint
     return PlanEntry(
         id=subject.id,
@@ -328,7 +332,7 @@ def _targets(
 
 
 def _named_targets(inventory: InventoryFile, scene: PlanScene, footprint: Footprint) -> list[str]:
-    """Return what the parameters of a test without a role stand for; all nodes if they name nothing."""
+    """Return the nodes, guests or storage that the parameters of a test without a role name; else all nodes."""
     model = inventory.model
     if node := footprint.node or footprint.targets.get("victim"):
         return [node]
@@ -400,7 +404,7 @@ def _refused(
 ) -> Iterator[str]:
     """Yield the consent's objections to each fault of the test, and with ``hits`` to each target and its guests.
 
-    Without a target or a family, None makes the consent check everything else once.
+    Without ``hits`` or without families, the loops still run once with None, so that the consent checks the rest.
     """
     if not test.breaks and not inventory.simulated:
         yield f"{inventory.path}: {UNSAID}"
@@ -417,7 +421,9 @@ def _refused(
                 site_reset=test.site_reset,
                 combined=test.combined,
             )
-        if target and (unpermitted := [guest.id for guest in planned.guests_down(test, target) if not guest.permitted]):
+        guests_down = planned.guests_down(test, target) if target else ()
+        unpermitted = [guest.id for guest in guests_down if not guest.permitted]
+        if target and unpermitted:
             yield (
                 f"{', '.join(unpermitted)} on {target.name} would go down, and may not: neither `guests:` nor "
                 "`consent.bystanders` names it, or `consent.never_touch` does"

@@ -266,10 +266,11 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
         outlooks = outlook(cluster, rtos={}, test_guests={}, earlier=RecoveryTimes()).guests if with_outlooks else {}
 
         def read(sid: str) -> HaGuest:
+            """Describe the guest, with the other nodes on which its last start failed."""
             if (row := rows.get(sid)) is None:  # HA also names the guests that our token may not see
                 return HaGuest("", "")
             has_agent = not lacks_agent(site, sid, row.node)
-            its_outlook = None if row.lock == "migrate" else outlooks.get(sid)
+            its_outlook = None if row.lock == "migrate" else outlooks.get(sid)  # its node is about to change
             last_starts = {task.node: task for task in starts.get(GuestId.of(sid).number, ())}
             failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}
             return HaGuest(row.name, row.node, has_agent, identity_of.get(sid, ""), its_outlook, failed)

@@ -104,6 +104,7 @@ class ResultFiles:
         self._write_reports(folder, lines, verdict, environment)
 
     def _write_reports(self, folder: Path, lines: list[Line], verdict: Verdict, environment: dict[str, Any]) -> None:
+        """Write the environment, the plan and the reports into the run's folder, and mark a simulated run."""
         _write_json(folder / "environment.json", environment)
         if self.plan:
             _write(folder / "plan.json", canonical(self.plan.to_json()))
@@ -158,6 +159,7 @@ class ResultFiles:
             return None if key is None else sshsig.Signature(sshsig.public_key(key), sshsig.NAMESPACE).fingerprint
 
     def _environment(self, run: Run) -> dict[str, Any]:
+        """Return for environment.json who made the run, on which machine and cluster, and with which software."""
         evidence, consent = self._inventory.model.evidence, self._inventory.model.consent
         return {
             "pveha": __version__,

@@ -39,7 +39,11 @@ def without_scheduling(site: Snapshot) -> Snapshot:
 
 
 def without_changes(today: Snapshot, left: TakenOver) -> Snapshot:
-    """Return today's site as it must be once the stopped update's changes are undone. Colleagues' work stays."""
+    """Return today's snapshot as it will be once the changes that a stopped update has left are undone.
+
+    Its node leaves maintenance, moved guests go home, and HA resources get their settings back. Whatever colleagues
+    have changed meanwhile stays.
+    """
     nodes, guests, services = dict(today.nodes), dict(today.guests), dict(today.services)
     wanted, settings = dict(today.wanted or {}), dict(today.settings)
     configuration = {part: dict(items) for part, items in today.configuration.items()}

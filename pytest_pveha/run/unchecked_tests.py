@@ -23,8 +23,9 @@ def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]])
     finished = {line.test for line, _ in of_kind(lines, TestClose) if line.test}
     unchecked = _awaiting_teardown(lines)
     # A node counts as proven by any test of its loss, so all tests of an event must have judged it.
-    doubted = {test["event"] for test in planned if test["id"] not in finished}
-    if not any(test.get("emptied") for test in planned if test["id"] not in finished):
+    unfinished = [test for test in planned if test["id"] not in finished]
+    doubted = {test["event"] for test in unfinished}
+    if not any(test.get("emptied") for test in unfinished):
         doubted.add(_awaiting_network_trial(lines))  # otherwise the next run begins with that trial on all nodes
     doubted.discard(None)  # from tests without an event, or if no trial is awaited
     for test in planned:

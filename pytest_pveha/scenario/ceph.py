@@ -159,10 +159,8 @@ def progress(seconds: float) -> Condition:
         peak = max(peak, lacking)  # the count grows while groups still peer
         if now - begin < seconds * SECOND or lacking >= peak:
             return no(f"{lacking} copies lacking, {peak} at most")
-        rate = (peak - lacking) / ((now - begin) / SECOND)
-        return yes(
-            f"{peak - lacking} copies made in {(now - begin) / SECOND:.0f} s, {rate:.1f} a second; {lacking} to go"
-        )
+        made, elapsed = peak - lacking, (now - begin) / SECOND
+        return yes(f"{made} copies made in {elapsed:.0f} s, {made / elapsed:.1f} a second; {lacking} to go")
 
     return Condition(f"it is rebuilt for {length(seconds)}", ask, limit=seconds + SLACK)
 

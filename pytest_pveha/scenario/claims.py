@@ -106,18 +106,14 @@ class Claims:
         if not MEASURES[measure.measure].without_proxmox:
             yield replace(measure, params={**measure.params, **unwatched}), op, objective
             return
-        # this measure counts failed audits, so split off the audits that need Proxmox VE
-        if measure.measure == "violations":
-            need_proxmox = {audit.name for audit in CLUSTER if audit.of_proxmox}
-            audits = measure.params["audits"]
-            if unprovable := [name for name in audits if name in need_proxmox]:
-                yield (
-                    replace(measure, subject=", ".join(unprovable), params={"audits": unprovable, **unwatched}),
-                    "none",
-                    0.0,
-                )
-                provable = [name for name in audits if name not in need_proxmox]
-                measure = replace(measure, params={**measure.params, "audits": provable})
+        # the measure "violations" counts failed audits, so split off the audits that need Proxmox VE
+        audits = measure.params["audits"] if measure.measure == "violations" else ()
+        need_proxmox = {audit.name for audit in CLUSTER if audit.of_proxmox}
+        if unprovable := [name for name in audits if name in need_proxmox]:
+            unwatched_part = replace(measure, subject=", ".join(unprovable), params={"audits": unprovable, **unwatched})
+            yield unwatched_part, "none", 0.0
+            provable = [name for name in audits if name not in need_proxmox]
+            measure = replace(measure, params={**measure.params, "audits": provable})
         yield measure, op, objective
 
 

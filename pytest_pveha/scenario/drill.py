@@ -257,10 +257,12 @@ class Drill:
                 except PreflightRefused as refused:
                     turn.line = replace(turn.line, began=None, started=None, ended=None)
                     reasons = carried_by(refused)
-                    if self._network is not None and reasons and all(why.code in _NO_ROOM for why in reasons):
+                    if not reasons:
+                        raise
+                    if self._network is not None and all(why.code in _NO_ROOM for why in reasons):
                         turn.line = replace(turn.line, alone=reasons[0].headline)
                         return
-                    if not (tries_left and reasons and all(map(_is_temporary, reasons))):
+                    if not tries_left or not all(map(_is_temporary, reasons)):
                         raise
                     Note(f"{turn.step.sid} is tried again in {PAUSE}: {refused}").write_to(self._observer.write)
                     self._run.hold(PAUSE)
@@ -356,7 +358,8 @@ class Drill:
             self._report(answer.findings[0].advising(_CHECK_APPLICATION))
         elif answer.verdict == "no":
             headline = f"the command in {sid} failed, but it may need a guest that it couldn't reach"
-            details = f"{answer.findings[0].details}; {turn.line.alone or f'{unreached[0]} was not up in its network'}"
+            why_unreached = turn.line.alone or f"{unreached[0]} was not up in its network"
+            details = f"{answer.findings[0].details}; {why_unreached}"
             self._report(COMMAND_FAILED.unknown(headline, sid, details).advising(_CHECK_APPLICATION))
         else:
             self._report(COMMAND_FAILED.unknown(f"we couldn't run the command in {sid}", sid, answer.saw))

@@ -186,7 +186,9 @@ def footprint_of(
     faults = [by_kind()[kind] for kind in kinds]
     if stops_vital_unit and faults:
         faults.append(DaemonKilled)
+    may_inject_any = not faults  # a marker that names no faults counts as the crash of a node
     harmful = [fault for fault in faults if _may_harm_guests(fault)]
+    guest_faults = [fault for fault in harmful if fault.hits == "sid"]
     node_faults = [fault for fault in harmful if fault.hits != "sid" and fault.effect is not Effect.NONE]
     resets = not any(need in needs for need in _NO_RESET)  # the cut lasts until a watchdog expires
     kills_multiplexer = DaemonKilled in faults and params.get("daemon") == MUX
@@ -204,14 +206,13 @@ def footprint_of(
         targets=targets,
         storage_loss=_storage_loss(faults, of_one_node=target_needs.disks_of_one_node in needs),
         losses=losses,
-        # a test whose marker names no faults may inject any, so it counts as the crash of a node
-        on_nodes=_effects(node_faults, resets=resets) if faults else frozenset({Effect.CRASH}),
-        on_guests=_effects([fault for fault in harmful if fault.hits == "sid"], resets=resets),
+        on_nodes=frozenset({Effect.CRASH}) if may_inject_any else _effects(node_faults, resets=resets),
+        on_guests=_effects(guest_faults, resets=resets),
         tours=target_needs.other_nodes in needs,
         loses_a_node=any_node_lost,
-        hits_a_node=not faults or bool(node_faults) or StorageCut in faults,
-        spares_guests=bool(faults) and not harmful,
-        may_unseat=not faults or any_node_lost or moves_services,
+        hits_a_node=may_inject_any or bool(node_faults) or StorageCut in faults,
+        spares_guests=not may_inject_any and not harmful,
+        may_unseat=may_inject_any or any_node_lost or moves_services,
         waits_for_watchdog=watchdog_may_reset and resets and not kills_multiplexer,
         stalls=sum(fault.stalls_ceph for fault in faults),
     )
@@ -313,6 +314,7 @@ def _risk(footprint: Footprint) -> Risk:
 
 
 def _storage_loss(faults: Sequence[type[Fault]], *, of_one_node: bool) -> StorageLoss:
+    """Return how much of a shared storage the worst of these faults takes away, from one node or from all."""
     if StorageCut in faults:
         return StorageLoss.ALL_PATHS_OF_ONE_NODE if of_one_node else StorageLoss.ALL_PATHS
     if StorageFailover in faults:

@@ -97,9 +97,8 @@ class Homes:
                 if answer.verdict != "yes":
                     return answer
                 saw.append(answer.saw + remark(guest, answer.saw))
-            return _unless_together(observer, [bundle for bundle in kept_together if bundle & {*guests.sids}]) or yes(
-                "; ".join(saw)
-            )
+            their_bundles = [bundle for bundle in kept_together if not bundle.isdisjoint(guests.sids)]
+            return _unless_together(observer, their_bundles) or yes("; ".join(saw))
 
         return Condition(text, ask, limit=limits.HA_ACTS, progress=progress.migrations)
 

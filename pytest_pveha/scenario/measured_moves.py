@@ -38,6 +38,7 @@ class MeasuredMoves:
         objectives: Objectives,
         addresses: Addresses | None,
     ) -> None:
+        """Prepare to watch the evacuation. Only the leaving guests that the inventory gives a probe are measured."""
         self._observer, self._evacuation, self._objectives = observer, evacuation, objectives
         self._before = before
         self._watch = Watch(observer, run, before, objectives, addresses)
@@ -67,14 +68,7 @@ class MeasuredMoves:
                 yield
                 observer.site.clock.sleep(ha_timers.ROUND)  # the nodes' processes are read once more
                 observer.look()
-            AuditLine(self.name, "yes", counted(len(self._evacuation.guests), "guest"), ()).write_to(observer.write)
-            claims = Claims(observer)
-            # this object stands for the audit of that name, which a lost node fails
-            claims.claim(violations([self]), none=True)
-            for guest in self._probed:
-                if guest.sid in moved and guest.sid not in observer.left_to_others:
-                    limit = self._objectives.rto.of(guest) if guest.sid in self._evacuation.stops else LIVE
-                    claims.claim(downtime([guest]), at_most=Default(limit))
+            self._write_claims()
         finally:
             with observer.site.clock.shielded(), ExitStack() as ending:
                 # these run from the last to the first, even if one fails
@@ -83,6 +77,18 @@ class MeasuredMoves:
                 ending.callback(watch.note_tasks, ())
                 ending.callback(watch.ledger.stop)
                 ending.callback(note_lost_nodes, observer, self._before.boot_ids)
+
+    def _write_claims(self) -> None:
+        """Claim that no node was lost, and that each moved guest was down no longer than its kind of move allows."""
+        observer, evacuation = self._observer, self._evacuation
+        AuditLine(self.name, "yes", counted(len(evacuation.guests), "guest"), ()).write_to(observer.write)
+        claims = Claims(observer)
+        # this object stands for the audit of that name, which a lost node fails
+        claims.claim(violations([self]), none=True)
+        for guest in self._probed:
+            if guest.sid in evacuation.moves and guest.sid not in observer.left_to_others:
+                limit = self._objectives.rto.of(guest) if guest.sid in evacuation.stops else LIVE
+                claims.claim(downtime([guest]), at_most=Default(limit))
 
 
 def note_lost_nodes(observer: Observer, boot_ids: Mapping[str, str]) -> None:

@@ -49,6 +49,7 @@ class NamedHandles:
         return handles
 
     def _handle(self, member: object, wanted: Wanted) -> Any:
+        """Return the node, guest or OSD that a name or number stands for. A handle is only checked for its kind."""
         if not isinstance(member, str | int):
             require_kind(type(member), wanted)
             if isinstance(member, OsdDaemon):
@@ -64,6 +65,7 @@ class NamedHandles:
         return Guests((*site.guests, *site.without_ha))[name]
 
     def _osd(self, key: str | int) -> OsdDaemon:
+        """Return the OSD with that number or name. Ceph is asked only before the first fault, which may hide OSDs."""
         name = f"osd.{str(key).removeprefix('osd.')}"
         if name not in self._osds and self._has_broken():
             raise UsageError(f"{name} must be read before the fault. Write `osd = ceph.osds_of(victim)[0]` there")
@@ -107,8 +109,9 @@ def id_in_inventory(key: str | int, kinds: Collection[str], inventory: Inventory
         guests = (*inventory.model.guests, *inventory.own)
         by_id = [guest.id for guest in guests if text in (guest.id, GuestId.of(guest.id).number)]
         by_name = [guest.id for guest in guests if guest.name == text]
-        if len(by_id or by_name) == 1:
-            return (by_id or by_name)[0]
+        matches = by_id or by_name
+        if len(matches) == 1:
+            return matches[0]
         if by_name:
             raise UsageError(f"{', '.join(by_name)} have the same name {text}. Write the id")
         known += [guest.id for guest in guests]

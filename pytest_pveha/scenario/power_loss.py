@@ -32,7 +32,7 @@ class PowerLoss:
     """If only test guests are lost: the production guests whose replication schedule can't meet their RPO."""
 
     def __init__(self, run: Scenario, victim: Node, lost: Guests) -> None:
-        """Read the site. ``lost`` are the victim's HA guests."""
+        """Read which guests, replicas and OSDs the victim's loss will hit. ``lost`` are its HA guests."""
         site = run.site
         self._run = run
         self._lost = lost

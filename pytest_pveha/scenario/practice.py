@@ -94,6 +94,8 @@ class Practice:
     "Ask the operator what the command printed, and practise again",
 )
 def _started_by_hand(targets: dict[str, str]) -> Condition:
+    """Return the condition that each test guest has a process on its replica's node. ``targets`` is guest → node."""
+
     def ask(observer: Observer) -> Answer:
         observer.look()
         for sid, node in targets.items():

@@ -42,8 +42,9 @@ def whole_tier(observer: Observer, name: str, restore_rto: float) -> RestoredTie
     guests = Guests(sorted((guest for guest in site.guests if guest.tier == name), key=start_position))
     newest = newest_backups(site, rows).newest
     in_tier = set(guests.sids)
-    others = (sid for sid, row in rows.items() if sid not in in_tier and not row.template)
-    return RestoredTier(name, guests, restore_rto, tuple(newest[sid].size if sid in newest else None for sid in others))
+    others = [sid for sid, row in rows.items() if sid not in in_tier and not row.template]
+    backup_sizes = tuple(newest[sid].size if sid in newest else None for sid in others)
+    return RestoredTier(name, guests, restore_rto, backup_sizes)
 
 
 class Budget:

@@ -113,8 +113,10 @@ def is_single(role: str) -> bool:
 
 def side_size(role: str) -> int:
     """Return how many nodes play a role that is no room, such as 3 for ``crm-master+2``."""
-    first, _, more = role.removeprefix("others-").rpartition("+")
-    return bool(first) + int(more) if more.isdigit() else 1
+    master, _, others = role.removeprefix("others-").rpartition("+")
+    if not others.isdigit():
+        return 1
+    return 1 + int(others) if master else int(others)
 
 
 def cast(
@@ -138,14 +140,22 @@ def cast(
     others, place = _others(nodes, master, busy, hits), place_of(role)
     if not 0 < place <= len(others):
         return None
-    if place == 1:
-        best = next(_best_first(others, fit))
-        # if the test may hit only the master, return that node, so that the skip names what it lacks
-        return master if fit(best) is Fit.BARRED and master in nodes and fit(master) is Fit.LACKING else best
-    # nodes that this test has already hit come last, and each such hit has used up one place
+    if place > 1:
+        return _node_in_place(place, others, hits, fit)
+    best = next(_best_first(others, fit))
+    # if the test may hit only the master, return that node, so that the skip names what it lacks
+    if fit(best) is Fit.BARRED and master in nodes and fit(master) is Fit.LACKING:
+        return master
+    return best
+
+
+def _node_in_place(place: int, others: Sequence[str], hits: Hits, fit: Fits) -> str:
+    """Return the node for ``other-N``. Nodes that the test has hit come last, and each hit has used up one place."""
     already_hit = [name for name in others if hits.here.get(name)]
-    in_turn = chain(_best_first([name for name in others if name not in already_hit], fit), already_hit)
-    return next(islice(in_turn, max(0, place - 1 - sum(hits.here[name] for name in already_hit)), None))
+    not_hit = [name for name in others if name not in already_hit]
+    places_used = sum(hits.here[name] for name in already_hit)
+    in_turn = chain(_best_first(not_hit, fit), already_hit)
+    return next(islice(in_turn, max(0, place - 1 - places_used), None))
 
 
 class _Rank(NamedTuple):
@@ -213,12 +223,7 @@ def cast_side(
         hits: as in ``cast``.
     """
     if role in ROOM_ROLES:
-        rooms = {room: members for room, members in rooms.items() if room != third_room(rooms)}
-        masters_room = next((room for room, members in rooms.items() if master in members), None)
-        wanted = (
-            masters_room if role == "room-with-master" else next((room for room in rooms if room != masters_room), None)
-        )
-        return None if wanted is None or master not in nodes else tuple(rooms[wanted])
+        return _room_for(role, master, rooms) if master in nodes else None
     with_master, _, other_count = role.removeprefix("others-").rpartition("+")
     if role.startswith("others-") or with_master:
         side = [master] if with_master else []
@@ -228,6 +233,16 @@ def cast_side(
         return tuple(side)
     node = cast(role, nodes, master, busy, hits, fit)
     return None if node is None else (node,)
+
+
+def _room_for(role: str, master: str, rooms: Mapping[str, Sequence[str]]) -> tuple[str, ...] | None:
+    """Return the nodes of the master's room, or of the first other room, as the role asks; None if there is none."""
+    tiebreakers_room = third_room(rooms)
+    wants_master = role == "room-with-master"
+    for room, members in rooms.items():
+        if room != tiebreakers_room and (master in members) == wants_master:
+            return tuple(members)
+    return None
 
 
 def leaders(

@@ -72,7 +72,7 @@ class SiteCeph(Ceph):
 def need_data_without(observer: Observer, *lost: Node) -> None:
     """Skip the test as not applicable if Ceph outlasts the loss of each of these nodes, but not of all together.
 
-    Pools with three copies, of which two are needed, are made so.
+    That is by design in the usual pool, which has three copies and needs two.
     """
     if not observer.site.has_ceph or outlook(observer, *lost).told.serves is not False:
         return

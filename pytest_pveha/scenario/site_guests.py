@@ -92,6 +92,17 @@ class SiteGuests(Guests):
         With ``live``, a VM must be able to migrate there live. Skips the test if there is no such node.
         """
         home = self.home_of(guest)
+        nodes = self._allowed_by_ha(guest, home, facts)
+        if beside := sorted(neighbours(facts, guest.sid)):
+            pytest.skip(f"not proven: {guest.sid} reaches {', '.join(beside)} only on their common node")
+        objections = against_migration if live else against_relocation
+        hindrances = {node.name: next(objections(facts, guest.sid, node.name), None) for node in nodes}
+        if all(hindrances.values()):
+            pytest.skip(f"not proven: {guest.sid} can't move and come back, because {hindrances[nodes[0].name]}")
+        return sorted((node for node in nodes if not hindrances[node.name]), key=lambda node: node.room == home.room)
+
+    def _allowed_by_ha(self, guest: Guest, home: Node, facts: MoveFacts) -> list[Node]:
+        """Return the other nodes to which HA moves the guest alone, and leaves it. Skips the test if there is none."""
         rules = self._site.cluster.ha_rules()
         if why := rules.untold().get(guest.sid):
             pytest.skip(f"not proven: {why}")
@@ -113,13 +124,7 @@ class SiteGuests(Guests):
             pytest.skip(
                 f"not applicable: by its rules {guest.sid} belongs on {best}, and HA takes it back there at once"
             )
-        if beside := sorted(neighbours(facts, guest.sid)):
-            pytest.skip(f"not proven: {guest.sid} reaches {', '.join(beside)} only on their common node")
-        objections = against_migration if live else against_relocation
-        hindrances = {node.name: next(objections(facts, guest.sid, node.name), None) for node in nodes}
-        if all(hindrances.values()):
-            pytest.skip(f"not proven: {guest.sid} can't move and come back, because {hindrances[nodes[0].name]}")
-        return sorted((node for node in nodes if not hindrances[node.name]), key=lambda node: node.room == home.room)
+        return nodes
 
     def migration_targets(self, guest: Guest) -> list[Node]:
         """Return the nodes to which this guest can migrate, a VM live; skip the test if there is none."""
@@ -220,8 +225,10 @@ def untried(
     for network in networks.get(sid, ()):
         members = sorted(guest for guest in running if network in networks.get(guest, ()))
         tried = {running[guest] for guest in members}
+        possible = frozenset[str]().union(*(may[guest] for guest in members))
         tries = Counter[str]()
-        for node in sorted(frozenset().union(*(may[guest] for guest in members)) - tried):
+        for node in sorted(possible - tried):
+            # each node goes to the guest that has the fewest so far
             visitor = min((guest for guest in members if node in may[guest]), key=lambda guest: tries[guest])
             tries[visitor] += 1
             if visitor == sid:

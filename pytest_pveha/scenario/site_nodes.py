@@ -42,7 +42,8 @@ class SiteNodes(Nodes):
         for node in self:
             rooms.setdefault(node.room, []).append(node)
         sizes = {len(room) for room in rooms.values()}
-        first = next(iter(rooms.values())) if len(rooms) == 2 and len(sizes) == 1 else list(self)[: len(self) // 2]
+        has_two_equal_rooms = len(rooms) == 2 and len(sizes) == 1
+        first = next(iter(rooms.values())) if has_two_equal_rooms else list(self)[: len(self) // 2]
         return Nodes(first), self - first
 
     def neighbours(self) -> tuple[Node, Node]:
@@ -151,9 +152,12 @@ class SiteNodes(Nodes):
         links = list(dict.fromkeys(StorageLink(path.port, None if node is None else path.source) for path in paths))
         if any(lun.device and not path.port for _, lun, path in storage.paths()):
             pytest.skip(f"not applicable: the paths to {storage.name} are neither iSCSI nor Fibre Channel")
-        if len(links) < 2 or not any(len(lun.paths) > 1 for _, lun, _ in storage.paths()):
+        if not paths:
+            pytest.skip(f"not applicable: {storage.name} is on no SAN")
+        has_multipath = any(len(lun.paths) > 1 for _, lun, _ in storage.paths())
+        if len(links) < 2 or not has_multipath:
             lacks = f"{node.name} has no second path to {storage.name}" if node else f"{storage.name} has one portal"
-            pytest.skip(f"not applicable: {lacks if paths else f'{storage.name} is on no SAN'}")
+            pytest.skip(f"not applicable: {lacks}")
         return links
 
     def need_links_apart(self) -> None:

@@ -44,7 +44,8 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
     deadline = observer.site.clock.deadline(WARMS_UP)
     first_timings = list(watch.slowdowns(timeable, GLANCE)) if timeable else []
     timed = {sid for sid, _, _ in first_timings}
-    for sid in (guest.sid for guest in guests if guest.sid not in timed):
+    untimed = [guest.sid for guest in guests if guest.sid not in timed]
+    for sid in untimed:
         why = "it responded or wrote too seldom" if sid in timeable else "it has neither a `tcp` probe nor a `canary`"
         note_unobserved(observer, f"speed of {sid} after its move or restart", why)
     # the first timing is short, so it only makes a guest a suspect
@@ -60,7 +61,7 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
         for sid, finding in slower.items():
             slower[sid] = _unsure(sid, node_by_guest[sid], f"{finding.details}; that may be because of {work}")
     findings = list(slower.values())
-    if isinstance(objective, Default):
+    if isinstance(objective, Default):  # the inventory promises no speed, so a slower guest only warns
         findings = [finding.at("warning") for finding in findings]
     return unless(findings, yes(f"no guest is slower after its move or start ({len(timed)} timed)"))
 

@@ -88,9 +88,8 @@ def _not_allowed(takeover: Takeover, step: TakeoverStep) -> Finding | None:
         return carried_by(refusal(COPY_NOT_ISOLATED, "; ".join(kept)))[0]
     copy_sid = str(GuestId(guest.kind, str(restore.ids[0])))
     privilege = AGENT_USED if restore.runs_programs(step.sid) else AGENT_ASKED
-    if why := not_restorable(
-        takeover.site, step.settings, copy_sid, restore.storage, privilege, takeover.nodes_for(step.sid)
-    ):
+    nodes = takeover.nodes_for(step.sid)
+    if why := not_restorable(takeover.site, step.settings, copy_sid, restore.storage, privilege, nodes):
         return carried_by(refusal(RESTORE_DENIED, why))[0]
     return None
 
@@ -99,6 +98,7 @@ class _Capacity:
     """The memory and space that the nodes have left, while one guest after the other is taken over."""
 
     def __init__(self, takeover: Takeover) -> None:
+        """Read how much memory each node of the standby has for copies. Nothing is reserved yet."""
         self._takeover = takeover
         self._free = Counter(free_memory(takeover.site.memory()))
         self._promised = Counter[str]()
@@ -140,6 +140,7 @@ class _Capacity:
         nodes = self._fitting_alone(step) or takeover.nodes_for(step.sid)
         if not takeover.storage(takeover.terms.storage).shared:
             nodes = [node for node in nodes if self._reserved_space[node] + step.size < self._space(node)] or nodes
+        # the copies can reach each other only on the hub
         is_together = hub in nodes and step.memory <= self._memory_left(hub) - self._promised[hub]
         node = hub if is_together else max(nodes, key=self._memory_left)
         has_memory = step.memory <= self._memory_left(node)

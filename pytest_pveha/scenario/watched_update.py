@@ -208,19 +208,17 @@ class Update:
             return cant_tell(view.trouble)
         if not view.membership.quorate:  # such a node calls all others offline
             return no("the node that answers has no quorum") if self._before.quorate else cant_tell("no quorum")
-        online, services = view.membership.online, view.manager.services if view.manager else {}
+        online = view.membership.online
+        services = view.manager.services if view.manager else {}
         were_online = [node for node, state in self._before.nodes.items() if state != "offline"]
         findings = [NODE_MISSING(node) for node in were_online if not online.get(node)]
-        findings += [
-            GUEST_SILENT(guest.sid, observer.guest_answers.trouble(guest))
-            for guest in self._responded
-            if observer.guest_answers.silent(guest)
-        ]
-        findings += [
-            STUCK(sid, state=row.state)
-            for sid, row in sorted(services.items())
-            if row.state not in (*_AT_REST, Placement.of(self._before.services.get(sid)).state)
-        ]
+        for guest in self._responded:
+            if observer.guest_answers.silent(guest):
+                findings.append(GUEST_SILENT(guest.sid, observer.guest_answers.trouble(guest)))
+        for sid, row in sorted(services.items()):
+            state_before = Placement.of(self._before.services.get(sid)).state
+            if row.state not in (*_AT_REST, state_before):
+                findings.append(STUCK(sid, state=row.state))
         return unless(findings, yes("each node is back, and each guest responds that did before"))
 
     def _still_run(self, observer: Observer) -> Answer:
@@ -240,8 +238,10 @@ class Update:
             how, saw = how_it_ended(node, boot.old or "", self._site.clock)
             seen = Seen(f"shutdown/{node.name}", boot.old, how, boot.low, boot.high, f"journal {node.name}")
             seen.write_to(self._observer.write)
-            if code := {RESET: WAS_RESET, UNKNOWN: UNSEEN_SHUTDOWN}.get(how):
-                findings.append(code(node.name, saw))
+            if how == RESET:
+                findings.append(WAS_RESET(node.name, saw))
+            elif how == UNKNOWN:
+                findings.append(UNSEEN_SHUTDOWN(node.name, saw))
         if boots:
             answer = unless(findings, yes("each node that rebooted had shut down cleanly"))
             self._audit("shutdowns", "No node was reset", WAS_RESET, answer)

@@ -52,17 +52,18 @@ def likely_pause(ages: Sequence[float], regular: float, protected: Sequence[floa
     for newer, older, oldest in zip(ages, ages[1:], ages[2:], strict=False):
         if newer >= WEEK or older in protected or oldest in protected:
             continue
-        # the earlier gap is regular; the later one is longer, but no longer than a long weekend
-        if oldest - older <= _JITTER * regular < older - newer <= _LONG_WEEKEND:
-            longest = max(longest, older - newer)
+        gap, gap_before = older - newer, oldest - older
+        longest_regular = _JITTER * regular
+        if gap_before <= longest_regular and longest_regular < gap <= _LONG_WEEKEND:
+            longest = max(longest, gap)
     return longest
 
 
 def certain_gap(ages: Sequence[float], protected: Sequence[float] = ()) -> float:
     """Return the seconds of the last week's longest gap that pruning can't have made; 0 if there is none.
 
-    A rule that leaves one backup a day leaves no more of any earlier day. So a gap is real if three older backups are
-    closer together than the period of the rule that it would take.
+    Pruning thins out old backups at least as much as new ones. So if it had made a gap of a day, no three older
+    backups would lie within one day. If three do, the gap is real. The same goes for hours, weeks and months.
 
     Args:
         protected: the ages of the backups that no rule removes.

@@ -114,28 +114,21 @@ def own_power_offs(offs: Iterable[tuple[str, int]], node: str, tasks: Sequence[P
     Args:
         offs: each guest's id, and when it powered itself off on that node (ns of the tasks' clock).
     """
-    return [
-        PveTask(POWER_OFF, GuestId.of(sid).number, node, at, at)
-        for sid, at in offs
-        for shutdown_tasks in [_tasks(Change(ChangeKind.ASKED_OFF, sid, node=node), tasks)]
-        if not any(task.begin - SLACK <= at <= task.end + SHUTS_DOWN for task in shutdown_tasks)
-    ]
+    chosen = []
+    for sid, at in offs:
+        shutdown_tasks = _tasks(Change(ChangeKind.ASKED_OFF, sid, node=node), tasks)
+        was_asked = any(task.begin - SLACK <= at <= task.end + SHUTS_DOWN for task in shutdown_tasks)
+        if not was_asked:
+            chosen.append(PveTask(POWER_OFF, GuestId.of(sid).number, node, at, at))
+    return chosen
 
 
 def _tasks(change: Change, tasks: Sequence[PveTask]) -> list[PveTask]:
     """Return the tasks that may have made the change: they are about its guest and node, and their type does that."""
     what, number = _about(change)
     candidates = [task for task in tasks if not change.subject or (number and task.is_about(number))]
-    # A stop explains nothing once the guest was started again. A request to HA still does, because HA may act later.
     if what == ChangeKind.STOPPED:
-        starts = [
-            task.begin for task in candidates if task_type(task.type).does == ChangeKind.STARTED and not task.failed
-        ]
-        candidates = [
-            task
-            for task in candidates
-            if task_type(task.type).begun == "to ask HA" or task.end >= max(starts, default=0)
-        ]
+        candidates = _since_last_start(candidates)
     if GuestId.of(change.subject).is_vm and not what & ChangeKind.MOVED:  # a request to move a VM doesn't stop it
         candidates = [task for task in candidates if task.type != ASK_TO_MOVE]
     return [
@@ -145,6 +138,16 @@ def _tasks(change: Change, tasks: Sequence[PveTask]) -> list[PveTask]:
         and (not task.refused or change.what == ChangeKind.CONFIGURED)  # it may have written a part before it failed
         and (not change.node or not task.node or task.node == change.node)
     ]
+
+
+def _since_last_start(tasks: Sequence[PveTask]) -> list[PveTask]:
+    """Drop the tasks that ended before the guest's last start, because they don't explain why it is stopped now.
+
+    Requests to HA stay, because HA may act on them later.
+    """
+    starts = [task.begin for task in tasks if task_type(task.type).does == ChangeKind.STARTED and not task.failed]
+    last_start = max(starts, default=0)
+    return [task for task in tasks if task_type(task.type).begun == "to ask HA" or task.end >= last_start]
 
 
 def _about(change: Change) -> tuple[ChangeKind, str]:
@@ -180,16 +183,16 @@ def _inferred(change: Change, clues: ChangeClues) -> Iterator[ChangeAuthor]:
     Neither HA nor we add or remove a guest or an HA resource, or edit HA's rules or the datacenter's options. A guest
     without HA is moved by people alone, and started by them or with its node.
     """
+    started_or_moved = change.what in (ChangeKind.STARTED, ChangeKind.MOVED)
     if change.what == ChangeKind.HA_STATE:
         yield ChangeAuthor("us" if change.subject in clues.requested else "somebody")
-    elif change.what == ChangeKind.EXISTS or (
-        change.what in (ChangeKind.STARTED, ChangeKind.MOVED) and not change.managed
-    ):
+    elif change.what == ChangeKind.EXISTS or (started_or_moved and not change.managed):
         yield ChangeAuthor("somebody")
     elif change.subject.startswith(RESOURCE):
         # faults change only a resource's failback, and its state if we asked for that
         requested = change.subject.removeprefix(RESOURCE) in clues.requested
-        yield ChangeAuthor("us" if change.item == _SET_BY_US or (change.item == "state" and requested) else "somebody")
+        is_ours = change.item == _SET_BY_US or (change.item == "state" and requested)
+        yield ChangeAuthor("us" if is_ours else "somebody")
     # the one flag that our faults use was set or cleared
     elif change.subject == CEPH_FLAGS and (_OUR_FLAG in (change.before or "")) != (_OUR_FLAG in (change.after or "")):
         yield ChangeAuthor("us")

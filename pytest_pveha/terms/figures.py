@@ -20,8 +20,11 @@ def direction(claim: Mapping[str, Any]) -> str:
     verdict.json may lack it, but an accepted or rejected interval nearly always implies it.
     """
     low, high, limit = claim["low"], claim["high"], claim["objective"]
-    if claim.get("op"):  # "none" means at most 0
-        return "at_most" if claim["op"] == "none" else str(claim["op"]) if claim["op"] in OPERATORS else ""
+    operator = claim.get("op")
+    if operator == "none":  # that means at most 0
+        return "at_most"
+    if operator:
+        return str(operator) if operator in OPERATORS else ""
     if limit is None or low is None or claim["verdict"] not in {"accepted", "rejected"}:
         return ""
     if claim["verdict"] == "accepted":

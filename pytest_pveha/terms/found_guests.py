@@ -70,11 +70,10 @@ def guest_changes(before: Found | None, now: Found | None) -> list[str]:
         return []
     if before is None:
         before = now  # so only the guests in state RETIRED get a sentence
-    return [
-        sentence
-        for sid in sorted(before.keys() | now.keys())
-        for sentence in _changes(sid, before.get(sid), now.get(sid))
-    ]
+    sentences: list[str] = []
+    for sid in sorted(before.keys() | now.keys()):
+        sentences += _changes(sid, before.get(sid), now.get(sid))
+    return sentences
 
 
 def left_ha(before: Found | None, now: Found | None) -> list[Finding]:
@@ -103,9 +102,14 @@ def _changes(sid: str, old: FoundGuest | None, new: FoundGuest | None) -> Iterat
     elif old is None or old.state == RETIRED:
         yield f"{guest} {_ADDED.get(str(new.state), 'was added')}"
     else:
-        if old.name and new.name and old.name != new.name:
-            yield f"{guest} was called {old.name} before"
-        if old.state != new.state:
-            yield f"{guest} {_BECAME.get(str(new.state), 'has changed')}"
-        if old.node and new.node and old.node != new.node:
-            yield f"{guest} moved from {old.node} to {new.node}"
+        yield from _differences(guest, old, new)
+
+
+def _differences(guest: str, old: FoundGuest, new: FoundGuest) -> Iterator[str]:
+    """Yield a sentence for each change of the guest's name, state and node. An unknown name or node is no change."""
+    if old.name and new.name and old.name != new.name:
+        yield f"{guest} was called {old.name} before"
+    if old.state != new.state:
+        yield f"{guest} {_BECAME.get(str(new.state), 'has changed')}"
+    if old.node and new.node and old.node != new.node:
+        yield f"{guest} moved from {old.node} to {new.node}"

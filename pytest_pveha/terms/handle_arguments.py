@@ -95,7 +95,11 @@ def methods_take_handles(cls: type[R]) -> type[R]:
 
 
 def _convert(call: BoundArguments, parameters: dict[str, Wanted], *, may_repeat: bool) -> str | None:
-    """Replace the call's arguments by handles. Return the parameter that got several instead of one, if any did."""
+    """Replace the call's arguments by handles: a collection or a single one, whichever the parameter takes.
+
+    With ``may_repeat``, one parameter that takes a single handle may get several. Its name is then returned, so that
+    the caller repeats the call for each.
+    """
     repeated = None
     for name, wanted in parameters.items():
         argument = call.arguments.get(name)
@@ -104,9 +108,10 @@ def _convert(call: BoundArguments, parameters: dict[str, Wanted], *, may_repeat:
             continue
         is_starred = call.signature.parameters[name].kind is Parameter.VAR_POSITIONAL
         was_several = isinstance(argument, Collection) and not isinstance(argument, str)
+        fits_single = wanted.takes_one and len(handles) == 1 and not was_several
         if is_starred:
             call.arguments[name] = tuple(handles)
-        elif wanted.takes_several and (was_several or not wanted.takes_one or len(handles) != 1):
+        elif wanted.takes_several and not fits_single:
             call.arguments[name] = handles
         elif len(handles) == 1:
             (call.arguments[name],) = handles

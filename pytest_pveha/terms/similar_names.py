@@ -55,7 +55,7 @@ def closest(guess: str, names: Collection[str]) -> list[str]:
         other_names = _OTHER_NAMES.get(name.replace("-", "_"), "").split()
         if guessed == words or guessed in map(words_of, other_names):
             same.append(name)
-        elif guessed and words and (guessed < words or words < guessed):
+        elif guessed and words and (guessed < words or words < guessed):  # one has all words of the other
             overlapping.append(name)
     misspelt = get_close_matches(guess, names, n=1, cutoff=0.8)
     return (same or misspelt or overlapping)[:3]

@@ -82,11 +82,13 @@ class _Effect(NamedTuple):
 
 
 def _by_maps(maps: CephMap, osds: tuple[int, ...]) -> _Effect:
+    """Predict from Ceph's maps which pools block or lose data without these OSDs, and whether Ceph rebuilds."""
     prediction = without(maps, osds, noout="noout" in maps.osd_map.flags)
-    pools = {pg.id: pool.name for pg in maps.pgs if (pool := maps.osd_map.pools.get(pg.pool))}
+    pools = maps.osd_map.pools
+    pool_of_pg = {pg.id: pools[pg.pool].name for pg in maps.pgs if pg.pool in pools}
     return _Effect(
-        blocked=frozenset(pools[pg] for pg in prediction.inactive),
-        lost=frozenset(pools[pg] for pg in prediction.unreadable),
+        blocked=frozenset(pool_of_pg[pg] for pg in prediction.inactive),
+        lost=frozenset(pool_of_pg[pg] for pg in prediction.unreadable),
         rebuilds=None if prediction.unsure else prediction.clean_again,
     )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from pytest_pveha.handles.guests.guest_devices import boot_settings
+from pytest_pveha.handles.guests.guest_devices import Hardware, boot_settings
 from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
@@ -41,13 +41,9 @@ def outlook(
             if guest.fate == "not-ha":
                 guests[guest.sid] = GuestOutlook(guest.name, identity=identity, settings=settings)
                 continue
+            disks.update((guest.sid, storage) for storage in _storages(hardware))
+            # a restore of its backup can't show how long such a guest takes to start
             differs_from_copy = settings is not None and any(map(settings.get, _NOT_IN_A_COPY))
-            uses: list[str] = []
-            if hardware:
-                storages = {drive.storage for drive in hardware.drives if not drive.medium}
-                disks.update((guest.sid, storage) for storage in storages)
-                uses += hardware.used_networks
-                uses += [f"storage {name}" for name in storages if name]
             guests[guest.sid] = GuestOutlook(
                 guest.name,
                 ha=True,
@@ -59,13 +55,24 @@ def outlook(
                 serves=guest.sid in with_service_probe,
                 rto=rtos.get(guest.sid),
                 identity=identity,
-                uses=sorted(uses),
+                uses=_networks_and_storages(hardware),
                 settings=settings,
                 hosts=_hosts(state, guest.sid, node),
                 start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in task_seconds,
                 lacks_memory=guest.lacks_memory,
             )
     return OutlookLine(guests, sorted(disks), earlier)
+
+
+def _storages(hardware: Hardware | None) -> set[str]:
+    """Return the storages of the guest's disks; none if its hardware couldn't be read."""
+    return {drive.storage for drive in hardware.drives if not drive.medium} if hardware else set()
+
+
+def _networks_and_storages(hardware: Hardware | None) -> list[str]:
+    networks = hardware.used_networks if hardware else ()
+    storages = [f"storage {name}" for name in _storages(hardware) if name]
+    return sorted([*networks, *storages])
 
 
 def _start_tasks(state: ClusterState) -> dict[str, int]:
@@ -78,9 +85,10 @@ def _start_tasks(state: ClusterState) -> dict[str, int]:
 
 
 def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, float]:
-    """Return for each restarting guest the seconds by which it starts after a first guest with a quick start task.
+    """Return how many seconds each restarting guest starts later than a guest that is first and starts quickly.
 
     The wait comes from its place in HA's order, or from start tasks: those queued before it, and its own.
+    ``took`` has the seconds of the start tasks by VMID.
     """
     latest_starts, for_tasks = {}, {}
     for guest in lost:

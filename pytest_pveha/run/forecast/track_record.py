@@ -24,6 +24,7 @@ class TrackRecord:
 
     @property
     def sentence(self) -> str:
+        """How many of the forecasts that runs have checked on this site came true, in words."""
         if not self.checked:
             return "No run has checked a forecast on this site yet."
         if self.checked == 1:

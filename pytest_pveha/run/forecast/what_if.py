@@ -161,7 +161,7 @@ def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Itera
 
 
 def _link(state: ClusterState, link: int, others: Sequence[int], down: Collection[int]) -> FailureRow:
-    """Return the row of that link. ``down`` are the links that don't reach all nodes today."""
+    """Return the row for the failure of a corosync link. ``down`` are the links that don't reach all nodes today."""
     row = partial(FailureRow, "link", str(link), f"link {link} fails")
     if working := [str(other) for other in others if other not in down]:
         return row((f"Corosync continues on link {listed(working, conjunction='or')}, and no guest is affected.",))
@@ -195,21 +195,21 @@ def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]
             "storage", name, title, (effect, "HA moves no guest, because the node lives."), guests=tuple(users)
         )
     effect = about(names, "{guests} stops, and HA can't help.", "{guests} stop, and HA can't help.")
-    server = state.storages.get(storage.base, storage)
-    single_point = False
-    if storage.type in CEPH_TYPES:
-        why = (
-            "It is on the nodes' own Ceph."
-            if ceph and not storage.external
-            else "It is on a Ceph cluster that the forecast can't see."
-        )
-    elif state.site.served.get(name) or state.site.served.get(server.name):
-        why = "The inventory declares its server redundant."
-    else:
-        single_point = True
-        system = f"the server {server.server}" if server.server else "one storage system"
-        why = f"It depends on {system}; Proxmox VE can't see whether that is redundant."
+    why, single_point = _redundancy(state, storage, nodes_run_ceph=bool(ceph))
     return FailureRow("storage", name, title, (effect, why), single_point, tuple(users))
+
+
+def _redundancy(state: ClusterState, storage: Defined, *, nodes_run_ceph: bool) -> tuple[str, bool]:
+    """Return a sentence about what a shared storage depends on, and whether that is a single point of failure."""
+    if storage.type in CEPH_TYPES:
+        if nodes_run_ceph and not storage.external:
+            return "It is on the nodes' own Ceph.", False
+        return "It is on a Ceph cluster that the forecast can't see.", False
+    base = state.storages.get(storage.base, storage)  # such as the iSCSI storage under an LVM storage
+    if state.site.served.get(storage.name) or state.site.served.get(base.name):
+        return "The inventory declares its server redundant.", False
+    system = f"the server {base.server}" if base.server else "one storage system"
+    return f"It depends on {system}; Proxmox VE can't see whether that is redundant.", True
 
 
 def _on_ceph(state: ClusterState, loss: HostLoss) -> set[str]:

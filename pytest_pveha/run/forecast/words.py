@@ -79,7 +79,7 @@ def _restart_of(group: Sequence[TimedOutcome], *, summed_up: bool) -> str:
         where = f"any of {len(nodes)} nodes"
     else:
         where = listed(sorted(nodes), conjunction="or")
-    times = [time for outcome in group if (time := outcome.responds or outcome.starts)]
+    times = list(filter(None, (outcome.responds or outcome.starts for outcome in group)))
     when = span(min(earliest for earliest, _ in times), max(latest for _, latest in times))
     if group[0].responds is None:
         one = "{guests} restarts on {where} in {when}, plus its boot."
@@ -101,7 +101,7 @@ def _data_loss(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
             _names(group),
             "{guests} loses up to {most} of data ({why}).",
             "{guests} lose up to {most} of data ({why}).",
-            most=length(most if most < 300 else round(most / 60) * 60),
+            most=length(most if most < 300 else round(most / 60) * 60),  # whole minutes from 5 minutes on
             why=why,
         )
 
@@ -126,11 +126,13 @@ def _down(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
 
 
 def _objectives(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
-    for group in _groups((outcome for outcome in outcomes if outcome.misses_rto), lambda outcome: outcome.rto):
+    """Yield for each RTO a sentence about the guests that miss it, and then one about those that may miss it."""
+    late = (outcome for outcome in outcomes if outcome.misses_rto)
+    for group in _groups(late, lambda outcome: outcome.rto):
         one, several = "{guests} misses its RTO of {rto}.", "{guests} miss their RTO of {rto}."
         yield about(_names(group), one, several, rto=length(group[0].rto or 0))
-    open_ = (outcome for outcome in outcomes if outcome.misses_rto is None and _may_be_late(outcome))
-    for group in _groups(open_, lambda outcome: outcome.rto):
+    maybe_late = (outcome for outcome in outcomes if outcome.misses_rto is None and _may_be_late(outcome))
+    for group in _groups(maybe_late, lambda outcome: outcome.rto):
         one, several = "{guests} may miss its RTO of {rto}.", "{guests} may miss their RTO of {rto}."
         yield about(_names(group), one, several, rto=length(group[0].rto or 0))
 

@@ -83,8 +83,10 @@ def _ansible_failure(words: Sequence[str]) -> str:
         return ""
     if ended.returncode:
         return _last_line(ended)
-    counts = [int(count) for count in re.findall(r"hosts \((\d+)\):", ended.stdout)]
-    return "no play has a host, so Ansible would do nothing; check its -i" if counts and not any(counts) else ""
+    hosts_per_play = [int(count) for count in re.findall(r"hosts \((\d+)\):", ended.stdout)]
+    if hosts_per_play and not any(hosts_per_play):
+        return "no play has a host, so Ansible would do nothing; check its -i"
+    return ""
 
 
 def _run_within(words: Sequence[str], within: float) -> subprocess.CompletedProcess[str] | None:

@@ -54,7 +54,11 @@ def _is_new_network(change: Change) -> bool:
 def _bridges_and_addresses(interfaces: Digest) -> set[str]:
     """Return the bridges and addresses in an interfaces file, without prefix lengths, which Proxmox may rewrite."""
     items, interface = set(), ""
-    for key, value, *_ in (words for words in map(str.split, interfaces.lines) if len(words) > 1):
+    for line in interfaces.lines:
+        words = line.split()
+        if len(words) < 2:
+            continue
+        key, value = words[:2]
         if key == "iface":
             interface = value
         if key == "address":

@@ -37,12 +37,11 @@ def untried(baseline: Sequence[Trial], now: Sequence[Trial], node: str) -> list[
 
     What passed on the old software and has failed now isn't untried: it is why the node isn't proven.
     """
-    not_passed = (
-        result for result in (*baseline, *now) if result.node in ("", node) and result.outcome != Trial.PASSED
-    )
-    failed = {name_of(result) for result in now if (result.node, result.outcome) == (node, Trial.FAILED)}
-    broken = failed.intersection(passed(baseline, node))
-    return sorted({*map(name_of, not_passed)} - {*passed(now, node)} - broken)
+    its_results = [result for result in (*baseline, *now) if result.node in ("", node)]  # "" means all nodes
+    not_passed = {name_of(result) for result in its_results if result.outcome != Trial.PASSED}
+    failed_now = {name_of(result) for result in now if result.node == node and result.outcome == Trial.FAILED}
+    broken = failed_now.intersection(passed(baseline, node))
+    return sorted(not_passed.difference(passed(now, node), broken))
 
 
 def merged(baseline: Sequence[Trial], today: Sequence[Trial], waiting: Collection[str]) -> list[Trial]:
@@ -57,17 +56,18 @@ def merged(baseline: Sequence[Trial], today: Sequence[Trial], waiting: Collectio
 def require_evidence(
     planned: Sequence[PlannedTrial], baseline: Sequence[Trial], nodes: Collection[str], busy: Collection[str]
 ) -> None:
-    """Raise PreflightRefused unless the baseline can prove these nodes.
+    """Raise PreflightRefused unless trials have passed before the update, to compare these nodes with afterwards.
 
     Args:
         busy: the nodes that run production guests.
     """
+    busy_nodes = [node for node in nodes if node in busy]
     for trial in planned:
         results = [result for result in baseline if result.what == trial.name]
-        if gap := next(_gaps(trial, results, [node for node in nodes if node in busy]), None):
+        if gap := next(_gaps(trial, results, busy_nodes), None):
             raise refusal(NOTHING_TO_SHOW, f"nothing was moved, because {gap}")
-    if blank := [node for node in nodes if node in busy and not passed(baseline, node)]:
-        raise refusal(NOTHING_TO_SHOW, f"nothing was moved, because no trial has passed on {', '.join(blank)}")
+    if untried := [node for node in busy_nodes if not passed(baseline, node)]:
+        raise refusal(NOTHING_TO_SHOW, f"nothing was moved, because no trial has passed on {', '.join(untried)}")
 
 
 def _gaps(trial: PlannedTrial, results: Sequence[Trial], nodes: Iterable[str]) -> Iterator[str]:

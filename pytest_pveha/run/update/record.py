@@ -41,10 +41,11 @@ class UpdateRecord:
         lines = read_with_heals(folder)
         nodes = {row.node: row for _, row in of_kind(lines, NodeUpdate)}
         baselines = [baseline for _, baseline in of_kind(lines, UpdateBaseline)]
-        if not baselines:
-            return _reconstructed(folder, cls(UpdateBaseline(tuple(nodes)), nodes, {}, _left_in_force(folder, lines)))
+        left = _left_in_force(folder, lines)
+        if not baselines:  # an earlier version wrote this journal
+            return _reconstructed(folder, cls(UpdateBaseline(tuple(nodes)), nodes, {}, left))
         before = {row.node: row for _, row in of_kind(lines, NodeBefore)}
-        return cls(baselines[-1], nodes, before, _left_in_force(folder, lines))
+        return cls(baselines[-1], nodes, before, left)
 
     @property
     def lines(self) -> list[LineData]:

@@ -86,7 +86,7 @@ class Rollout:
     def command_begins(self, node: str) -> None:
         """Record the node's packages and state, mark it unproven, and keep production off it. Raises SiteError."""
         run, row = self.run, self.record.nodes[node]
-        before_earlier_runs = row.before or {}
+        before_earlier_runs = row.before or {}  # if a run has begun this node's update, its older versions count
         self._installed[node] = installed = {**software.every_version(run.site.nodes[node]), **before_earlier_runs}
         if row.state in (WAITING, CURRENT):
             before = node_facts.read_before(run.observer, run.found_by_test, node)

@@ -129,11 +129,12 @@ def _production_on(node: str, known: DecisionFacts) -> set[str]:
 
 def _require_targets(nodes: Sequence[str], known: DecisionFacts, present: Mapping[str, NodeSoftware]) -> None:
     """Raise UnsafeTarget if the first node's guests could only leave for older software."""
-    if not nodes or not _production_on(first := nodes[0], known):
+    if not nodes or not _production_on(nodes[0], known):
         return
+    first = nodes[0]
     others = [node for node in present if node != first and node not in known.inventory.never_touch]
-    ages = [routes.age(present[node].software) for node in others if present[node].software]
-    if ages and max(ages) < routes.age(present[first].software):
+    their_versions = [routes.age(present[node].software) for node in others if present[node].software]
+    if their_versions and max(their_versions) < routes.age(present[first].software):
         raise UnsafeTarget(
             f"the guests of {first} can't leave, because all other nodes have older software; update one of those "
             "first with --node"
@@ -146,7 +147,7 @@ def with_nodes(
     """Return the tests in their order, each with its node: its update, and its power loss if that is wanted."""
     updates = {test.params["node"]: test for test in tests if is_update(test)}
     losses = [test for test in tests if not is_update(test) and (new_consent or granted(test, known.inventory))]
-    losses.sort(key=lambda test: test.role == "crm-master")
+    losses.sort(key=lambda test: test.role == "crm-master")  # the loss of the CRM master comes last
     # how many nodes --fence asks for in the whole update
     fences = {FIRST: 1, EVERY: len(losses)}.get(request.fence, 0)
     # skip the roles of the nodes that are done, because the acceptance record keeps only one result for each role
