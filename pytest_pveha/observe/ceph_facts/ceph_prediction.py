@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pytest_pveha.handles.ceph.maps import CrushPlace, CrushRule, CrushStep, OsdMap, OsdUsage, Pg, Pool, Take
 from pytest_pveha.handles.ceph.status import serves
@@ -144,6 +144,18 @@ class Prediction:
         )
 
 
+@dataclass(slots=True)
+class _Damage:
+    """The ids of the placement groups that suffer from a loss, sorted as in ``Prediction``."""
+
+    undersized: list[str] = field(default_factory=list)
+    inactive: list[str] = field(default_factory=list)
+    unreadable: list[str] = field(default_factory=list)
+    unsure: list[str] = field(default_factory=list)
+    copies_to_rebuild: dict[int, int] = field(default_factory=dict)
+    """By id, for each pool that loses a copy. Copies on OSDs that stay in aren't rebuilt."""
+
+
 def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Prediction:
     """Predict what is left when these OSDs are lost, beside those that are down already.
 
@@ -151,51 +163,56 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
         noout: whether no OSD is marked out, so that nothing is rebuilt.
     """
     lost = frozenset(osds)
-    live = ceph.up - lost
     stays_in = lost if noout else _not_marked_out(ceph, lost)
-    undersized, inactive, unreadable, unsure = [], [], [], []
-    copies_to_rebuild: dict[int, int] = {}  # by id, for each pool that loses a copy
-    for pg in ceph.pgs:
-        pool = ceph.osd_map.pools.get(pg.pool)
-        live_copies = [osd for osd in pg.acting if osd in live]
-        states = set(pg.state.split("+"))
-        if lost.intersection(pg.acting):
-            states.discard("laggy")  # it waits for the lost OSD until Ceph marks that down (seen on 18.2.7)
-        if pool is None or not states <= _KNOWN:
-            unsure.append(pg.id)
-            continue
-        if set(pg.acting) & lost:
-            copies_to_rebuild[pool.id] = copies_to_rebuild.get(pool.id, 0) + len(set(pg.acting) & (lost - stays_in))
-        if len(live_copies) < pool.needed:
-            unreadable.append(pg.id)
-        if len(live_copies) < pool.min_size or not serves(pg.state):
-            inactive.append(pg.id)
-        elif len(live_copies) < pool.size:
-            undersized.append(pg.id)
-    usable = frozenset(osd for osd in live if ceph.osd_map.osds[osd].in_)
-    no_place = {
-        pool.id: why for pool in _pools_in(ceph, copies_to_rebuild) if (why := _why_no_room(ceph, pool, usable))
-    }
-    rebuilt = [
-        pool for pool in _pools_in(ceph, copies_to_rebuild) if copies_to_rebuild[pool.id] and pool.id not in no_place
-    ]
-    rebuild_bytes = sum(copies_to_rebuild[pool.id] * _bytes_per_copy(ceph, pool) for pool in rebuilt)
+    damage = _damage(ceph, lost, stays_in)
+    usable = frozenset(osd for osd in ceph.up - lost if ceph.osd_map.osds[osd].in_)
+    no_place, rebuilt = [], []
+    for pool in _pools_in(ceph, damage.copies_to_rebuild):
+        if why := _why_no_room(ceph, pool, usable):
+            no_place.append(why)
+        elif damage.copies_to_rebuild[pool.id]:
+            rebuilt.append(pool)
+    rebuild_bytes = sum(damage.copies_to_rebuild[pool.id] * _bytes_per_copy(ceph, pool) for pool in rebuilt)
     receivers = _receivers(ceph, rebuilt, usable, lost)
     # without a rebuild, no other OSD gets fuller
     fill = _fill(ceph, usable) if rebuilt else _average_fill(ceph, lost)
     return Prediction(
         osds=lost,
-        undersized=tuple(undersized),
-        inactive=tuple(inactive),
-        unreadable=tuple(unreadable),
-        unsure=tuple(unsure),
-        no_place=tuple(no_place.values()),
+        undersized=tuple(damage.undersized),
+        inactive=tuple(damage.inactive),
+        unreadable=tuple(damage.unreadable),
+        unsure=tuple(damage.unsure),
+        no_place=tuple(no_place),
         stays_in=stays_in,
         rebuild_bytes=rebuild_bytes,
         receivers=len(receivers),
         fill=fill,
         fullest=max(fill, _fullest(ceph, lost, receivers, rebuild_bytes)),
     )
+
+
+def _damage(ceph: CephMap, lost: frozenset[int], stays_in: frozenset[int]) -> _Damage:
+    """Sort the placement groups by the copies that they have left without the lost OSDs."""
+    damage, live, marked_out = _Damage(), ceph.up - lost, lost - stays_in
+    for pg in ceph.pgs:
+        pool = ceph.osd_map.pools.get(pg.pool)
+        live_copies = [osd for osd in pg.acting if osd in live]
+        lost_copies = lost.intersection(pg.acting)
+        states = set(pg.state.split("+"))
+        if lost_copies:
+            states.discard("laggy")  # it waits for the lost OSD until Ceph marks that down (seen on 18.2.7)
+        if pool is None or not states <= _KNOWN:
+            damage.unsure.append(pg.id)
+            continue
+        if lost_copies:
+            damage.copies_to_rebuild[pool.id] = damage.copies_to_rebuild.get(pool.id, 0) + len(lost_copies & marked_out)
+        if len(live_copies) < pool.needed:
+            damage.unreadable.append(pg.id)
+        if len(live_copies) < pool.min_size or not serves(pg.state):
+            damage.inactive.append(pg.id)
+        elif len(live_copies) < pool.size:
+            damage.undersized.append(pg.id)
+    return damage
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,23 +327,34 @@ def _not_marked_out(ceph: CephMap, lost: frozenset[int]) -> frozenset[int]:
 
 
 def _receivers(ceph: CephMap, pools: Iterable[Pool], usable: frozenset[int], lost: frozenset[int]) -> frozenset[int]:
-    """Return the OSDs that can receive the rebuilt copies of these pools.
+    """Return the OSDs that can receive the rebuilt copies of these pools."""
+    receivers: set[int] = set()
+    for pool in pools:
+        for take, copies in ceph.rules[pool.rule].parts(pool.size):
+            if _candidates(take, ceph.places, lost):  # otherwise this part of the rule has lost no OSD
+                receivers |= _receivers_of_part(ceph, take, copies, usable, lost)
+    return frozenset(receivers)
+
+
+def _receivers_of_part(
+    ceph: CephMap, take: Take, copies: int, usable: frozenset[int], lost: frozenset[int]
+) -> set[int]:
+    """Return the OSDs that can receive rebuilt copies by one ``take`` step of a CRUSH rule, which places ``copies``.
 
     If every remaining failure domain needs a copy anyway, only the OSDs in the lost OSDs' own domains receive any.
     """
-    receivers: set[int] = set()
-    for take, copies in (part for pool in pools for part in ceph.rules[pool.rule].parts(pool.size)):
-        candidates, domain = _candidates(take, ceph.places, usable), take.failure_domain
-        if not _candidates(take, ceph.places, lost):  # this part of the rule has lost no OSD
-            continue
-        if domain == "osd":
-            receivers |= set(candidates)
-            continue
-        live_domains = {ceph.places[osd].where.get(domain, "") for osd in candidates}
-        hit_domains = {ceph.places[osd].where.get(domain, "") for osd in lost if osd in ceph.places}
-        in_hit_domains = {osd for osd in candidates if ceph.places[osd].where.get(domain, "") in hit_domains}
-        receivers |= in_hit_domains if in_hit_domains and len(live_domains) <= copies else set(candidates)
-    return frozenset(receivers)
+    candidates = set(_candidates(take, ceph.places, usable))
+    if take.failure_domain == "osd":
+        return candidates
+    live_domains = {_domain_of(ceph, osd, take) for osd in candidates}
+    hit_domains = {_domain_of(ceph, osd, take) for osd in lost if osd in ceph.places}
+    in_hit_domains = {osd for osd in candidates if _domain_of(ceph, osd, take) in hit_domains}
+    return in_hit_domains if in_hit_domains and len(live_domains) <= copies else candidates
+
+
+def _domain_of(ceph: CephMap, osd: int, take: Take) -> str:
+    """Return the name of the OSD's failure domain in that step of a CRUSH rule, such as its host."""
+    return str(osd) if take.failure_domain == "osd" else ceph.places[osd].where.get(take.failure_domain, "")
 
 
 # --- bytes ------------------------------------------------------------------------------------------------------------
@@ -354,10 +382,9 @@ def _fullest(ceph: CephMap, lost: frozenset[int], receivers: frozenset[int], add
 
 def _fill(ceph: CephMap, usable: frozenset[int]) -> float:
     """Return how full the fullest failure domain becomes if these OSDs have all copies, by rules and weights."""
-    usages = {osd: usage for osd, usage in ceph.rooms.items() if usage.total}
-    bytes_by_domain: dict[tuple[str, str], float] = {}
-    all_copies_bytes = 0.0
+    bytes_by_domain: dict[tuple[str, str], float] = {}  # by the domain's type and name
     osds_by_domain: dict[tuple[str, str], set[int]] = {}
+    all_copies_bytes = 0.0
     for pool in ceph.osd_map.pools.values():
         rule = ceph.rules.get(pool.rule)
         if rule is None:
@@ -365,24 +392,31 @@ def _fill(ceph: CephMap, usable: frozenset[int]) -> float:
         copy_bytes = ceph.stored.get(pool.id, 0) / pool.needed
         all_copies_bytes += copy_bytes * pool.size
         for take, copies in rule.parts(pool.size):
-            domain = take.failure_domain
-            osds_by_name: dict[str, set[int]] = {}
-            for osd in _candidates(take, ceph.places, usable):
-                name = str(osd) if domain == "osd" else ceph.places[osd].where.get(domain, "")
-                osds_by_name.setdefault(name, set()).add(osd)
-            weights = {name: sum(ceph.places[osd].weight for osd in osds) for name, osds in osds_by_name.items()}
-            for name, share in _shares(weights, copies).items():
-                bytes_by_domain[domain, name] = bytes_by_domain.get((domain, name), 0.0) + share * copy_bytes
-                osds_by_domain.setdefault((domain, name), set()).update(osds_by_name[name])
+            for name, osds, share in _domains_with_shares(ceph, take, copies, usable):
+                domain = take.failure_domain, name
+                bytes_by_domain[domain] = bytes_by_domain.get(domain, 0.0) + share * copy_bytes
+                osds_by_domain.setdefault(domain, set()).update(osds)
+
+    usages = {osd: usage for osd, usage in ceph.rooms.items() if usage.total}
     used = sum(usage.used for usage in usages.values())
     # OSDs use more than the copies' bytes, such as for metadata
     overhead = max(1.0, used / all_copies_bytes) if all_copies_bytes else 1.0
-    fills = [
-        bytes_by_domain[key] * overhead / total
-        for key, osds in osds_by_domain.items()
-        if (total := sum(usages[osd].total for osd in osds if osd in usages))
-    ]
+    fills = []
+    for domain, osds in osds_by_domain.items():
+        if capacity := sum(usages[osd].total for osd in osds if osd in usages):
+            fills.append(bytes_by_domain[domain] * overhead / capacity)
     return max(fills, default=0.0)
+
+
+def _domains_with_shares(
+    ceph: CephMap, take: Take, copies: int, usable: frozenset[int]
+) -> list[tuple[str, set[int], float]]:
+    """Return each failure domain that this step of a rule can choose: its name, its OSDs, and its chance of a copy."""
+    osds_by_name: dict[str, set[int]] = {}
+    for osd in _candidates(take, ceph.places, usable):
+        osds_by_name.setdefault(_domain_of(ceph, osd, take), set()).add(osd)
+    weights = {name: sum(ceph.places[osd].weight for osd in osds) for name, osds in osds_by_name.items()}
+    return [(name, osds_by_name[name], share) for name, share in _shares(weights, copies).items()]
 
 
 def _shares(weights: Mapping[str, float], size: int) -> dict[str, float]:

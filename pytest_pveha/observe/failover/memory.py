@@ -95,19 +95,30 @@ class Memory:
         """
         targets = {node for nodes in coming.values() for node in nodes}
         reserves = {node: reserve for node in sorted(targets) if (reserve := self.reserve(node)) is not None}
-        # skip those with an unread node
-        coming = {sid: nodes for sid, nodes in coming.items() if reserves.keys() >= {*nodes}}
+        # nothing is certain about a guest that may go to a node whose swap and KSM we couldn't read
+        coming = {sid: nodes for sid, nodes in coming.items() if reserves.keys() >= set(nodes)}
         homes = {self.running[sid] for sid in coming}.intersection(merged_on)
         merged_bytes = sum(by_ksm for _, by_ksm in filter(None, map(self.reserve, sorted(homes))))
         room = {node: max(0, self._left(node, reserve) + merged_bytes) for node, reserve in reserves.items()}
         left_over = never_placed({sid: self._least(self.guests[sid]) for sid in coming}, room, coming)
         unfit = {guest.sid: guest.figures("even with ballooning, KSM and swap") for guest in left_over}
-        # the kernel refuses QEMU one allocation of more than RAM and swap (Documentation/mm/overcommit-accounting.rst)
-        ram_and_swap = {node: self.nodes[node][0] + swap for node, (swap, _) in reserves.items()}
-        for sid, nodes in coming.items():
-            for guest in unplaced({sid: needs(self.guests[sid])}, ram_and_swap, {sid: nodes}):
-                unfit.setdefault(sid, guest.figures("even without other guests"))
+        for guest in self._too_large(coming, reserves):
+            unfit.setdefault(guest.sid, guest.figures("even without other guests"))
         return unfit
+
+    def _too_large(self, coming: Coming, reserves: Mapping[str, tuple[int, int]]) -> list[Unplaced]:
+        """Return the guests that are larger than the RAM and swap of each of their nodes.
+
+        The kernel refuses QEMU such an allocation (Documentation/mm/overcommit-accounting.rst).
+        """
+        ram_and_swap = {}
+        for node, (swap, _) in reserves.items():
+            ram, _ = self.nodes[node]
+            ram_and_swap[node] = ram + swap
+        too_large = []
+        for sid, nodes in coming.items():
+            too_large += unplaced({sid: needs(self.guests[sid])}, ram_and_swap, {sid: nodes})
+        return too_large
 
     def is_overfull(self, node: str) -> bool | None:
         """Return whether the node's guests don't fit even at their smallest; None if some figures are missing."""
@@ -195,9 +206,15 @@ def never_placed(
     That is so if a guest is larger than the room of each of its nodes, or if guests that are bound to the same nodes
     are together larger than all the room there.
     """
-    nodes_by_guest = {sid: frozenset(node for node in room if node in (allowed or {}).get(sid, room)) for sid in sizes}
-    left_over = {guest.sid: guest for sid, size in sizes.items() for guest in unplaced({sid: size}, room, allowed)}
-    for nodes in sorted({*nodes_by_guest.values(), frozenset(room)}, key=lambda nodes: (len(nodes), sorted(nodes))):
+    allowed = allowed or {}
+    nodes_by_guest = {sid: frozenset(room).intersection(allowed.get(sid, room)) for sid in sizes}
+    left_over: dict[str, Unplaced] = {}
+    for sid, size in sizes.items():  # first try each guest alone
+        for guest in unplaced({sid: size}, room, allowed):
+            left_over[sid] = guest
+    # then try each set of nodes with the guests that can't go elsewhere, the smallest set first
+    node_sets = {*nodes_by_guest.values(), frozenset(room)}
+    for nodes in sorted(node_sets, key=lambda nodes: (len(nodes), sorted(nodes))):
         confined = {sid: size for sid, size in sizes.items() if nodes_by_guest[sid] <= nodes and sid not in left_over}
         if sum(confined.values()) > sum(room[node] for node in nodes):
             left_over |= {guest.sid: guest for guest in unplaced(confined, room, allowed)}

@@ -147,9 +147,10 @@ def _placed(
     # a migration takes the disks along, and leaves the guest running if it fails
     nodes_to_check = [*chosen, *(node for node in possible if node not in chosen)] if home in loss.nodes else []
     tied_to_home = {node: why for node in nodes_to_check if (why := obstacle(state, sid, home, node))}
-    why_by_node = {
-        node: why for node in nodes_to_check if (why := tied_to_home.get(node) or state.lacks(sid, node) or "")
-    }
+    why_by_node = {}
+    for node in nodes_to_check:
+        if why_not := tied_to_home.get(node) or state.lacks(sid, node):
+            why_by_node[node] = why_not
     if why_by_node:
         # after a failed start HA tries another node (max_relocate), but it can't migrate a guest without its disks
         certain = tied_to_home.keys() >= {*chosen} or why_by_node.keys() >= {*possible}
@@ -198,13 +199,11 @@ def _with_memory(
     }
     overcommitting = memory.overcommitted(nodes_by_guest)
     unfit = memory.short(nodes_by_guest, merged_on=gone) if overcommitting else {}
-    changed = {
-        guest.sid: replace(guest, overcommits=overcommitting[guest.sid])
-        for guest in starting
-        if guest.sid in overcommitting
-    }
     lacking = memory.lacking(nodes_by_guest)
+    changed = {}
     for guest in starting:
+        if guest.sid in overcommitting:
+            changed[guest.sid] = replace(guest, overcommits=overcommitting[guest.sid])
         if guest.sid in lacking:
             changed[guest.sid] = replace(changed.get(guest.sid, guest), lacks_memory=lacking[guest.sid])
         if guest.sid in unfit and guest.fate != "cannot-start":

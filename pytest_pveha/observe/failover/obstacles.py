@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_pveha.handles.guests.guest_devices import Hardware
+from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
 from pytest_pveha.handles.storage.storages import Defined
 
@@ -45,28 +45,33 @@ def obstacles(
         return
     yield from (MoveObstacle(f"it has a device of {home} ({device})", "detach it") for device in hardware.devices)
     for drive in hardware.drives:
-        storage = storages.get(drive.storage)
-        remedy = EJECT if drive.medium else _SHARE
         if drive.shared:
             continue
+        storage = storages.get(drive.storage)
+        remedy = EJECT if drive.medium else _SHARE
         if not drive.storage:
             yield MoveObstacle(f"{drive.key} is {drive.volume}, only on {home}", remedy)
         elif storage is None:
             continue
         elif storage.replicable and not (drive.medium or storage.shared):
-            with_replica = replicas()
-            if with_replica is not None and not with_replica:
-                why = f"{drive.key} is on the local storage {storage.name}, and has no replica"
-                yield MoveObstacle(why, _REPLICATE)
-            elif not drive.replicated:
-                yield MoveObstacle(f"{drive.key} is left out of its replication (replicate=0)", _REPLICATE)
-            elif with_replica is not None and node not in with_replica:
-                yield MoveObstacle(f"{drive.key} has no replica on {node}", _REPLICATE)
+            yield from _without_replica(drive, storage, node, replicas())
         elif not (storage.shared or drive.made_anew):  # any node can recreate a cloud-init drive
             verb = "holds an image" if drive.medium else "is"
             yield MoveObstacle(f"{drive.key} {verb} on the local storage {storage.name}", remedy)
         elif not storage.disabled and not storage.on(node):
             yield MoveObstacle(f"{drive.key} is on {storage.name}, which {node} doesn't have", remedy)
+
+
+def _without_replica(
+    drive: Drive, storage: Defined, node: str, with_replica: Collection[str] | None
+) -> Iterator[MoveObstacle]:
+    """Yield why the node has no replica of that local disk. ``with_replica`` is None if those nodes are unknown."""
+    if with_replica is not None and not with_replica:
+        yield MoveObstacle(f"{drive.key} is on the local storage {storage.name}, and has no replica", _REPLICATE)
+    elif not drive.replicated:
+        yield MoveObstacle(f"{drive.key} is left out of its replication (replicate=0)", _REPLICATE)
+    elif with_replica is not None and node not in with_replica:
+        yield MoveObstacle(f"{drive.key} has no replica on {node}", _REPLICATE)
 
 
 def left_behind(

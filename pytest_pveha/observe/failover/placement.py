@@ -139,20 +139,26 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, RecoveryTarget]:
     recovery = _Recovery(ha, lost, ha.mode)
     counting_modes = (True, False) if ha.counts_others is None else (ha.counts_others,)
     to_fence = sorted({ha.services[sid].node for sid in sids})
-    # more than three nodes have too many orders, so only the rules narrow the result then
-    fence_orders = list(_rounds(to_fence)) if len(to_fence) <= 3 else [[tuple(to_fence)]]
-    unknown = recovery.unknowable(sids) or (_ORDER if len(to_fence) > 3 else "")
+    if len(to_fence) <= 3:
+        fence_orders, unknown = list(_rounds(to_fence)), recovery.unknowable(sids)
+    else:  # more nodes have too many orders, so only the rules narrow the result
+        fence_orders, unknown = [[tuple(to_fence)]], recovery.unknowable(sids) or _ORDER
     targets: dict[str, RecoveryTarget] = {}
     for rounds in fence_orders:
         order = [sid for nodes in rounds for sid in ha.recovered_from(nodes)]
+        # within the first order, results can differ only by the way of counting
+        why_differs = _VERSION if rounds is fence_orders[0] else _ORDER
         for counts_others in counting_modes:
-            for sid, place in recovery.follow(order, counts_others=counts_others, unknown=unknown).items():
-                so_far = targets.setdefault(sid, place)
-                if not place.nodes <= so_far.nodes:
-                    # in the first order, only the way of counting differs
-                    why = so_far.why_unsure or (_VERSION if rounds is fence_orders[0] else _ORDER)
-                    targets[sid] = RecoveryTarget(so_far.nodes | place.nodes, so_far.likely, why)
+            _widen(targets, recovery.follow(order, counts_others=counts_others, unknown=unknown), why_differs)
     return targets
+
+
+def _widen(targets: dict[str, RecoveryTarget], others: Mapping[str, RecoveryTarget], why: str) -> None:
+    """Add another possible recovery's nodes to ``targets``. A service that gains a node becomes unsure for ``why``."""
+    for sid, other in others.items():
+        so_far = targets.setdefault(sid, other)
+        if not other.nodes <= so_far.nodes:
+            targets[sid] = RecoveryTarget(so_far.nodes | other.nodes, so_far.likely, so_far.why_unsure or why)
 
 
 def options(ha: HaState, lost: Collection[str]) -> dict[str, frozenset[str]]:
@@ -243,10 +249,12 @@ class _Recovery:
             size = self._ha.sizes.get(sid, Size())
             steps = [(course, node) for course in courses for node in self._choices(sid, size, course)]
             nodes = self._by_rules(sid, targets) if unknown else frozenset(node for _, node in steps)
-            targets[sid] = RecoveryTarget(nodes, steps[0][1], (unknown or _TIED) if len(nodes) > 1 else "")
-            if len(steps) > MOST_COURSES:
-                unknown = unknown or _TIED
-            courses = [_after(course, sid, size, node) for course, node in (steps[:1] if unknown else steps)]
+            _, likely_node = steps[0]
+            why_unsure = unknown or _TIED
+            targets[sid] = RecoveryTarget(nodes, likely_node, why_unsure if len(nodes) > 1 else "")
+            if unknown or len(steps) > MOST_COURSES:  # from now on, follow only the likely course
+                unknown, steps = why_unsure, steps[:1]
+            courses = [_after(course, sid, size, node) for course, node in steps]
         return targets
 
     def _loads(self, *, counts_others: bool) -> dict[str, Load]:
@@ -299,16 +307,24 @@ class _Recovery:
             allowed = self._open_to(sid, self._immovable)
             rival_count = sum(self._may_take(rival, allowed) for rival in ha.rivals.get(sid, ()))
         else:
-            # apply the rules with the related services whose new node is certain; uncertain rivals may take one each
-            sure = {other: earlier[other].likely for other in related & earlier.keys() if not earlier[other].why_unsure}
-            allowed = self._allowed(sid, sure)
-            unsure = related & earlier.keys() - sure.keys()
-            if unsure and ha.services[sid].returns_to in allowed:  # an uncertain one may keep it from returning
-                allowed = self._first_choice.get(sid, frozenset(self._online))
-            rival_count = sum(
-                bool(earlier[other].nodes & allowed) for other in unsure & ha.rivals.get(sid, frozenset())
-            )
+            allowed, rival_count = self._beside_earlier(sid, related, earlier)
         return allowed | {NOWHERE} if rival_count >= len(allowed) else allowed
+
+    def _beside_earlier(
+        self, sid: str, related: frozenset[str], earlier: Mapping[str, RecoveryTarget]
+    ) -> tuple[frozenset[str], int]:
+        """Return the nodes that the rules leave to the service, and how many rivals may still take one of them.
+
+        The rules are applied with those ``related`` partners and rivals whose new node is certain.
+        """
+        recovered = related & earlier.keys()
+        sure = {other: earlier[other].likely for other in recovered if not earlier[other].why_unsure}
+        unsure = recovered - sure.keys()
+        allowed = self._allowed(sid, sure)
+        if unsure and self._ha.services[sid].returns_to in allowed:  # an uncertain one may keep it from returning
+            allowed = self._first_choice.get(sid, frozenset(self._online))
+        unsure_rivals = unsure & self._ha.rivals.get(sid, frozenset())
+        return allowed, len([rival for rival in unsure_rivals if earlier[rival].nodes & allowed])
 
     @cached_property
     def _immovable(self) -> dict[str, str]:

@@ -16,6 +16,7 @@ BASIC, STATIC, DYNAMIC = "basic", "static", "dynamic"
 _WEIGHTS: Final = (1.0, 2.0, 5.0, 10.0)
 """Of the nodes' average and highest CPU load, and of their average and highest memory load."""
 _TIE: Final = 1e-9
+_CPU, _MEMORY = 0, 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,21 +59,13 @@ def best_nodes(mode: str, loads: Mapping[str, Load], guest: Size, allowed: Colle
 
 def _scores(loads: Mapping[str, Load], guest: Size) -> dict[str, float]:
     """Score each node for the guest by TOPSIS: 1 if its outcome is the best in each criterion, 0 if it is the worst."""
-    shares_now = {node: _shares(load) for node, load in loads.items()}
-    squares = [math.fsum(shares[resource] ** 2 for shares in shares_now.values()) for resource in (0, 1)]
-    highest = [max(shares[resource] for shares in shares_now.values()) for resource in (0, 1)]
-    outcomes = []
-    for node, load in loads.items():
-        outcome = []
-        for resource, share in enumerate(_shares(load.with_guest(guest))):  # 0 is CPU, 1 is memory
-            # the root mean square of all nodes' shares, with the guest on this node
-            average = math.sqrt((squares[resource] + (share**2 - shares_now[node][resource] ** 2)) / len(loads))
-            outcome += [1 + average, 1 + max(highest[resource], share)]
-        outcomes.append(outcome)
-    columns = list(zip(*outcomes, strict=True))
-    scales = [weight / math.hypot(*column) for weight, column in zip(_WEIGHTS, columns, strict=True)]
+    outcomes = _outcomes(loads, guest)
+    criteria = list(zip(*outcomes, strict=True))
+    # normalise each criterion over all nodes, and weight it
+    scales = [weight / math.hypot(*values) for weight, values in zip(_WEIGHTS, criteria, strict=True)]
     # less load is better
-    best, worst = ([end(column) * scale for column, scale in zip(columns, scales, strict=True)] for end in (min, max))
+    best = [min(values) * scale for values, scale in zip(criteria, scales, strict=True)]
+    worst = [max(values) * scale for values, scale in zip(criteria, scales, strict=True)]
     if math.dist(best, worst) < _TIE**1.5:  # all outcomes are equal, up to rounding
         return dict.fromkeys(loads, 0.0)
     scores = {}
@@ -80,6 +73,25 @@ def _scores(loads: Mapping[str, Load], guest: Size) -> dict[str, float]:
         point = [value * scale for value, scale in zip(outcome, scales, strict=True)]
         scores[node] = math.dist(point, worst) / (math.dist(point, worst) + math.dist(point, best))
     return scores
+
+
+def _outcomes(loads: Mapping[str, Load], guest: Size) -> list[list[float]]:
+    """Return for each node the cluster's loads if that node gets the guest, in the order of ``_WEIGHTS``.
+
+    As in Proxmox's scheduler, each value is 1 plus the used share, and the average is the root mean square.
+    """
+    shares_now = {node: _shares(load) for node, load in loads.items()}
+    squares = [math.fsum(shares[resource] ** 2 for shares in shares_now.values()) for resource in (_CPU, _MEMORY)]
+    highest = [max(shares[resource] for shares in shares_now.values()) for resource in (_CPU, _MEMORY)]
+    outcomes = []
+    for node, load in loads.items():
+        outcome = []
+        for resource, share in enumerate(_shares(load.with_guest(guest))):
+            growth = share**2 - shares_now[node][resource] ** 2
+            average = math.sqrt((squares[resource] + growth) / len(loads))
+            outcome += [1 + average, 1 + max(highest[resource], share)]
+        outcomes.append(outcome)
+    return outcomes
 
 
 def _shares(load: Load) -> tuple[float, float]:
