@@ -32,7 +32,10 @@ LEFT_BEHIND = define(
 
 @invariant("settings", "Rules, options and flags are as found", NOT_RESTORED, rank=5, of_proxmox=True)
 def _settings(scene: Scene) -> Answer:
-    """Changes by other people stay. Those without a request warn; ``configuration`` does that for the options."""
+    """Say whether HA's rules, the options and Ceph's flags are as found, apart from what other people changed.
+
+    A change whose author no request names gives a warning. The audit ``configuration`` gives those for the options.
+    """
     observer = scene.observer
     now = settings.of_the_cluster(observer)
     unexplained = [
@@ -94,11 +97,11 @@ def _compared(scene: Scene, before: dict[str, str], now: dict[str, str], code: C
     """Return a finding for each setting in ``now`` that differs from ``before``, or can no longer be read."""
     if not before:
         return [code.unknown("the site's settings were not recorded when the run began")]
-    return [
-        code.unknown("a setting can no longer be read", change.subject, settings.in_words(change))
-        if change.after == settings.UNKNOWN
-        else code(change.subject, settings.in_words(change))
-        for change in settings.changes(
-            {key: before[key] for key in now if key in before}, now, scene.observer.requested
-        )
-    ]
+    comparable = {key: before[key] for key in now if key in before}
+    findings = []
+    for change in settings.changes(comparable, now, scene.observer.requested):
+        if change.after == settings.UNKNOWN:
+            findings.append(code.unknown("a setting can no longer be read", change.subject, settings.in_words(change)))
+        else:
+            findings.append(code(change.subject, settings.in_words(change)))
+    return findings

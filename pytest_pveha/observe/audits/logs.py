@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import invariant
 from pytest_pveha.observe.audits.scene import Scene
@@ -39,12 +40,13 @@ def _gaps(scene: Scene) -> list[str]:
     rebooted = {
         node.name for node in site.nodes if earlier_boot_ids.get(node.name) not in (None, scene.processes(node).boot_id)
     }
-    return [
-        node.name
-        for node in (site.nodes if rebooted and site.cluster.proxmox else ())
-        if node.name not in rebooted
-        and not any(line.unit == "corosync" and " left: " in line.text for line in scene.journal(node))
-    ]
+    if not rebooted or not site.cluster.proxmox:
+        return []
+
+    def saw_a_member_leave(node: Node) -> bool:
+        return any(line.unit == "corosync" and " left: " in line.text for line in scene.journal(node))
+
+    return [node.name for node in site.nodes if node.name not in rebooted and not saw_a_member_leave(node)]
 
 
 @invariant("ring_quiet", "No node's corosync complains of its network", UNREAD, always=False)

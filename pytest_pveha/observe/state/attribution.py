@@ -84,16 +84,7 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Hea
     running_again = {sid: found.guests[sid] for sid in started_again(found, before, now)}
     found = replace(before, guests=before.guests | running_again)
     changes = list(_settled_changes(found, now))
-    unclear, why = set(), ""
-    try:
-        _find_authors(observer, found, now, changes)  # fills observer.explained
-        # if a person has since asked HA to stop a guest, that stop is no longer ours to undo
-        observer.requested -= {sid for sid in _maybe_retired(observer, found, now) if is_retired(observer, sid)}
-    except SiteError as error:
-        observer.tolerate(_UNCLEAR, error)
-        unclear = {change.subject for change in changes if change not in observer.explained}
-        unclear.update(_maybe_retired(observer, found, now))
-        why = f"{_UNCLEAR}: {error}" if unclear else ""
+    unclear, why = _attribute(observer, found, now, changes)
     changed_by_people = observer.left_to_others | {change.subject for change in changes if change in observer.explained}
     kept_places = {sid: now.guests[sid] for sid in changed_by_people if sid in found.guests and sid in now.guests}
     services = {sid: now.services[sid] for sid in kept_places if sid in now.services}
@@ -103,6 +94,20 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Hea
     except SiteError as error:
         observer.tolerate(_UNCLEAR, error)
         return HealTarget(meant, unclear | _misplaced(meant, now), f"{_UNCLEAR}: {error}")
+
+
+def _attribute(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequence[Change]) -> tuple[set[str], str]:
+    """Tell the observer which changes people made. If the site doesn't say, return the guests in doubt, and why."""
+    try:
+        _find_authors(observer, found, now, changes)  # fills observer.explained
+        # if a person has since asked HA to stop a guest, that stop is no longer ours to undo
+        observer.requested -= {sid for sid in _maybe_retired(observer, found, now) if is_retired(observer, sid)}
+    except SiteError as error:
+        observer.tolerate(_UNCLEAR, error)
+        unclear = {change.subject for change in changes if change not in observer.explained}
+        unclear.update(_maybe_retired(observer, found, now))
+        return unclear, f"{_UNCLEAR}: {error}" if unclear else ""
+    return set(), ""
 
 
 def _with_partners(observer: Observer, meant: Snapshot, now: Snapshot) -> Snapshot:
@@ -230,12 +235,7 @@ def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> 
 
     A guest that has powered itself off stays off, unless the inventory lists it.
     """
-    run = observer.healed_run
-    since = run.found_at if run else observer.opened
-    # a migration from before our faults doesn't explain where the guest is now
-    if change.what == ChangeKind.MOVED:
-        since = observer.undisturbed_until.get((change.subject, change.before or ""), since)
-        since = max(since, run.faults_began) if run else since
+    since = _explains_from(observer, change)
 
     def author_to_respect(*more: PveTask) -> ChangeAuthor | None:
         recent = [task for task in (*tasks, *more) if task.end >= since * SECOND - SLACK]
@@ -252,6 +252,17 @@ def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> 
         return None
     stopping_tasks = [task for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
     return author_to_respect(*read_power_offs(site, site.nodes[node], [sid], since, stopping_tasks, observer.tolerate))
+
+
+def _explains_from(observer: Observer, change: Change) -> float:
+    """Return the moment (epoch s) from which on a task may explain that change. Older tasks don't count."""
+    run = observer.healed_run
+    since = run.found_at if run else observer.opened
+    if change.what != ChangeKind.MOVED:
+        return since
+    # a migration from before our faults doesn't explain where the guest is now
+    since = observer.undisturbed_until.get((change.subject, change.before or ""), since)
+    return max(since, run.faults_began) if run else since
 
 
 def _services_with_changed_rules(observer: Observer, found: Snapshot) -> set[str]:
@@ -273,15 +284,18 @@ def settings_as_left(observer: Observer, found: Snapshot, now: Mapping[str, str]
 
 def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -> dict[Change, ChangeAuthor]:
     """Return the rules, groups, options and flags that people changed, with the authors. Adds to ``explained``."""
+    if not found.settings:
+        return {}
     changes = [
         change
-        for change in (settings.changes(found.settings, now) if found.settings else ())
+        for change in settings.changes(found.settings, now)
         if change.subject.startswith(PEOPLES_SETTINGS) and change.after != settings.UNKNOWN
     ]
     known = observer.explained
     if new := [change for change in changes if change not in known]:
-        clues = ChangeClues(
-            requests=read_requests(observer.site, found.configured_at)[0] if found.configured_at else ()
-        )
-        known |= {change: cause for change in new if (cause := who_did(change, clues)[0]).by in STAYS}
+        requests, _ = read_requests(observer.site, found.configured_at) if found.configured_at else ([], [])
+        for change in new:
+            author = who_did(change, ChangeClues(requests=requests))[0]
+            if author.by in STAYS:
+                known[change] = author
     return {change: known[change] for change in changes if change in known}

@@ -36,13 +36,18 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
     places = {sid: str(Placement(row.status, row.node)) for sid, row in guests.items() if sid in expected.guests}
     unchanged = expected.guests.items() & places.items()
     # older tasks can't explain a later move of these, except a request that HA still has queued
+    undisturbed_until = observer.undisturbed_until
     for guest_and_place in unchanged:
-        observer.undisturbed_until[guest_and_place] = max(
-            read_at - QUEUED, observer.undisturbed_until.get(guest_and_place, 0.0)
-        )
+        undisturbed_until[guest_and_place] = max(read_at - QUEUED, undisturbed_until.get(guest_and_place, 0.0))
     production = {sid: row for sid, row in guests.items() if not _is_ours(row)}
-    if len(unchanged) == len(places) and all(_is_known(expected, row) for row in production.values()):
-        return
+    if len(unchanged) < len(places) or not all(_is_known(expected, row) for row in production.values()):
+        _remember_settled(observer, found, expected, production, read_at)
+
+
+def _remember_settled(
+    observer: Observer, found: Snapshot, expected: Snapshot, production: Mapping[str, GuestRow], read_at: float
+) -> None:
+    """Look at the site anew, and record each change by people that is complete, or that a task proves."""
     now = outline(observer)
     changes = [change for change in by_others(expected, now, observer.requested) if change.what != ChangeKind.STARTED]
     changed = [production[sid] for sid in sorted(production.keys() & {change.subject for change in changes})]
@@ -129,12 +134,8 @@ def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: 
     for change, cause in observer.explained.items():
         sid = change.subject
         is_current = (change.before, change.after) == (before.guests.get(sid), now.guests.get(sid))
-        if (
-            cause.task is None
-            or not is_current
-            or heal_target.guests.get(sid) != change.after
-            or sid in observer.requested
-        ):
+        is_kept = heal_target.guests.get(sid) == change.after
+        if cause.task is None or not (is_current and is_kept) or sid in observer.requested:
             continue
         has_arrived = change.what == ChangeKind.MOVED and _runs_where_ha_wants(now, sid)
         if has_arrived or change.what == ChangeKind.STOPPED:

@@ -121,6 +121,24 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
 
     What can't be read is missing.
     """
+    site = observer.site
+    parts = _of_nodes(observer, names)
+    if site.cluster.proxmox:
+        with suppress(SiteError):
+            resources = site.cluster.ha_rules().resources
+            parts[RESOURCES] = {sid: _resource(row) for sid, row in resources.items()}
+    if site.has_ceph:
+        with suppress(SiteError):
+            osd_map = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
+            parts[_RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
+            for pool in osd_map.pools.values():
+                values = {"size": pool.size, "min_size": pool.min_size, _RULE: pool.rule}
+                parts[f"{POOL}{pool.name}"] = {key: str(value) for key, value in values.items()}
+    return parts
+
+
+def _of_nodes(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
+    """Return each node's own configuration, and the cluster's files from the first node that gives them."""
     site, proxmox = observer.site, observer.site.cluster.proxmox
     nodes = site.nodes.named(names)
     parts: dict[str, dict[str, str]] = {}
@@ -137,17 +155,6 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
             parts[f"{NODE}{node.name}"] = state
         if files is not None:
             parts |= files | {_FILES: {}}
-    if site.cluster.proxmox:
-        with suppress(SiteError):
-            resources = site.cluster.ha_rules().resources
-            parts[RESOURCES] = {sid: _resource(row) for sid, row in resources.items()}
-    if site.has_ceph:
-        with suppress(SiteError):
-            osd_map = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
-            parts[_RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
-            for pool in osd_map.pools.values():
-                values = {"size": pool.size, "min_size": pool.min_size, _RULE: pool.rule}
-                parts[f"{POOL}{pool.name}"] = {key: str(value) for key, value in values.items()}
     return parts
 
 
@@ -238,7 +245,9 @@ def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tu
     except SiteError:
         tasks, unread = [], [*unread, "the cluster's tasks"]
     clues, known = ChangeClues(tasks, requests, observer.requested), observer.explained
-    known |= {change: causes[0] for change in differing if (causes := who_did(change, clues))}
+    for change in differing:
+        if causes := who_did(change, clues):
+            known[change] = causes[0]
     return {change: known[change].name for change in differing if change in known}, unread
 
 
@@ -271,21 +280,20 @@ def compare(
     changed_on_other_nodes = {
         change.item for change in without_author if change.subject.startswith(NODE) and _name(change) not in hit
     }
-    findings = {
-        change: _finding(change, _code(change, hit, changed_on_other_nodes), unread)
-        for change in without_author
-        if is_loss(change) or is_of_file(change)
-    }
-    certain_losses = [change for change, finding in findings.items() if finding.counts and not is_of_file(change)]
-    return ConfigurationChanges(
-        tuple(sorted(findings.values(), key=lambda finding: not finding.counts)),
-        {in_words(change): findings[change] for change in certain_losses},
-        tuple(in_words(change) for change in findings if change not in certain_losses),
-        (
-            *(f"{in_words(change)} ({who})" for change, who in authors.items()),
-            *(in_words(change) for change in without_author if change not in findings),
-        ),
-    )
+    findings, lost, unexplained = [], {}, []
+    theirs = [f"{in_words(change)} ({who})" for change, who in authors.items()]
+    for change in without_author:
+        if not (is_loss(change) or is_of_file(change)):  # it is new or better
+            theirs.append(in_words(change))
+            continue
+        finding = _finding(change, _code(change, hit, changed_on_other_nodes), unread)
+        findings.append(finding)
+        if finding.counts and not is_of_file(change):
+            lost[in_words(change)] = finding
+        else:
+            unexplained.append(in_words(change))
+    failures_first = sorted(findings, key=lambda finding: not finding.counts)
+    return ConfigurationChanges(tuple(failures_first), lost, tuple(unexplained), tuple(theirs))
 
 
 def _code(change: Change, hit: Collection[str], on_others: Collection[str]) -> Code:
@@ -295,7 +303,8 @@ def _code(change: Change, hit: Collection[str], on_others: Collection[str]) -> C
         on_others: the items that also changed on nodes that no fault hit, as they do in a rollout.
     """
     if change.subject.startswith(NODE):
-        if _name(change) in hit and (is_loss(change) or change.item in {*_APPLIED_AT_BOOT}.difference(on_others)):
+        may_come_from_boot = change.item in _APPLIED_AT_BOOT and change.item not in on_others
+        if _name(change) in hit and (is_loss(change) or may_come_from_boot):
             return LOST
         return WENT_READ_ONLY if (change.before, change.after) == (MOUNTED, READ_ONLY) else UNEXPLAINED
     if change.subject.startswith(POOL):

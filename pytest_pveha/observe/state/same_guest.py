@@ -118,10 +118,11 @@ def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks
     site = observer.site
     texts: dict[str, frozenset[str]] = {}
     certificates: dict[str, str] = {}
-    for attempt in range(LOOKS if any(guest.pages for guest in guests) else 0):
+    pages = [page for guest in guests for page in guest.pages]
+    for attempt in range(LOOKS if pages else 0):
         if attempt:
             site.clock.sleep(APART)
-        for page in (page for guest in guests for page in guest.pages):
+        for page in pages:
             text, certificates[page.url] = _fetch_page(observer, page) or (frozenset(), "")
             texts[page.url] = texts.get(page.url, text) & text  # what every fetch so far has had
     places: dict[str, str] = {}
@@ -211,7 +212,8 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[
         texts, certificate = shown
         if how := _differs(before.pages[page.url], texts):
             findings.append(OTHER_PAGE(sid, f"{page} {how}", node=node, page=str(page)))
-        if (was := before.certificates.get(page.url)) and certificate not in (was, was.removesuffix(EXPIRED)):
+        was = before.certificates.get(page.url)
+        if was and certificate not in (was, was.removesuffix(EXPIRED)):  # an expired one may have been renewed
             findings.append(OTHER_CERTIFICATE(sid, f"{was} → {certificate or 'none'}", node=node, page=str(page)))
     if before.name is not None:
         name, ahead = _name_and_clock_offset(observer, guest, node)
@@ -222,7 +224,9 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[
         if before.clock and ahead is not None and abs(ahead) > CLOCK:
             direction = "ahead" if ahead > 0 else "behind"
             findings.append(WRONG_CLOCK(sid, node=node, seconds=round(abs(ahead)), direction=direction))
-    return [*findings, AGENT_OR_PAGE_SILENT(sid, "; ".join(silent), node=node)] if silent else findings
+    if silent:
+        findings.append(AGENT_OR_PAGE_SILENT(sid, "; ".join(silent), node=node))
+    return findings
 
 
 def _differs(stable: frozenset[str], shown: frozenset[str]) -> str:

@@ -223,14 +223,13 @@ def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Coll
     }
     # a resource that is removed also leaves its rules, and a new one may have a new rule
     added_or_removed = {key.removeprefix(RESOURCE) for key in theirs if key not in found or key not in now}
-    return theirs | {
-        key
-        for key in differing
-        if key.startswith(RULE)
-        if same_setting(
-            key, _rule_without(added_or_removed, found.get(key)), _rule_without(added_or_removed, now.get(key))
-        )
-    }
+    for key in differing:
+        if key.startswith(RULE):
+            before = _rule_without(added_or_removed, found.get(key))
+            after = _rule_without(added_or_removed, now.get(key))
+            if same_setting(key, before, after):
+                theirs.add(key)
+    return theirs
 
 
 def _resource_changes(key: str, found: Mapping[str, str], now: Mapping[str, str]) -> list[Change]:

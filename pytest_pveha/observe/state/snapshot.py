@@ -101,13 +101,9 @@ def outline(observer: Observer) -> Snapshot:
         raise SiteError(f"the site cannot be seen: {view.trouble}")
     manager = view.manager or NOBODY
     guests = site.cluster.guests()
-    has_working_crm = bool(manager.nodes) and not manager.idle  # an idle CRM's word is old, or it has never spoken
-    nodes = {}
-    for name, online in sorted(view.membership.online.items()):
-        if not online:
-            nodes[name] = "offline"
-        else:
-            nodes[name] = manager.nodes.get(name, "unknown") if has_working_crm else "online"
+    nodes = {
+        name: _node_state(manager, name, is_member=online) for name, online in sorted(view.membership.online.items())
+    }
     stale = [name for name in manager.lrms if nodes.get(name) == "online" and not manager.fresh(name)]
     return Snapshot(
         cluster=view.membership.cluster,
@@ -123,6 +119,15 @@ def outline(observer: Observer) -> Snapshot:
     )
 
 
+def _node_state(manager: Manager, node: str, *, is_member: bool) -> str:
+    """Return HA's state of a cluster member, such as ``maintenance``. Any other node is ``offline``."""
+    if not is_member:
+        return "offline"
+    if not manager.nodes or manager.idle:  # the CRM has never reported, or its report is old
+        return "online"
+    return manager.nodes.get(node, "unknown")
+
+
 def closer(observer: Observer, seen: Snapshot) -> Snapshot:
     """Return the snapshot with the nodes' boot ids, whether watchdog-mux runs, and the guests that HA has just started.
 
@@ -130,9 +135,8 @@ def closer(observer: Observer, seen: Snapshot) -> Snapshot:
     """
     online = observer.site.nodes.named(name for name, state in seen.nodes.items() if state != "offline")
     boot_ids, guarded = {}, dict(seen.guarded)
-    for name, (boot_id, watchdog_runs, asked, answered) in online.each(
-        partial(_boot_id_and_watchdog, observer, seen)
-    ).items():
+    readings = online.each(partial(_boot_id_and_watchdog, observer, seen))
+    for name, (boot_id, watchdog_runs, asked, answered) in readings.items():
         observer.note(f"boot_id/{name}", boot_id, asked, answered, "ssh")
         boot_ids[name] = boot_id
         if guarded.get(name):
@@ -196,10 +200,12 @@ def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -
     for sid in sorted({*found.guests, *now.guests}):
         old, new = found.guests.get(sid), now.guests.get(sid)
         managed = any(wanted.get(sid, "ignored") != "ignored" for wanted in (found.wanted, now.wanted))
-        changes += [Change(_what(old, new), sid, "", old, new, managed)] if old != new else []
+        if old != new:
+            changes.append(Change(_what(old, new), sid, "", old, new, managed))
     for sid in sorted({*found.wanted, *now.wanted}):
         old, new = found.wanted.get(sid), now.wanted.get(sid)
-        changes += [Change(ChangeKind.HA_STATE, sid, "", old, new)] if old != new else []
+        if old != new:
+            changes.append(Change(ChangeKind.HA_STATE, sid, "", old, new))
     clues = ChangeClues(requested=requested)
     return [change for change in changes if done_by(who_did(change, clues), STAYS)]
 
@@ -221,9 +227,7 @@ def _what(was: str | None, now: str | None) -> ChangeKind:
 def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[str]:
     """Return what is not as it was found, in words, without what others did (``by_others``).
 
-    Boot ids may differ: a healed node has a new one. An LRM that holds its lock and did not before becomes idle by
-    itself. One that no longer holds it is a difference if the node has services: the master that fenced the node has
-    the lock for two more minutes, and until then the node has no watchdog.
+    Boot ids may differ: a healed node has a new one.
     """
     rows = [] if now.quorate == found.quorate else [f"quorate: {found.quorate} → {now.quorate}"]
     changed_by_others = {change.subject for change in by_others(found, now, requested)}
@@ -235,27 +239,33 @@ def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ())
         for key in sorted({*before, *after}):
             if before.get(key) != after.get(key) and key not in changed_by_others:
                 rows.append(f"{what} {key}: {before.get(key, 'absent')} → {after.get(key, 'absent')}")
-    nodes_with_services = {
-        Placement.of(row).node for row in now.services.values() if Placement.of(row).state != "stopped"
-    }
+    rows += _lrm_differences(found, now)
+    if found.settings and now.settings:
+        rows += settings.changed(found.settings, now.settings, requested)
+    return rows + lost_storages(found.storages, now.storages)
+
+
+def _lrm_differences(found: Snapshot, now: Snapshot) -> list[str]:
+    """Describe the LRMs that no longer guard their node, or that have got stuck in maintenance.
+
+    An LRM that holds its lock and did not before becomes idle by itself. One that no longer holds it is a difference
+    if the node has services: the master that fenced the node has the lock for two more minutes, and until then the node
+    has no watchdog.
+    """
+    services = map(Placement.of, now.services.values())
+    nodes_with_services = {service.node for service in services if service.state != "stopped"}
+    rows = []
     for node, was_guarded in sorted(found.guarded.items()):
-        if (
-            was_guarded
-            and node in nodes_with_services
-            and now.nodes.get(node) == "online"
-            and not now.guarded.get(node)
-        ):
+        needs_guard = node in nodes_with_services and now.nodes.get(node) == "online"
+        if was_guarded and needs_guard and not now.guarded.get(node):
             row = now.clocks.get(node) or f"the LRM of {node}: active → not active, or without its watchdog-mux"
-            if row not in rows:
+            if row not in rows:  # a wrong clock of the master explains several nodes
                 rows.append(row)
-    rows += [
+    return rows + [
         f"the LRM of {node}: active → maintenance, though it was called back; type there: systemctl restart pve-ha-lrm"
         for node in now.stuck
         if node not in found.stuck
     ]
-    if found.settings and now.settings:
-        rows += settings.changed(found.settings, now.settings, requested)
-    return rows + lost_storages(found.storages, now.storages)
 
 
 def lost_storages(found: Mapping[str, list[str] | None], now: Mapping[str, list[str] | None]) -> list[str]:
