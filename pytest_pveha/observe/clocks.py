@@ -16,11 +16,10 @@ def wrong_clock(observer: Observer, manager: Manager, node: str) -> str:
     That is the node's own clock or the CRM master's. Only a node whose timestamp is far from our time is asked.
     """
     site, now = observer.site, manager.asked.answered.utc / SECOND
-    stamps = [
-        (manager.master, manager.timestamp),
-        *([(node, lrm.timestamp)] if (lrm := manager.lrms.get(node)) else []),
-    ]
-    for name, stamp in stamps:  # the master's, then that of the node's LRM
+    stamps = [(manager.master, manager.timestamp)]
+    if lrm := manager.lrms.get(node):
+        stamps.append((node, lrm.timestamp))
+    for name, stamp in stamps:
         if abs(stamp - now) > FRESH and name in site.nodes.names:
             with suppress(SiteError):
                 ahead = site.nodes[name].clock_offset()

@@ -28,12 +28,8 @@ def runs_on(guest: Guest, node: Node) -> Condition:
     def ask(observer: Observer) -> Answer:
         answer = started.ask(observer)
         state, present_node = Placement.of(observer.last(f"service/{guest.sid}"))
-        if (
-            answer.verdict != "no"
-            or state != "started"
-            or present_node == node.name
-            or present_node not in observer.site.nodes.names
-        ):
+        has_stayed_elsewhere = state == "started" and present_node != node.name
+        if answer.verdict != "no" or not has_stayed_elsewhere or present_node not in observer.site.nodes.names:
             return answer
         reason = refusals.of(observer, observer.site.nodes[present_node], [guest.sid])
         return never(answer.saw + reason) if reason else no(answer.saw)

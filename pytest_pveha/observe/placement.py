@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
+from pytest_pveha.handles.cluster.ha_config import Rules
 from pytest_pveha.handles.cluster.ha_homes import company, rightful
 from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.observe import limits
@@ -38,22 +39,27 @@ def by_the_rules(guests: Guests) -> Condition:
         absent = sorted(sid for sid in sids if sid not in node_by_guest)
         if absent:
             return no(f"not started: {', '.join(absent)}")
-        allowed, unclear_rules = rightful(rules, online), rules.untold()
-        violations, unknown = [], []
-        for sid in sids:
-            if sid in unclear_rules:
-                unknown.append(unclear_rules[sid])
-            elif sid in allowed and node_by_guest[sid] not in allowed[sid]:
-                homes = " or ".join(sorted(allowed[sid])) or "no node"
-                violations.append(f"{sid} is on {node_by_guest[sid]}, and by its rules belongs on {homes}")
-        for together, members in company(rules):
-            if broken := _affinity_violation(together, members, node_by_guest):
-                violations.append(broken)
+        unclear_rules = rules.untold()
+        unknown = [unclear_rules[sid] for sid in sids if sid in unclear_rules]
+        violations = _violations(rules, online, [sid for sid in sids if sid not in unclear_rules], node_by_guest)
         if violations:
             return no("; ".join(violations))
         return cant_tell("; ".join(unknown)) if unknown else yes(f"{guests_are(len(sids))} where the rules allow")
 
     return Condition(f"{guests_are(len(guests))} where HA's rules allow", ask, limit=limits.ASKING)
+
+
+def _violations(rules: Rules, online: list[str], sids: Iterable[str], node_by_guest: Mapping[str, str]) -> list[str]:
+    """Describe each of these guests that is on a wrong node, and each broken rule about guests together or apart."""
+    allowed, violations = rightful(rules, online), []
+    for sid in sids:
+        if sid in allowed and node_by_guest[sid] not in allowed[sid]:
+            homes = " or ".join(sorted(allowed[sid])) or "no node"
+            violations.append(f"{sid} is on {node_by_guest[sid]}, and by its rules belongs on {homes}")
+    for together, members in company(rules):
+        if broken := _affinity_violation(together, members, node_by_guest):
+            violations.append(broken)
+    return violations
 
 
 def _affinity_violation(together: bool, sids: frozenset[str], node_by_guest: Mapping[str, str]) -> str:

@@ -34,12 +34,11 @@ class UnwatchedEnds:
         earliest_starts = {sid: begun(processes, sid)[0] for sid in processes.ages}
         if (last := self._last.get(node)) is None:  # at the first table, a process younger than the run has restarted
             self._guests.update(sid for sid in earliest_starts if earliest_starts[sid] > self._opened + ANEW)
-        else:
-            self._guests.update(
-                sid
-                for sid in last.ages
-                if sid not in earliest_starts or earliest_starts[sid] > begun(last, sid)[1] + ANEW
-            )
+            return
+        for sid in last.ages:
+            _, latest_old_start = begun(last, sid)
+            if sid not in earliest_starts or earliest_starts[sid] > latest_old_start + ANEW:
+                self._guests.add(sid)
 
     def until_now(self) -> set[str]:
         """Read the watched nodes again. Return the guests whose process ended unwatched, or whose node is silent."""

@@ -371,12 +371,12 @@ def divided(observer: Observer) -> str:
     for node in site.nodes:
         with suppress(SiteError):
             quorate[node.name] = node.votes(site.clock.deadline(GLANCE)).quorate
-    without_quorum, with_quorum = ([name for name, has in quorate.items() if has is side] for side in (False, True))
+    without_quorum = [name for name in quorate if not quorate[name]]
     if not without_quorum:
         return ""
-    text = f"no quorum on {', '.join(without_quorum)}" + (
-        f", though there is on {', '.join(with_quorum)}" if with_quorum else ""
-    )
+    text = f"no quorum on {', '.join(without_quorum)}"
+    if with_quorum := [name for name in quorate if quorate[name]]:
+        text += f", though there is on {', '.join(with_quorum)}"
     with suppress(SiteError):
         answering = Nodes(site.nodes[name] for name in quorate)
         if down := links_down(observer, Nodes(site.nodes[name] for name in without_quorum), answering):

@@ -5,9 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
+from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import replication
 from pytest_pveha.handles.storage.replicas import Replicas
@@ -123,16 +125,13 @@ def started_from(replicas: Replicas) -> Condition:
                 return cant_tell(f"{node_name} has no snapshot of replication of {guest.sid} from before the fault")
             # the guest is as old as its oldest disk
             oldest = min(snapshots.values(), key=lambda snapshot: snapshot.created)
-            key, reported_sync = (
-                seen_name("replica", guest.sid, node_name),
-                str(replicas.last_sync(guest.sid, node_name)),
-            )
+            key = seen_name("replica", guest.sid, node_name)
+            reported_sync = str(replicas.last_sync(guest.sid, node_name))
             # record the job's last reported sync beside the snapshot's time, with the bounds of when it was taken
             Seen(key, reported_sync, str(oldest.epoch), *replicas.origin(guest.sid, oldest)).write_to(observer.write)
             if jobs := replicas.reports[guest.sid].jobs:
-                _record_lag(
-                    observer, guest, worst_lag(site, jobs, {node_name, *allowed_nodes.get(guest.sid, site.nodes.names)})
-                )
+                possible_nodes = {node_name, *allowed_nodes.get(guest.sid, site.nodes.names)}
+                _record_lag(observer, guest, worst_lag(site, jobs, possible_nodes))
             sources.append(f"{guest.sid} on {node_name} from {oldest.epoch}")
         return yes("; ".join(sources) or "no guest is replicated by the cluster's jobs")
 
@@ -196,24 +195,9 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
             if guest.sid not in manager.services:
                 return _unmanaged(guest.sid)
             node = observer.site.nodes[manager.services[guest.sid].node]
-            offset = node.clock_offset().offset
-            since = first_asked_at + offset + 1  # a job's times are whole seconds, rounded down
-            vmid = GuestId.of(guest.sid).vmid
-            jobs = observer.site.replication.on(node.name).values()
-            own_jobs = [job for job in jobs if job.vmid == vmid and not job.disabled]
-            replicas.update_jobs(guest.sid, node.name, own_jobs)
-            if not own_jobs:
-                late.append(f"{guest.sid} has no job on {node.name}")
-            for job in own_jobs:
-                if not job.fail_count and job.last_sync > since:
-                    continue
-                if trigger and _needs_trigger(job, own_jobs, since, now=asked_at + offset):
-                    replication.run_soon(node, job.id, observer.site.clock.deadline(READ))
-                if not job.fail_count and any(other.running for other in jobs):  # a node runs one job at a time
-                    queued.append(f"job {job.id} on {node.name} is running, or waits for one that is")
-                else:
-                    failures = f"{job.fail_count} failures"
-                    late.append(f"job {job.id} on {node.name} has {failures} and last ran well at {job.last_sync}")
+            jobs = _jobs_behind(observer, replicas, guest.sid, node, first_asked_at, asked_at, trigger=trigger)
+            late += jobs.late
+            queued += jobs.queued
         if late:
             return no("; ".join(late))
         return cant_tell("; ".join(queued)) if queued else yes("every job has run well since")
@@ -221,6 +205,44 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
     return Condition(
         "every guest was replicated again", ask, limit=2 * _USUAL + progress.STALLED, progress=progress.Replications()
     )
+
+
+class _Behind(NamedTuple):
+    """Sentences about the jobs that haven't run well yet."""
+
+    late: list[str]
+    queued: list[str]
+    """About those that may only be waiting for their turn."""
+
+
+def _jobs_behind(
+    observer: Observer, replicas: Replicas, sid: str, node: Node, began: float, now: float, *, trigger: bool
+) -> _Behind:
+    """Read the guest's jobs on its node, and describe those that haven't run well since ``began``.
+
+    Both times are epoch seconds of our clock. With ``trigger``, such a job is also asked to run.
+    """
+    offset = node.clock_offset().offset
+    since = began + offset + 1  # a job's times are whole seconds, rounded down
+    vmid = GuestId.of(sid).vmid
+    jobs = observer.site.replication.on(node.name).values()
+    own_jobs = [job for job in jobs if job.vmid == vmid and not job.disabled]
+    replicas.update_jobs(sid, node.name, own_jobs)
+    if not own_jobs:
+        return _Behind(late=[f"{sid} has no job on {node.name}"], queued=[])
+    late, queued = [], []
+    for job in own_jobs:
+        if not job.fail_count and job.last_sync > since:
+            continue
+        if trigger and _needs_trigger(job, own_jobs, since, now=now + offset):
+            replication.run_soon(node, job.id, observer.site.clock.deadline(READ))
+        if not job.fail_count and any(other.running for other in jobs):  # a node runs one job at a time
+            queued.append(f"job {job.id} on {node.name} is running, or waits for one that is")
+        else:
+            late.append(
+                f"job {job.id} on {node.name} has {job.fail_count} failures and last ran well at {job.last_sync}"
+            )
+    return _Behind(late, queued)
 
 
 def _needs_trigger(job: Status, of_guest: Iterable[Status], since: float, now: float) -> bool:

@@ -135,8 +135,8 @@ def home(guests: Guests, before: Snapshot) -> Condition:
             return no(f"not as before: {', '.join(away)}")
         if moving := under_way(view.manager):
             return no(f"still on their way: {', '.join(moving)}")
-        homes = {sid: Placement.of(before.services[sid]).node for sid in guests.sids if sid in before.services}
-        started = {sid: name for sid, name in homes.items() if Placement.of(before.services[sid]).state == "started"}
+        homes = {sid: Placement.of(before.services[sid]) for sid in guests.sids if sid in before.services}
+        started = {sid: place.node for sid, place in homes.items() if place.state == "started"}
         for name in sorted(set(started.values())):
             running = observer.processes(observer.site.nodes[name]).ages
             missing = sorted(sid for sid, node in started.items() if node == name and sid not in running)

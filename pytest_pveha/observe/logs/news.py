@@ -545,21 +545,26 @@ def _unexplained(
         repeats.update((expected, text) for expected in in_time)
         if any(repeats[expected, text] <= expected.most for expected in in_time):
             continue
-        why = "more often than the fault explains" if in_time else ""
-        if covering and not in_time:
-            late = all(expected.until < line.at for expected in covering)
-            why = "still after the recovery" if late else "at a time when no fault explains it"
+        why = "more often than the fault explains" if in_time else _mistimed(line, covering)
         unexplained.append((line, why))
     return unexplained
+
+
+def _mistimed(line: JournalLine, covering: Sequence[Expected]) -> str:
+    """Say how the line misses the times of the expectations that cover its text; empty if none does."""
+    if not covering:
+        return ""
+    if all(expected.until < line.at for expected in covering):
+        return "still after the recovery"
+    return "at a time when no fault explains it"
 
 
 def _named(lines: Iterable[JournalLine]) -> dict[str, frozenset[str]]:
     """Return a mapping from each kind of news whose lines name a node to the nodes that these lines name."""
     lines = list(lines)
-    return {
-        headline.name: frozenset(
-            about for line in lines if headline.matches(line) and (about := headline.subject(line)) is not None
-        )
-        for headline in HEADLINES.values()
-        if headline.about
-    }
+    nodes_by_kind = {}
+    for headline in HEADLINES.values():
+        if headline.about:
+            subjects = (headline.subject(line) for line in lines if headline.matches(line))
+            nodes_by_kind[headline.name] = frozenset(subject for subject in subjects if subject is not None)
+    return nodes_by_kind

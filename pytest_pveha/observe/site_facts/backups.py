@@ -50,11 +50,21 @@ def newest_backups(site: Site, sids: Iterable[str]) -> Listed:
         sids: the guests for which the other storages are read, and whose backups are told from those of others.
     """
     configured, sids = site.backups, list(sids)
-    listed = Listed() if configured is None else listed_on(site, configured, sids)
-    oldest_recent = site.clock.now().utc / SECOND - (0 if configured is None else configured.block.max_age)
+    listed, max_age = Listed(), 0.0
+    if configured is not None:
+        listed, max_age = listed_on(site, configured, sids), configured.block.max_age
+    oldest_recent = site.clock.now().utc / SECOND - max_age
     have_recent = {sid for sid, backup in listed.newest.items() if backup.taken >= oldest_recent}
-    if not (wanted := [sid for sid in sids if sid not in have_recent]):
-        return listed
+    if wanted := [sid for sid in sids if sid not in have_recent]:
+        _add_other_storages(site, listed, wanted, have_recent)
+    if any(sid not in listed.newest for sid in wanted):
+        listed.unread += _out_of_sight(site)
+    return listed
+
+
+def _add_other_storages(site: Site, listed: Listed, wanted: Collection[str], settled: set[str]) -> None:
+    """Add the ``wanted`` guests' newer backups from each storage but the inventory's. ``settled`` keep their backup."""
+    configured = site.backups
     for name, storage in sorted(site.storages.defined().items()):
         if not storage.takes_backups or (configured is not None and name == configured.block.storage):
             continue
@@ -66,10 +76,7 @@ def newest_backups(site: Site, sids: Iterable[str]) -> Listed:
         # every node has a folder for backups, which few sites use and few tokens may read
         if configured is None or storage.shared or any(job.storage == name for job in site.cluster.backup_jobs()):
             listed.storages += on_storage.storages
-        _merge_newer(listed, on_storage, have_recent)
-    if any(sid not in listed.newest for sid in wanted):
-        listed.unread += _out_of_sight(site)
-    return listed
+        _merge_newer(listed, on_storage, settled)
 
 
 def _merge_newer(merged: Listed, other: Listed, settled: set[str]) -> None:

@@ -11,6 +11,7 @@ from typing import TypeVar
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS, GuestRow, Manager, Membership, NodeLoad, QuorumDevice
+from pytest_pveha.handles.cluster.ha_config import Rules
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.nodes.zfs_cache import without_cache
@@ -191,13 +192,7 @@ class ClusterState:
         running_without_ha = {
             sid: row.node for sid, row in self.guests.items() if row.status == "running" and sid not in manager.services
         }
-        # The scheduler counts guests without HA since pve-ha-manager 5.1.2. We infer the version from its features:
-        # without rules it is older than 5.0, and with disarming it is at least 5.1.3. In between we can't tell.
-        counts_others: bool | None = None
-        if rules.rules is None:
-            counts_others = False
-        elif not running_without_ha or self.site.cluster.can_disarm():
-            counts_others = True
+        counts_others = self._counts_guests_without_ha(rules, any_runs=bool(running_without_ha))
         # only a container's configuration has its CPU limit, which the static scheduler counts
         counted = [*running_without_ha, *manager.services] if mode == STATIC else []
         container_hardware = self.read_hardware(sid for sid in counted if GuestId.of(sid).is_container)
@@ -216,6 +211,18 @@ class ClusterState:
             counts_others=counts_others,
             rebalances=mode != BASIC and crs_settings.get("ha-auto-rebalance", "0") != "0",
         )
+
+    def _counts_guests_without_ha(self, rules: Rules, *, any_runs: bool) -> bool | None:
+        """Return whether the scheduler counts guests without HA, as since pve-ha-manager 5.1.2; None if we can't tell.
+
+        We infer the version from its features: without rules it is older than 5.0, and with disarming it is at least
+        5.1.3. The version doesn't matter unless such a guest runs.
+        """
+        if rules.rules is None:
+            return False
+        if not any_runs or self.site.cluster.can_disarm():
+            return True
+        return None
 
     def read_hardware(self, sids: Iterable[str]) -> dict[str, Hardware]:
         """Return the disks and devices of those guests that can be read, several at a time."""

@@ -263,22 +263,27 @@ def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable
     # a path that failed is a real finding, so nothing is excused then
     if not agent_by_node or len(replies) < len(tried):
         return Unprovable()
+    real_bmcs = [asked for asked in tried if asked.target not in agent_by_node]
     programs = ", ".join(sorted(set(agent_by_node.values())))
-    peers = ", ".join(sorted({asked.peer for asked in without_agent}))
-    not_installed = (
-        f"{programs} is not installed on {peers}; there, type: apt-get install {FENCE_PACKAGE}" if without_agent else ""
-    )
-    bmcs = [(asked, paths.known[asked.target]) for asked in tried if asked.target not in agent_by_node]
-    # a claim is excused only if every real BMC meets it
-    bmcs_may_switch = all(_may_switch_power(known, asked).verdict == "yes" for asked, known in bmcs)
-    bmcs_are_right = all(_is_own_bmc(nodes[asked.target], known, asked).verdict == "yes" for asked, known in bmcs)
-    return Unprovable(
-        rights=(not_installed or f"{programs} can't tell whether its user may switch power") if bmcs_may_switch else "",
-        time=not_installed if all(reply.least <= within for reply in replies) else "",
-        identity=f"{programs} can't tell whose power it switches; only a power cut shows that"
-        if bmcs_are_right
-        else "",
-    )
+    not_installed = _not_installed(programs, without_agent)
+
+    # a claim is excused only if everything that could be tried meets it
+    rights = time = identity = ""
+    if all(_may_switch_power(paths.known[asked.target], asked).verdict == "yes" for asked in real_bmcs):
+        rights = not_installed or f"{programs} can't tell whether its user may switch power"
+    if all(_is_own_bmc(nodes[asked.target], paths.known[asked.target], asked).verdict == "yes" for asked in real_bmcs):
+        identity = f"{programs} can't tell whose power it switches; only a power cut shows that"
+    if all(reply.least <= within for reply in replies):
+        time = not_installed
+    return Unprovable(rights, time, identity)
+
+
+def _not_installed(programs: str, paths: list[_PathResult]) -> str:
+    """Say how to install the fence agents that the asking nodes of these paths lack; empty without paths."""
+    if not paths:
+        return ""
+    peers = ", ".join(sorted({asked.peer for asked in paths}))
+    return f"{programs} is not installed on {peers}; there, type: apt-get install {FENCE_PACKAGE}"
 
 
 def _write(observer: Observer, known: _BmcFacts, asked: _PathResult, begin: Instant) -> None:

@@ -73,6 +73,12 @@ class Needs:
 
     def _lacking(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield each thing that a guest of ``home`` needs and wouldn't find on ``node``, such as a bridge."""
+        yield from self._lacking_in_machine(hardware, home, node)
+        yield from self._lacking_devices(hardware, home, node)
+        yield from self._lacking_files(hardware, home, node)
+
+    def _lacking_in_machine(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield the processors, CPU features and machine type that the guest wouldn't find on ``node``."""
         cluster, once = self._site.cluster, self.once
         if hardware.processors > 1:  # after a change, even its home may have too few
             processors, _ = once(cluster.processor, node)
@@ -85,6 +91,10 @@ class Needs:
                 yield f"a processor of type {hardware.processor} ({', '.join(sorted(absent))})"
         if hardware.machine and hardware.machine in once(cluster.machines, home) - once(cluster.machines, node):
             yield f"machine type {hardware.machine}"
+
+    def _lacking_devices(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield the mapped resources, bridges and uplinks that the guest wouldn't find on ``node``."""
+        cluster, once = self._site.cluster, self.once
         for kind, mapping in sorted(hardware.mapped.difference(self.hidden_mappings(hardware))):
             if node not in once(cluster.mapped, kind)[mapping]:
                 yield f"{kind} mapping {mapping}"
@@ -95,8 +105,12 @@ class Needs:
                 yield f"bridge {bridge}"
             elif self._at(home, guest_process.links).get(bridge) and not links[bridge]:
                 yield f"a link behind bridge {bridge}"
+
+    def _lacking_files(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield the files on storages, such as a hook script, and the paths that the guest wouldn't find there."""
         for volume, purpose in hardware.files.items():
-            if volume not in once(self._volumes, node, volume.partition(":")[0]):
+            storage, _, _ = volume.partition(":")
+            if volume not in self.once(self._volumes, node, storage):
                 yield f"{purpose} {volume}"
         for needed in self._used(hardware, home):
             # a hook script may create the path, and ``troubles`` reports data on the home's own disk

@@ -203,11 +203,11 @@ def in_band(observer: Observer, node: Node) -> dict[str, str]:
         results = node.run_each(lines)
     except SiteError:
         return {}
-    return {
-        key: match[1]
-        for (key, (_, pattern)), result in zip(_IN_BAND.items(), results, strict=True)
-        if result.exit_status == 0 and (match := pattern.search(result.stdout.decode(errors="replace")))
-    }
+    identity = {}
+    for (key, (_, pattern)), result in zip(_IN_BAND.items(), results, strict=True):
+        if result.exit_status == 0 and (match := pattern.search(result.stdout.decode(errors="replace"))):
+            identity[key] = match[1]
+    return identity
 
 
 def _with_mac_of_reached_port(
@@ -219,11 +219,8 @@ def _with_mac_of_reached_port(
     given a channel (ipmitool(1), lan print; IPMI 2.0 §6.3, channel numbers).
     """
     reported_mac = bmc.get("mac", "")
-    if (
-        node.bmc_identity.mac
-        or not _usable(reported_mac)
-        or _plain(seen.get("mac", reported_mac)) == _plain(reported_mac)
-    ):
+    is_other_mac = _usable(reported_mac) and _plain(seen.get("mac", reported_mac)) != _plain(reported_mac)
+    if node.bmc_identity.mac or not is_other_mac:  # a MAC address in the inventory overrides the board's
         return seen
     for channel in LAN_CHANNELS:
         with suppress(SiteError):

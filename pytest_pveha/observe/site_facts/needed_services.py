@@ -60,9 +60,12 @@ def served_by(site: Site, homes: Mapping[str, str]) -> dict[str, str]:
     """
     if not homes:
         return {}
-    owners = {address: sid for sid, node in homes.items() for address in _addresses(site, sid, node)}
-    per_node = site.nodes.each(lambda node: [*_routers(node), *_names_and_files(node)])
-    needed = [service for of_node in per_node.values() for service in of_node]
+    owners: dict[str, str] = {}  # address → its guest
+    for sid, home in homes.items():
+        owners |= dict.fromkeys(_addresses(site, sid, home), sid)
+    needed: list[NeededService] = []
+    for of_node in site.nodes.each(lambda node: [*_routers(node), *_names_and_files(node)]).values():
+        needed += of_node
     needed += [*quorum_device(site), *storage_servers(site, backups=True)]
     roles: dict[str, str] = {}
     for service in dict.fromkeys(needed):

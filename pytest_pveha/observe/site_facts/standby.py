@@ -241,10 +241,7 @@ class Takeover:
             except ProtocolError as error:
                 if LOCKED.search(str(error)):
                     raise
-                if WRONG_KEY not in str(error) and NOT_OWNER not in str(error):
-                    return _unknown(sid, f"the backup of {sid} can't be opened: {error}", "Verify that backup")
-                code = NO_KEY if WRONG_KEY in str(error) else NOT_READABLE
-                return replace(saved, obstacle=code(sid, str(error), storage=storage.name))
+                return _unopened(sid, saved, storage.name, str(error))
             if self._is_local(backup, contents):  # it may be of the standby's own guest, so try the next older one
                 continue
             if contents.is_template:
@@ -284,6 +281,15 @@ class Takeover:
             return False
         jobs = self._once(site.cluster.backup_jobs)
         return row.status != "stopped" or any(job.storage == backup.storage for job in jobs)
+
+
+def _unopened(sid: str, saved: Saved, storage: str, error: str) -> Saved:
+    """Return the result for a backup that can't be opened. Only a wrong key or owner is a certain obstacle."""
+    if WRONG_KEY in error:
+        return replace(saved, obstacle=NO_KEY(sid, error, storage=storage))
+    if NOT_OWNER in error:
+        return replace(saved, obstacle=NOT_READABLE(sid, error, storage=storage))
+    return _unknown(sid, f"the backup of {sid} can't be opened: {error}", "Verify that backup")
 
 
 def _unknown(sid: str, headline: str, remedy: str) -> Saved:

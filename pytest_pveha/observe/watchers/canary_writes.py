@@ -152,13 +152,13 @@ class CanaryWrites:
         try:
             return yes(wait_until(Condition("canaries write", all_write), RECOVERS, self._observer, every=AGAIN).saw)
         except (NotMet, CantTell) as error:
-            findings = [
-                CANNOT_WRITE(sid, answer.saw)
-                if answer.verdict == "no"
-                else CANNOT_WRITE.unknown(f"we can't tell whether {sid} can write to its disk", sid, answer.saw)
-                for sid, answer in answers.items()
-                if answer.verdict != "yes"
-            ]
+            findings = []
+            for sid, answer in answers.items():
+                if answer.verdict == "no":
+                    findings.append(CANNOT_WRITE(sid, answer.saw))
+                elif answer.verdict != "yes":
+                    headline = f"we can't tell whether {sid} can write to its disk"
+                    findings.append(CANNOT_WRITE.unknown(headline, sid, answer.saw))
             return wrong(*findings) if findings else cant_tell(error.last_seen)
 
     def breaking(self) -> None:

@@ -92,31 +92,29 @@ class CephWitness:
 
     def _note(self, status: CephStatus, asked: Instant, answered: Instant) -> None:
         """Record Ceph's health, mons and OSD counts, and the placement groups' states if it reports all of them."""
-        lost = sum(count for state, count in status.pgs.items() if LOST & set(state.split("+")))
-        full = [check for check in FULL if check in status.checks]
-        for what, value in (
-            ("ceph/health", " ".join((status.health, *(_complaint(status, check) for check in status.checks)))),
-            ("ceph/mons", " ".join(sorted(status.quorum)) or "none"),
-            ("ceph/osds", f"{status.osds_up} up {status.osds_in} in of {status.osds}"),
-            ("ceph/in", str(status.osds_in)),
-            ("ceph/full", " ".join(full) or "no"),
-            ("ceph/states", status.in_words),
-        ):
+
+        def note(what: str, value: str) -> None:
             self._observer.note(what, value, asked, answered, "ceph")
+
+        complaints = [_complaint(status, check) for check in status.checks]
+        note("ceph/health", " ".join([status.health, *complaints]))
+        note("ceph/mons", " ".join(sorted(status.quorum)) or "none")
+        note("ceph/osds", f"{status.osds_up} up {status.osds_in} in of {status.osds}")
+        note("ceph/in", str(status.osds_in))
+        note("ceph/full", " ".join(check for check in FULL if check in status.checks) or "no")
+        note("ceph/states", status.in_words)
         if not status.told_all:
             return
         copying = any(COPIES & set(state.split("+")) for state in status.pgs)
+        lost = sum(count for state, count in status.pgs.items() if LOST & set(state.split("+")))
         unclean = sum(count for state, count in status.pgs.items() if not whole(state))
-        for what, value in (
-            ("ceph/serving", "no" if status.inactive else "yes"),
-            (REBUILDING, "yes" if copying else "no"),
-            ("ceph/lost", str(lost)),
-            ("ceph/unclean", str(unclean)),
-            ("ceph/hurt", "yes" if status.inactive or status.osds_up < status.osds else "no"),
-        ):
-            self._observer.note(what, value, asked, answered, "ceph")
+        note("ceph/serving", "no" if status.inactive else "yes")
+        note(REBUILDING, "yes" if copying else "no")
+        note("ceph/lost", str(lost))
+        note("ceph/unclean", str(unclean))
+        note("ceph/hurt", "yes" if status.inactive or status.osds_up < status.osds else "no")
         if copying and asked.mono >= self._map_due:  # the count changes at every look
-            self._observer.note("ceph/lacking", str(status.degraded + status.misplaced), asked, answered, "ceph")
+            note("ceph/lacking", str(status.degraded + status.misplaced))
 
     def _note_inactive_groups(self, status: CephStatus, asked: Instant, answered: Instant) -> None:
         """Name the inactive groups if an OSD has returned while some were inactive, because others then peer too.

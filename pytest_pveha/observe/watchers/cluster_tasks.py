@@ -92,10 +92,11 @@ class ClusterTasks:
         tasks = sorted((task for task, _ in self._tasks.values() if task.error), key=lambda task: task.began)
         # the earliest overwrites the others
         first_by_error = {task.error: task for task in reversed(tasks) if not task_type(task.type).console}
-        return [
-            f"{f'{task.type} {task.id}'.strip()} on {task.node}: {_why(self._observer, task)}"
-            for task in sorted(first_by_error.values(), key=lambda task: task.began)[:SHOWN]
-        ]
+        descriptions = []
+        for task in sorted(first_by_error.values(), key=lambda task: task.began)[:SHOWN]:
+            name = f"{task.type} {task.id}".strip()
+            descriptions.append(f"{name} on {task.node}: {_why(self._observer, task)}")
+        return descriptions
 
     def _read(self) -> None:
         site, self._read_at = self._observer.site, self._now()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 from collections import Counter
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.canary import CENTI, Write, WriterStatus, parse
@@ -17,6 +17,13 @@ from pytest_pveha.logbook.kinds import LedgerCheck, LedgerRead
 
 LONG: Final = SECOND
 """Nanoseconds from which on a gap between two acknowledged writes is written by itself."""
+
+
+class _Acknowledged(NamedTuple):
+    hash: str
+    incarnation: str
+    at: int
+    """Nanoseconds of the guest's uptime."""
 
 
 class DurableWrites:
@@ -28,8 +35,8 @@ class DurableWrites:
         self._digest = hashlib.sha256()
         self._head = "0"
         """The hash of its last line."""
-        self._acknowledged: dict[int, tuple[str, str, int]] = {}
-        """Number of a write → its hash, its incarnation, and when it was acknowledged (ns of the guest's uptime)."""
+        self._acknowledged: dict[int, _Acknowledged] = {}
+        """By the number of the write."""
         self._last_ack: dict[str, int] = {}
         """Incarnation → its last acknowledgement (ns of the guest's uptime)."""
         self._last = 0
@@ -76,12 +83,13 @@ class DurableWrites:
     def left_in(self, other: DurableWrites) -> LedgerCheck:
         """Say how many of these writes the other state of the ledger still has."""
         remaining = other._acknowledged
-        # a write is lost if its number is missing, or has another hash
-        lost = sorted(
-            number for number, write in self._acknowledged.items() if remaining.get(number, ("",))[0] != write[0]
-        )
-        gone = set(lost)
-        last_kept = max((number for number in self._acknowledged if number not in gone), default=0)
+        kept = {
+            number: write
+            for number, write in self._acknowledged.items()
+            if number in remaining and remaining[number].hash == write.hash
+        }
+        lost = self._acknowledged.keys() - kept.keys()
+        last_kept = max(kept, default=0)
         _, kept_of, kept_ack = self._acknowledged.get(last_kept, ("", None, None))
         return LedgerCheck(
             of=self._incarnation,
@@ -89,7 +97,7 @@ class DurableWrites:
             last=self._last,
             last_ack=self._last_ack.get(self._incarnation),
             lost=len(lost),
-            first_lost=lost[0] if lost else None,
+            first_lost=min(lost, default=None),
             kept=last_kept,
             kept_of=kept_of,
             kept_ack=kept_ack,
@@ -104,7 +112,7 @@ class DurableWrites:
         self.size, self._head = last.end, last.hash
         for write, acknowledged in pairs:
             if acknowledged is not None:
-                self._acknowledged[write.number] = (write.hash, write.incarnation, acknowledged)
+                self._acknowledged[write.number] = _Acknowledged(write.hash, write.incarnation, acknowledged)
                 self._last_ack[write.incarnation] = acknowledged
                 self._last, self._incarnation = write.number, write.incarnation
 
@@ -127,17 +135,18 @@ class DurableWrites:
                 if acked_at - last_ack >= LONG:
                     long_gaps.append((last_ack, acked_at))
             last_ack = acked_at
+        (first_write, _), (last_write, _) = pairs[0], pairs[-1]
         return LedgerRead(
             of=incarnation,
             mine=mine,
-            first=pairs[0][0].number,
-            last=pairs[-1][0].number,
+            first=first_write.number,
+            last=last_write.number,
             acknowledged=len(acknowledgements),
             failed=failed,
             broken=sum(not write.linked for write, _ in pairs),
-            head=pairs[-1][0].hash,
-            begun=pairs[0][0].begun,
-            first_ack=acknowledgements[0][1] if acknowledgements else None,
+            head=last_write.hash,
+            begun=first_write.begun,
+            first_ack=next((acked_at for _, acked_at in acknowledgements), None),
             last_ack=last_ack,
             gaps=sorted(gaps.items()),
             took=sorted(took.items()),

@@ -134,26 +134,32 @@ class GuestProcesses:
             self._observer.unwatched_ends.compare(node, processes)  # catch what ended since the previous test
         self._observer.unwatched_ends.watched(node, processes)
         for sid in sorted({*old_starts, *new_starts}):
-            earliest, latest = new_starts.get(sid, (asked, answered))
+            earliest, latest = new_starts.get(sid, (asked, answered))  # the bounds of its start, or of this answer
             if sid in old_starts and sid in new_starts and earliest <= old_starts[sid] + ANEW:
                 continue  # the same process
             if last_asked is None:
                 self._write(sid, node, None, "running", asked, answered)
                 continue
             if sid in old_starts:
-                self._write(sid, node, "running", "gone", last_asked, min(answered, max(last_asked, latest)))
+                ended_by = min(answered, max(last_asked, latest))  # the old process ended before a new one began
+                self._write(sid, node, "running", "gone", last_asked, ended_by)
                 # the node ran on, so the guest may have powered itself off; see ``ended``
                 if self._boots[node].id == processes.boot_id and (GuestId.of(sid).is_vm or sid in at_first_answer):
                     self.ended.setdefault(node, set()).add(sid)
             if sid in new_starts:
                 earliest = max(last_asked, earliest)
                 self._write(sid, node, "gone", "running", earliest, max(earliest, latest))
+        self._note_boot(node, processes)
+        self._last[node] = asked, {sid: latest for sid, (_, latest) in new_starts.items()}
+
+    def _note_boot(self, node: str, processes: Processes) -> None:
+        """Remember the node's boot id, and record it if the node has booted since its last answer."""
+        asked, answered = processes.asked_at.mono, processes.answered_at.mono
         if (last_boot := self._boots.get(node)) is not None and last_boot.id != processes.boot_id:
             self._last_change = self._booted[node] = answered
             boot = Seen(f"boots/{node}", last_boot.id, processes.boot_id, last_boot.asked, answered, "process table")
             boot.write_to(self._observer.write)
         self._boots[node] = _SeenBoot(asked, processes.boot_id)
-        self._last[node] = asked, {sid: latest for sid, (_, latest) in new_starts.items()}
 
     def _write(self, sid: str, node: str, old: str | None, new: str, low: int, high: int) -> None:
         self._last_change = high

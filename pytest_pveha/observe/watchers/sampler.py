@@ -214,9 +214,11 @@ class Sampler:
                 period, probes = self._probes_for_tick(tick)
             self._send(probes, due)
             end = due + period * 9 // 10  # the rest is for writing it down
-            for waits_done, until in enumerate((*range(due + self._fast, end, self._fast), end)):
-                # wait in short slices, so that a faster pace can begin at once; but always wait once
-                if (next_period := min(period, self._period)) < period and waits_done:
+            # wait in short slices, so that a faster pace can begin at once; but always wait once
+            slice_ends = [*range(due + self._fast, end, self._fast), end]
+            for waits_done, until in enumerate(slice_ends):
+                next_period = min(period, self._period)
+                if next_period < period and waits_done:
                     break
                 self._listen(due, until)
             self._settle(self._clock.now().mono + next_period)
@@ -237,9 +239,13 @@ class Sampler:
         rate or pace makes a gap of more than a second.
         """
         if self._rates:
-            rates = enumerate(map(self._rate, self._probes))
             # this picks a probe at ``rate`` of each second's ticks, evenly spaced and shifted by its index
-            return FAST, [self._probes[at] for at, rate in rates if (tick + at) * rate % TICKS < rate]
+            probes = []
+            for index, probe in enumerate(self._probes):
+                rate = self._rate(probe)
+                if (tick + index) * rate % TICKS < rate:
+                    probes.append(probe)
+            return FAST, probes
         period = self._period
         includes_slow_probes = period == SLOW or tick % (SLOW // period) == 0
         return period, [probe for probe in self._probes if includes_slow_probes or not probe.slow]
@@ -298,7 +304,8 @@ class Sampler:
         waiting = {question.sock.fileno(): question for question in questions if question.sock is not None}
         if not waiting:
             return
-        until = max(until, self._clock.now().mono + (until - due) // LEAST)
+        least_wait = (until - due) // LEAST
+        until = max(until, self._clock.now().mono + least_wait)
         # the clock is told which sockets an earlier call has already waited for
         known = {descriptor for descriptor, question in waiting.items() if question.known}
         ports = {descriptor: question.probe.port for descriptor, question in waiting.items()}

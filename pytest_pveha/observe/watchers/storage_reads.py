@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 
-from pytest_pveha.clock import READ
+from pytest_pveha.clock import READ, Deadline
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage import multipath, timed_reads
@@ -39,23 +39,30 @@ def timed(observer: Observer, storage: Served, nodes: Iterable[Node]) -> Iterato
             try:
                 if node.name in trouble:
                     raise SiteError(trouble[node.name])
-                # the stall has no upper bound while a read still hangs, so wait for that
-                while math.isinf((stall := timed_reads.stall(node, observer.incident.broken_at)).high):
-                    if patience.expired():
-                        break
-                    observer.look()
-                    clock.sleep(2)
-                values = f"{stall.low:.2f} to {stall.high:.2f}", str(stall.failed)
+                stall = _longest_stall(observer, node, patience)
+                seconds, failed = f"{stall.low:.2f} to {stall.high:.2f}", str(stall.failed)
                 span, source = stall.span, f"{stall.reads} direct reads"
             except SiteError as error:
-                values, span, source = ("unknown", "unknown"), (clock.now().mono,) * 2, str(error)
-            for what, value in zip(("storage_stall", "failed_reads"), values, strict=True):
-                Seen(f"{what}/{storage.name}@{node.name}", None, value, *span, source).write_to(observer.write)
+                now = clock.now().mono
+                seconds, failed = "unknown", "unknown"
+                span, source = (now, now), str(error)
+            Seen(f"storage_stall/{storage.name}@{node.name}", None, seconds, *span, source).write_to(observer.write)
+            Seen(f"failed_reads/{storage.name}@{node.name}", None, failed, *span, source).write_to(observer.write)
     finally:
         with clock.shielded():
             for node in readers:
                 with suppress(SiteError):
                     timed_reads.stop(node, clock.deadline(READ))
+
+
+def _longest_stall(observer: Observer, node: Node, patience: Deadline) -> timed_reads.ReadStall:
+    """Return the node's longest stall since the fault. Wait while a read still hangs: it has no upper bound yet."""
+    while True:
+        stall = timed_reads.stall(node, observer.incident.broken_at)
+        if not math.isinf(stall.high) or patience.expired():
+            return stall
+        observer.look()
+        observer.site.clock.sleep(2)
 
 
 def _files(node: Node, storage: Served) -> tuple[list[str], list[str]]:

@@ -109,13 +109,13 @@ class VmCounters:
     def _note(self, sid: str, node: str, counts: Counts, asked: int) -> None:
         """Compare a VM's counters with its last ones, and record failed requests, a reboot inside the VM, or a halt."""
         now, qemu = self._clock.now().mono, self._qemus.get((sid, node))
-        if qemu is not None and qemu.read_at > asked:  # the other thread has a newer answer
+        if qemu is None:
+            qemu = self._first_seen(counts, asked)
+        elif qemu.read_at > asked:  # the other thread has a newer answer
             return
-        if qemu is None or counts.age < qemu.age + (asked - qemu.read_at) / SECOND - SLACK:  # another process
-            # a QEMU that is older than the test may have failures and a halt that aren't the test's
-            predates_watch = qemu is None and counts.age >= (asked - self._since) / SECOND - SLACK
-            qemu = self._qemus[sid, node] = _Qemu(counts.failed if predates_watch else 0, asked)
-            qemu.halted = counts.state if predates_watch and counts.state in HALTED else ""
+        elif counts.age < qemu.age + (asked - qemu.read_at) / SECOND - SLACK:  # too young to be the same process
+            qemu = _Qemu(failed_before=0, read_at=asked)
+        self._qemus[sid, node] = qemu
         if counts.failed is not None and qemu.failed_before is not None:
             self._counted.add(sid)
             if (failed := counts.failed - qemu.failed_before) > 0:
@@ -127,6 +127,12 @@ class VmCounters:
         if counts.state in HALTED and counts.state != qemu.halted:
             self._write(f"halts/{sid}", counts.state, qemu.read_at, now, "QEMU")
         qemu.read_at, qemu.age, qemu.halted = now, counts.age, counts.state
+
+    def _first_seen(self, counts: Counts, asked: int) -> _Qemu:
+        """Return the baseline of a new QEMU. If it is older than the test, its failures and halt aren't the test's."""
+        if counts.age < (asked - self._since) / SECOND - SLACK:
+            return _Qemu(failed_before=0, read_at=asked)
+        return _Qemu(counts.failed, read_at=asked, halted=counts.state if counts.state in HALTED else "")
 
     def _write(self, what: str, new: str, low: int, high: int, source: str) -> None:
         Seen(what, None, new, low, high, source).write_to(self._observer.write)
