@@ -100,7 +100,8 @@ def _try(undo: DirectUndo, observer: Observer) -> Answer:
         state_now = as_it_is(observer, undo.what, target, undo.unit)
     except SiteError as error:
         return cant_tell(str(error))
-    return (yes if state_now == undo else no)(f"it is {state_now.before}")
+    saw = f"it is {state_now.before}"  # ``as_it_is`` returns the undo that would restore the present state
+    return yes(saw) if state_now == undo else no(saw)
 
 
 def as_it_is(observer: Observer, what: str, target: str, unit: str = "") -> DirectUndo:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.attribution import as_before_faults
 from pytest_pveha.observe.state.snapshot import Snapshot
@@ -33,18 +34,21 @@ def _about_guests(observer: Observer, found: Snapshot) -> str:
         return f"We can't tell which guests are down or away: {error}."
     rows = []
     for sid, place in as_before_faults(observer, found).guests.items():
-        was, now = Placement.of(place), listed.get(sid)
-        if now is None:
-            rows.append(f"{sid} is no longer listed")
-            continue
-        where = now.node if now.node == was.node else f"{now.node} instead of {was.node}"
-        if was.state == "running" and not members.get(now.node):  # the cluster keeps a lost node's last status
-            rows.append(f"{sid} may be down on {where}, because {now.node} is offline")
-        elif was.state == "running" and now.status != "running":
-            rows.append(f"{sid} has the status {now.status} on {where}")
-        elif now.node != was.node:
-            rows.append(f"{sid} is on {where}")
+        if difference := _difference(sid, Placement.of(place), listed.get(sid), members):
+            rows.append(difference)
     sentences = [f"These guests are not as they were found: {'; '.join(rows)}."] if rows else []
     if offline := sorted(node for node, online in members.items() if not online):
         sentences.append(f"These nodes are offline: {', '.join(offline)}.")
     return " ".join(sentences)
+
+
+def _difference(sid: str, was: Placement, now: GuestRow | None, online: Mapping[str, bool]) -> str:
+    """Say whether the guest is gone, down or on another node than it was; empty if it is none of these."""
+    if now is None:
+        return f"{sid} is no longer listed"
+    where = now.node if now.node == was.node else f"{now.node} instead of {was.node}"
+    if was.state == "running" and not online.get(now.node):  # the cluster keeps a lost node's last status
+        return f"{sid} may be down on {where}, because {now.node} is offline"
+    if was.state == "running" and now.status != "running":
+        return f"{sid} has the status {now.status} on {where}"
+    return "" if now.node == was.node else f"{sid} is on {where}"

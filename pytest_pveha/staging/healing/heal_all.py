@@ -201,14 +201,7 @@ def _heal(
             else:
                 harmless_runs += 1
     for index, path in enumerate(run_dirs):
-        if copies := _copies_of_deleted_run(site, path):
-            run_dirs[index] = rebuilt = _rebuild_folder(declared, site, copies, by)
-            tell(f"{path} has been deleted, so we heal from the nodes' copies: {rebuilt}")
-            runs.add(rebuilt)
-            if rebuilt.resolve() != path:
-                runs.remove(path)
-            change_log.write_to(changes_of_heals(rebuilt))
-            _recall_questions(copies, tell)
+        run_dirs[index] = _rebuilt_if_deleted(declared, site, runs, path, change_log, by=by, tell=tell)
     failed: list[PvehaError] = []
     for path in run_dirs:
         try:
@@ -227,6 +220,23 @@ def _heal(
         ended.add(_id_of(dead))
     released = _release(site, ended, tell, others=elsewhere)
     return healed or int(released)  # a run that has left only its lease counts, too
+
+
+def _rebuilt_if_deleted(
+    declared: InventoryFile, site: Site, runs: OpenRuns, path: Path, change_log: ChangeLog, *, by: str, tell: Tell
+) -> Path:
+    """Return the folder to heal the run from: its own, or if that was deleted, a new one from the nodes' copies."""
+    copies = _copies_of_deleted_run(site, path)
+    if not copies:
+        return path
+    rebuilt = _rebuild_folder(declared, site, copies, by)
+    tell(f"{path} has been deleted, so we heal from the nodes' copies: {rebuilt}")
+    runs.add(rebuilt)
+    if rebuilt.resolve() != path:
+        runs.remove(path)
+    change_log.write_to(changes_of_heals(rebuilt))
+    _recall_questions(copies, tell)
+    return rebuilt
 
 
 def _known_only_to_nodes(site: Site, left: list[Path]) -> list[RunOnNodes]:

@@ -148,17 +148,7 @@ def _heal_all(
     A failed undo doesn't stop the other undos. It raises HealFailed afterwards, instead of that wait.
     """
     _refuse_another_cluster(run_dir, observer, lines)
-    failed: list[Exception] = []
-    for fault in by_danger(open_faults(lines)):
-        tell(f"healing {fault.fault} ({described(fault)}), which was {fault.state}")
-        try:
-            heal_fault(from_plan(fault.type, fault.params, fault.package), fault.fault, observer, dead_men)
-        except Interrupted:
-            raise
-        except Exception as error:  # the other faults are as urgent, whatever went wrong
-            tell(f"{fault.fault} is NOT healed: {_named(error)}")
-            observer.tolerate(f"{fault.fault} stays open, and we heal the other faults", error)
-            failed.append(error)
+    failed = _heal_faults(observer, dead_men, lines, tell)
     try:
         undo_all(observer, open_undos(lines))
     except HealFailed as error:
@@ -187,6 +177,24 @@ def _heal_all(
         record_fired(observer.write, name, fired)
     observer.questions.clear()
     Note("the site is as it was found again", healed=True).write_to(observer.write)
+
+
+def _heal_faults(
+    observer: Observer, dead_men: DeadMen, lines: list[Line], tell: Callable[[str], None]
+) -> list[Exception]:
+    """Heal the journal's open faults, the most dangerous first. Return the errors of those that stay open."""
+    failed = []
+    for fault in by_danger(open_faults(lines)):
+        tell(f"healing {fault.fault} ({described(fault)}), which was {fault.state}")
+        try:
+            heal_fault(from_plan(fault.type, fault.params, fault.package), fault.fault, observer, dead_men)
+        except Interrupted:
+            raise
+        except Exception as error:  # the other faults are as urgent, whatever went wrong
+            tell(f"{fault.fault} is NOT healed: {_named(error)}")
+            observer.tolerate(f"{fault.fault} stays open, and we heal the other faults", error)
+            failed.append(error)
+    return failed
 
 
 def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, accept: bool, unhealed: bool) -> None:

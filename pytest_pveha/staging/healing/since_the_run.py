@@ -63,7 +63,10 @@ def _left_as_found(lines: Sequence[Line]) -> set[str]:
     final_snapshots = [
         index for index, line in enumerate(lines) if line.kind == SnapshotLine.KIND and line.data["as"] == "left"
     ]
-    if not final_snapshots or open_faults(of_the_run := lines[: final_snapshots[-1] + 1]):
+    if not final_snapshots:
+        return set()
+    of_the_run = lines[: final_snapshots[-1] + 1]  # later lines are those of heals
+    if open_faults(of_the_run):
         return set()
     guests_by_snapshot = {
         snapshot.as_: snapshot.site.get("guests", {}) for _, snapshot in of_kind(of_the_run, SnapshotLine)

@@ -279,28 +279,29 @@ def _request_repairs(
         if not _is_due(last_requests.get(sid), mono):
             continue
         moves_so_far = last_requests[sid].moves_home if sid in last_requests else 0
+        attempt = _LastRequest(mono, moves_so_far)
         service = Placement.of(now.services.get(sid, "")).state
-        is_at_rest = service == "started" or service == was.state == "stopped"
+        is_at_rest = service == "started" or (service == "stopped" and was.state == "stopped")
         if is_at_rest and guest.node != was.node:
             if obstacles.is_migrating(sid):
                 continue
             if why := obstacles.against_move(sid, guest.node, was.node, runs=service == "started"):
                 reasons.add(why)
                 continue
+            # after so many failed live migrations, restart it at home, once
             move = site.cluster.relocate if may_relocate and moves_so_far == ALIVE else site.cluster.migrate
-            last_requests[sid] = _LastRequest(mono, moves_so_far)
+            last_requests[sid] = attempt
             repairs.ask(_moving(sid, guest.node, was.node))
             move(sid, was.node, site.clock.deadline(READ))
             # it counts only now, because a lost request doesn't show that the VM can't migrate live
             last_requests[sid] = _LastRequest(mono, moves_so_far + 1)
         elif service == "error" and Placement.of(found.services[sid]).state == "started":
-            last_requests[sid] = _LastRequest(
-                mono, moves_so_far
-            )  # disabled first, then started like any stopped service
+            # only disabling ends that state; a later round starts it like any stopped service
+            last_requests[sid] = attempt
             repairs.ask(_disabling(sid))
             request(observer, sid, "disabled")
         elif was.state == "running" and guest.state == "stopped" and service == "stopped":
-            last_requests[sid] = _LastRequest(mono, moves_so_far)
+            last_requests[sid] = attempt
             repairs.ask(starting(sid, guest.node))
             site.cluster.start(sid, guest.node, site.clock.deadline(READ))
     return sorted(reasons)

@@ -210,19 +210,27 @@ class LaterWatch:
         or stopped on purpose.
         """
         sid = guest.move.sid
+        if sight.state is _State.WELL:
+            guest.last_good, guest.missed, guest.disks = self._now, 0.0, DiskActivity(self._observer, sid)
+            return True
         if sight.state is not _State.UNKNOWN:
             guest.missed = guest.missed or self._now
         if sight.state is _State.SILENT:
             guest.disks.look(guest.node)
-        if sight.state is _State.WELL:
-            guest.last_good, guest.missed, guest.disks = self._now, 0.0, DiskActivity(self._observer, sid)
-        elif sight.state is _State.GONE or excused:
+        if sight.state is _State.GONE or excused:
             self.forget(sid)
-        elif sight.state is _State.UNKNOWN:
-            if waited < UNASKED:
-                return False
-            result.unseen.append(f"we can't tell whether {sid} still works on {guest.node}: {sight.details}")
-        elif self._is_on_purpose(guest, sight):
+            return True
+        if sight.state is not _State.UNKNOWN:
+            return self._is_outage_decided(guest, sight, waited, result)
+        if waited < UNASKED:
+            return False
+        result.unseen.append(f"we can't tell whether {sid} still works on {guest.node}: {sight.details}")
+        return True
+
+    def _is_outage_decided(self, guest: _Guest, sight: _Observation, waited: float, result: Round) -> bool:
+        """Decide whether a guest that is silent, paused or ended is harmed. Return False if it may still come back."""
+        sid = guest.move.sid
+        if self._is_on_purpose(guest, sight):
             if sight.state is _State.ENDED and not self._is_being_backed_up(sid):  # a colleague has stopped or moved it
                 self.forget(sid)
         elif sight.state is not _State.ENDED and waited < guest.boot_limit:  # it may be rebooting

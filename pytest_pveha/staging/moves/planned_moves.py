@@ -186,9 +186,10 @@ def at_once(site: Site, nodes: Collection[str], tolerate: Tolerate = unrecorded)
         addresses = site.cluster.addresses()
         for node in site.nodes.named(nodes):
             wired = wiring(node)
-            migration_link = (
-                wired.link_in(network) if network else wired.addresses.get(addresses.get(node.name, ""), "")
-            )
+            if network:
+                migration_link = wired.link_in(network)
+            else:  # without a migration network, guests migrate over the node's own address
+                migration_link = wired.addresses.get(addresses.get(node.name, ""), "")
             ring_links = [wired.addresses.get(address, migration_link) for address in rings.get(node.name, ())]
             if all(_share_a_nic(wired, link, migration_link) for link in ring_links):
                 return 1

@@ -133,6 +133,7 @@ def run_all(
     states: dict[Batch, BatchState] = {}
 
     def advance(_: Observer) -> Answer:
+        """Take the ended batches off ``running``, and start waiting ones in their places."""
         for batch in list(running):
             state = states[batch] = batch.state(site)
             if state.running:
@@ -143,12 +144,16 @@ def run_all(
             running.remove(batch)
         while waiting and len(running) < at_once:
             heed_interrupt(site.clock)
-            running.append(batch := waiting.pop(0))
+            batch = waiting.pop(0)
+            running.append(batch)
             try:
                 states[batch] = batch.start(site, work[batch])
             except SiteError as error:  # its folder may still say that an earlier batch is done
                 return never(str(error))
-        return no(f"{running[0].guest.sid} on {running[0].node}: {states[running[0]]}") if running else yes(goal)
+        if not running:
+            return yes(goal)
+        oldest = running[0]
+        return no(f"{oldest.guest.sid} on {oldest.node}: {states[oldest]}")
 
     condition = Condition(goal, advance, progress=lambda _: list(states.items()))
     try:

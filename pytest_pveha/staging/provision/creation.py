@@ -296,7 +296,8 @@ def _ready(guest: OwnGuest, *, by_ha: bool) -> Condition:
         if by_ha and (service.node != guest.node or service.state in ("migrate", "relocate", "error")):
             return never(f"HA couldn't start {guest.sid} on {guest.node}; read “journalctl -u pve-ha-lrm” there")
         if service.state != "started":
-            return (never if service.state == "error" else no)(f"{guest.sid} is in the HA state {service.state}")
+            saw = f"{guest.sid} is in the HA state {service.state}"
+            return never(saw) if service.state == "error" else no(saw)
         if not (service.running and service.node in manager.lrms and manager.lrms[service.node].guarded):
             return no(f"the LRM of {service.node} has not taken on {guest.sid}")
         if (answer := responds(guest, service.node).ask(observer)).verdict != "yes":

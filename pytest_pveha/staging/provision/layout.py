@@ -106,6 +106,25 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
         if any(peer_states != states for peer_states in peers.values()):
             where += " and on another node of that release, so finish the update first"
         raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {where}")
+    guests = _numbered_guests(site, placements, usable, template, disks)
+    facts = MoveFacts(site)
+    guests = [_portable(guest, facts, guest.only_on or site.nodes.names) for guest in guests]
+    require_memory(site, guests)
+    require_space(guests, states)
+    return _connected(site, block, guests if template else _buildable(site, guests))
+
+
+def _numbered_guests(
+    site: Site,
+    placements: Sequence[tuple[str, Defined]],
+    usable: Mapping[str, Mapping[Defined, tuple[str, ...]]],
+    template: Template | None,
+    disks: Sequence[_Disk],
+) -> list[OwnGuest]:
+    """Return a guest with a free VMID for each node and storage: a clone of the template, or like the site's VMs.
+
+    ``usable`` has each node's storages, with the nodes on which they are active.
+    """
     members = site.cluster.membership().online.keys()
     guests = []
     numbers = numbers_for(site, [storage.name for _, storage in placements])
@@ -115,11 +134,7 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
             raise refusal(BAD_TEMPLATE, f"template {template.sid} is on {template.node}, which lacks {storage.name}")
         guest = _plain_guest(number, node, storage, storage_nodes, members)
         guests.append(template.clone(guest) if template else _attached_alike(guest, disks))
-    facts = MoveFacts(site)
-    guests = [_portable(guest, facts, guest.only_on or site.nodes.names) for guest in guests]
-    require_memory(site, guests)
-    require_space(guests, states)
-    return _connected(site, block, guests if template else _buildable(site, guests))
+    return guests
 
 
 def _peers(
@@ -293,10 +308,10 @@ def _connected(site: Site, block: OwnGuests, guests: Sequence[OwnGuest]) -> tupl
         why = f"the test guests need {len(guests)} addresses, and test_guests.addresses has {len(block.addresses)}"
         raise refusal(INVENTORY_INCOMPLETE, why)
     linked = [replace(guest, bridge=block.bridge, vlan=block.vlan or 0) for guest in guests]
-    return tuple(
-        guest if site.simulated else replace(guest, address=address, gateway=block.gateway or "")
-        for guest, address in zip(linked, block.addresses, strict=False)
-    )
+    if site.simulated:
+        return tuple(linked)
+    with_addresses = zip(linked, block.addresses, strict=False)
+    return tuple(replace(guest, address=address, gateway=block.gateway or "") for guest, address in with_addresses)
 
 
 def with_writer_elsewhere(site: Site, guests: tuple[OwnGuest, ...], allowed: Iterable[str]) -> tuple[OwnGuest, ...]:

@@ -28,7 +28,9 @@ def backup_changes(settings: Mapping[str, str], *, included: bool) -> dict[str, 
     for drive in hardware(settings).drives:
         if drive.backed_up != included and not drive.medium and drive.key not in ("efidisk0", "tpmstate0"):
             volume, *options = (part for part in settings[drive.key].split(",") if not part.startswith("backup="))
-            new_values[drive.key] = ",".join([volume, *([] if included else ["backup=0"]), *options])
+            if not included:
+                options.insert(0, "backup=0")
+            new_values[drive.key] = ",".join([volume, *options])
     return new_values
 
 
@@ -163,7 +165,10 @@ class OwnGuest:
         ip = [f"{key}{suffix}={value}" for key, value in (("ip", self.address), ("gw", self.gateway)) if value]
         if not self.is_vm:
             return {"net0": ",".join(["name=eth0", link, *ip])}
-        return {"net0": f"virtio,{link}", **({"ipconfig0": ",".join(ip)} if self.template and ip else {})}
+        settings = {"net0": f"virtio,{link}"}
+        if self.template and ip:  # a clone gets its address by cloud-init
+            settings["ipconfig0"] = ",".join(ip)
+        return settings
 
     def entry(self, tier: str) -> Guest:
         """Return it as the inventory would list it. A clone is pinged, because we know none of its ports."""

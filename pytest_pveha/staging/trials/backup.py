@@ -112,10 +112,7 @@ class BackupTrial(PlannedTrial):
     def _try(
         self, trial_run: TrialRun, group: Mapping[TrialGuest, Kind], old_backups: set[StoredVolume]
     ) -> Iterator[tuple[TrialGuest, StepResult]]:
-        """Create, boot, back up and restore these guests, and yield each one's result.
-
-        ``old_backups`` were on the storage before, so a volume that isn't among them is new.
-        """
+        """Create, boot, back up and restore these guests, and yield each one's result."""
         not_created = trial_run.create([tested.guest for tested in group])
         boots = guest_steps.boot(
             trial_run, {tested: tested.node for tested in group if tested.guest.sid not in not_created}
@@ -129,14 +126,22 @@ class BackupTrial(PlannedTrial):
             if (result := self._back_up(trial_run, tested)) != PASSED:
                 yield tested, result
                 continue
-            added = self._listed(trial_run, tested.node) - old_backups
-            new = [volume for volume in added if str(volume.owner) == tested.guest.number]
-            if len(new) == 1 and has_mark(trial_run.site, new[0], tested.guest.mark(trial_run.run_id)):
-                backups[tested] = _Backup(group[tested], new[0].id, content)
+            if volume := self._new_backup(trial_run, tested, old_backups):
+                backups[tested] = _Backup(group[tested], volume.id, content)
             else:
                 yield tested, StepResult(Trial.UNKNOWN, f"we can't tell which backup on {self.storage} is the new one")
         if backups:
             yield from _restore(trial_run, backups)
+
+    def _new_backup(
+        self, trial_run: TrialRun, tested: TrialGuest, old_backups: set[StoredVolume]
+    ) -> StoredVolume | None:
+        """Return the guest's backup that isn't among the old ones; None unless there is just one, with our mark."""
+        added = self._listed(trial_run, tested.node) - old_backups
+        new = [volume for volume in added if str(volume.owner) == tested.guest.number]
+        if len(new) == 1 and has_mark(trial_run.site, new[0], tested.guest.mark(trial_run.run_id)):
+            return new[0]
+        return None
 
     def _back_up(self, trial_run: TrialRun, tested: TrialGuest) -> StepResult:
         """Back the guest up, live if its storage allows that, and check that it still writes afterwards."""

@@ -131,7 +131,8 @@ class _Reading:
             if link in self.hardware[sid].links and node in bridge_mtus:
                 guests[sid] = node
                 # a NIC without an MTU of its own has the bridge's, and none has more
-                mtu = max(mtu, min(self.hardware[sid].links[link] or bridge_mtus[node], bridge_mtus[node]))
+                nic_mtu = self.hardware[sid].links[link] or bridge_mtus[node]
+                mtu = max(mtu, min(nic_mtu, bridge_mtus[node]))
         if not guests:
             return None
         ports, left_out, unplugged = {}, {}, []
@@ -220,10 +221,11 @@ def _likely_gateways(survey: TrialSurvey, link: NicLink, guests: Mapping[str, st
                 cloud_init = config.get(key.replace("net", "ipconfig"), "")
                 configured += _CONFIGURED_GATEWAY.findall(f"{nic},{cloud_init}")
                 guest_addresses += _addresses(survey, sid, node, nic)
-    subnets = sorted(
-        {address.network for address in guest_addresses if not (address.is_loopback or address.is_link_local)}
-    )
-    guessed = [str(subnet[place]) for subnet in subnets if subnet.num_addresses > 2 for place in (1, -2)]
+    routable = [address for address in guest_addresses if not (address.is_loopback or address.is_link_local)]
+    guessed = []
+    for subnet in sorted({address.network for address in routable}):
+        if subnet.num_addresses > 2:  # a /31 or /32 has no room for a gateway
+            guessed += [str(subnet.network_address + 1), str(subnet.broadcast_address - 1)]
     of_guests = {str(address.ip) for address in guest_addresses}
     return [address for address in dict.fromkeys(configured + guessed) if address not in of_guests][:_MOST_GATEWAYS]
 
