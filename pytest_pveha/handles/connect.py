@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -88,27 +88,14 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
         replication=Replication(api),
         guests=Guests(_guests(inventory, cluster, ha=True)),
         without_ha=tuple(_guests(inventory, cluster, ha=False)),
-        services=tuple(
-            ClusteredService(one.members, one.needed, one.rto, probed(f"service:{name}", one.probes, inventory.base))
-            for name, one in inventory.model.services.items()
-        ),
+        services=_services(inventory),
         served={name: storage.redundant for name, storage in inventory.model.served.items()},
         storage_health={
             name: HealthCommand(storage.healthy, inventory.base, storage.healthy_within)
             for name, storage in inventory.model.storages.items()
             if storage.healthy
         },
-        failovers={
-            name: Failover(
-                failover.outage,
-                inventory.base,
-                failover.command or (),
-                failover.back or (),
-                _operator(failover.operator) if failover.operator else None,
-            )
-            for name, storage in inventory.model.storages.items()
-            if (failover := storage.failover)
-        },
+        failovers=_failovers(inventory),
         replica_age=_replica_age(inventory),
         replicated=frozenset(inventory.model.replication.guests if inventory.model.replication else ()),
         replica_rpo=_replica_rpo(inventory),
@@ -129,6 +116,24 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
             name: _operator(switch.operator) for name, switch in inventory.model.switches.items() if switch.operator
         },
     )
+
+
+def _services(inventory: InventoryFile) -> tuple[ClusteredService, ...]:
+    services = []
+    for name, block in inventory.model.services.items():
+        address = probed(f"service:{name}", block.probes, inventory.base)
+        services.append(ClusteredService(block.members, block.needed, block.rto, address))
+    return tuple(services)
+
+
+def _failovers(inventory: InventoryFile) -> dict[str, Failover]:
+    """Return how to fail over each storage for which the inventory says so."""
+    failovers = {}
+    for name, storage in inventory.model.storages.items():
+        if block := storage.failover:
+            operator = _operator(block.operator) if block.operator else None
+            failovers[name] = Failover(block.outage, inventory.base, block.command or (), block.back or (), operator)
+    return failovers
 
 
 def _replica_age(inventory: InventoryFile) -> float | None:
@@ -153,20 +158,19 @@ def layout_of(inventory: InventoryFile) -> Layout:
     for name, node in model.nodes.items():
         if node.room:
             rooms[node.room] = (*rooms.get(node.room, ()), name)
-    device, ceph = model.quorum_device, model.ceph
-    return Layout(
+    layout = Layout(
         rooms=rooms,
         feeds={name: tuple(node.feed) for name, node in model.nodes.items()},
         ups={name: feed.ups for name, feed in model.feeds.items()},
         switches={name: tuple(network.switch) for name, network in model.networks.items()},
         cidrs={name: network.cidr for name, network in model.networks.items() if network.cidr},
         interfaces={name: network.interface for name, network in model.networks.items() if network.interface},
-        device=device.host if device else "",
-        device_room=(device.room or "") if device else "",
-        device_switch=(device.switch or "") if device else "",
-        ceph_tiebreaker=(ceph.stretch_tiebreaker or "") if ceph else "",
-        ceph_room=(ceph.tiebreaker_room or "") if ceph else "",
     )
+    if device := model.quorum_device:
+        layout = replace(layout, device=device.host, device_room=device.room or "", device_switch=device.switch or "")
+    if ceph := model.ceph:
+        layout = replace(layout, ceph_tiebreaker=ceph.stretch_tiebreaker or "", ceph_room=ceph.tiebreaker_room or "")
+    return layout
 
 
 def _pbs(inventory: InventoryFile, clock: Clock) -> Pbs | None:
@@ -189,27 +193,32 @@ def _endpoints(inventory: InventoryFile) -> list[Endpoint]:
     api = inventory.model.cluster.api
     if api is None:
         raise InventoryError(f"{inventory.path}: cluster.api: missing, and the site is not simulated")
+    nodes = inventory.model.nodes
+    unlisted = dict(nodes)
     endpoints: list[Endpoint] = []
     for text in api.endpoints:
         host, port = split(text, API_PORT)
-        unassigned = {
-            name: node for name, node in inventory.model.nodes.items() if name not in {e.name for e in endpoints}
-        }
-        # several nodes at one address, told apart by port (behind a forwarder, or simulated), come in their order
-        by_address = next((name for name, node in unassigned.items() if node.address == host), None)
-        # a host's name is read in lower case, and a node may be called PVE1
-        by_name = next((name for name in unassigned if host.partition(".")[0] == name.lower()), None)
-        endpoints.append(Endpoint(by_address or by_name or text, host, port))
-    if api.ca_file is not None:  # with pinned fingerprints only the endpoints named can be trusted
-        listed = {endpoint.name for endpoint in endpoints}
-        addresses = [node.address for node in inventory.model.nodes.values()]
-        endpoints += [
-            Endpoint(name, node.address, API_PORT)
-            for name, node in inventory.model.nodes.items()
-            # behind a forwarder nothing says which port is this node's
-            if name not in listed and node.address and addresses.count(node.address) == 1
-        ]
+        name = _node_at(host, unlisted) or text
+        unlisted.pop(name, None)
+        endpoints.append(Endpoint(name, host, port))
+    if api.ca_file is None:  # with pinned fingerprints only the listed endpoints can be trusted
+        return endpoints
+
+    addresses = [node.address for node in nodes.values()]
+    for name, node in unlisted.items():
+        # if nodes share an address, as behind a forwarder, nothing says which port is this node's
+        if node.address and addresses.count(node.address) == 1:
+            endpoints.append(Endpoint(name, node.address, API_PORT))
     return endpoints
+
+
+def _node_at(host: str, nodes: Mapping[str, NodeBlock]) -> str | None:
+    """Return the first node with that address, or else with that host name; None if there is none."""
+    # several nodes at one address, told apart by port (behind a forwarder, or simulated), come in their order
+    by_address = next((name for name, node in nodes.items() if node.address == host), None)
+    # a host's name is read in lower case, and a node may be called PVE1
+    by_name = next((name for name in nodes if host.partition(".")[0] == name.lower()), None)
+    return by_address or by_name
 
 
 def _api(inventory: InventoryFile, endpoints: list[Endpoint], clock: Clock) -> PveApi:
@@ -341,27 +350,25 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
     Commands run in ``folder``. A page without a timeout of its own also gets a fast probe of its port.
     """
     new_addresses: dict[str, str] = {}  # old host → new address; shared by all probes, and filled during the run
-    pages = tuple(
-        Page(http.url, http.expect, new_addresses, contains=probe.text, timeout=http.timeout, every=http.every)
-        for probe in probes
-        if (http := probe.http)
-    )
-    clients = tuple(
-        Client(
-            command.run,
-            folder,
-            new_addresses,
-            expect=command.expect or (0,),
-            contains=probe.text,
-            timeout=command.timeout,
-            every=command.every,
-        )
-        for probe in probes
-        if (command := probe.command)
-    )
-    ports = [
-        TcpProbe(tcp.host, tcp.port, new_addresses, tcp.timeout) for probe in probes if (tcp := probe.tcp) and tcp.host
-    ]
+    pages, clients, ports = [], [], []
+    for probe in probes:
+        if http := probe.http:
+            pages.append(
+                Page(http.url, http.expect, new_addresses, contains=probe.text, timeout=http.timeout, every=http.every)
+            )
+        if command := probe.command:
+            client = Client(
+                command.run,
+                folder,
+                new_addresses,
+                expect=command.expect or (0,),
+                contains=probe.text,
+                timeout=command.timeout,
+                every=command.every,
+            )
+            clients.append(client)
+        if probe.tcp and probe.tcp.host:
+            ports.append(TcpProbe(probe.tcp.host, probe.tcp.port, new_addresses, probe.tcp.timeout))
     ports += [TcpProbe(*page.place, new_addresses) for page in pages if page.timeout is None]
     return Guest(
         sid,
@@ -369,8 +376,8 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
         preferred_node=None,
         probes=tuple(port for port in dict.fromkeys(ports) if port.timeout is None),
         slow_ports=tuple(port for port in ports if port.timeout is not None),
-        pages=pages,
-        clients=clients,
+        pages=tuple(pages),
+        clients=tuple(clients),
         hosts=tuple(Host(probe.icmp.host, new_addresses) for probe in probes if probe.icmp),
         agent=any(probe.agent for probe in probes),
         process=any(probe.process for probe in probes),

@@ -95,13 +95,18 @@ def _hash(text: str) -> str:
 
 def difference(before: str | None, after: str | None) -> str:
     """Return the lines that changed, as ``old → new``; empty if they aren't known or mustn't be shown."""
-    # None is an absent setting, which has no lines; the lines of a plain str are unknown
-    sides = [() if side is None else side.lines if isinstance(side, Digest) else None for side in (before, after)]
-    old, new = sides
+    old, new = _known_lines(before), _known_lines(after)
     if old is None or new is None:
         return ""
     gone, come = _lacking(old, new), _lacking(new, old)
     return f"{_quoted(gone)} → {_quoted(come)}" if gone or come else ""
+
+
+def _known_lines(digest: str | None) -> tuple[str, ...] | None:
+    """Return the lines behind a setting's digest; None if they are unknown, as for a digest from a journal."""
+    if digest is None:  # an absent setting has no lines
+        return ()
+    return digest.lines if isinstance(digest, Digest) else None
 
 
 def _lacking(lines: tuple[str, ...], others: tuple[str, ...]) -> list[str]:

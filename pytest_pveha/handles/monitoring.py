@@ -16,6 +16,7 @@ from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.handles.wire.web_page import server
 from pytest_pveha.inventory import Inventory, InventoryFile
 from pytest_pveha.inventory.rules import named_switches
+from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.site_commands import LARGEST_OUTPUT, run_command
 from pytest_pveha.terms.alerts import DEVICE
 from pytest_pveha.terms.guest_id import GuestId
@@ -99,14 +100,17 @@ def monitoring_of(inventory: InventoryFile, clock: Clock) -> Monitoring | None:
         source = AlertCommand(block.command, inventory.base, clock)
     else:  # the simulated site isn't up
         return None
-    assigned = {
-        name for aliases in block.names.values() for name in aliases
-    }  # a name in alerts.names belongs to no other part
-    names = {
-        subject: [*(name for name in aliases if name not in assigned), *block.names.get(subject, ())]
-        for subject, aliases in _names(inventory.model).items()
-    }
-    return Monitoring(source, within, block.every, names, block.expect)
+    return Monitoring(source, within, block.every, _with_aliases(_names(inventory.model), block.names), block.expect)
+
+
+def _with_aliases(names: Mapping[str, list[str]], aliases: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+    """Return each part's names with its aliases of ``alerts.names``. An alias belongs to no other part."""
+    assigned = set[str]().union(*aliases.values())
+    combined = {}
+    for subject, its_names in names.items():
+        unassigned = [name for name in its_names if name not in assigned]
+        combined[subject] = [*unassigned, *aliases.get(subject, ())]
+    return combined
 
 
 def _names(model: Inventory) -> dict[str, list[str]]:
@@ -118,16 +122,18 @@ def _names(model: Inventory) -> dict[str, list[str]]:
     names |= {name: [name, node.address or name] for name, node in model.nodes.items()}
     if model.quorum_device is not None:
         names[DEVICE] = [model.quorum_device.host]
-    of_nodes = {node.address for node in model.nodes.values()}  # a node may forward a guest's port
+    node_addresses = {node.address for node in model.nodes.values()}  # a node may forward a guest's port
     for guest in model.guests:
         sid = GuestId.of(guest.id)
-        hosts = [place.host for probe in guest.probes for place in (probe.tcp, probe.icmp) if place]
-        hosts += [server(probe.http.url)[0] for probe in guest.probes if probe.http]
         exported = f"{'qemu' if sid.is_vm else 'lxc'}/{sid.number}"
-        names[guest.id] = [
-            guest.id,
-            guest.id.replace(":", " "),
-            exported,
-            *(name for name in (guest.name, *hosts) if name and name not in of_nodes),
-        ]
+        own_names = [name for name in (guest.name, *_hosts(guest.probes)) if name and name not in node_addresses]
+        names[guest.id] = [guest.id, guest.id.replace(":", " "), exported, *own_names]
     return names
+
+
+def _hosts(probes: Sequence[Probe]) -> list[str | None]:
+    """Return the hosts that these probes ask."""
+    hosts: list[str | None] = []
+    for probe in probes:
+        hosts += [place.host for place in (probe.tcp, probe.icmp) if place]
+    return hosts + [server(probe.http.url)[0] for probe in probes if probe.http]

@@ -202,7 +202,9 @@ def _votes(node: str, result: CommandResult) -> Votes:
     consistent = True
     for line in _QUORUM.finditer(text):
         key, value = line["key"], line["value"].strip()
-        consistent &= figures.setdefault(key, value) == value and _FIGURES[key].fullmatch(value) is not None
+        first_value = figures.setdefault(key, value)
+        if value != first_value or not _FIGURES[key].fullmatch(value):
+            consistent = False
     if not consistent or not figures.keys() >= _NEEDED:
         shown = (text + result.stderr.decode(errors="replace")).strip()[:200]
         raise ProtocolError(f"node {node}: `pvecm status` doesn't list the votes, each once: {shown}")

@@ -106,7 +106,8 @@ class Contents:
 
         Another uid proves nothing if the guest got it after the backup: an older node may have dropped the first.
         """
-        (saved_uid, _), (uid, uid_since) = (identity(config.get("meta", "")) for config in (self.settings, guest))
+        saved_uid, _ = identity(self.settings.get("meta", ""))
+        uid, uid_since = identity(guest.get("meta", ""))
         if saved_uid and uid and (saved_uid == uid or uid_since < self.taken):
             return saved_uid != uid
         saved_marks, present_marks = _marks(self.settings), _marks(guest)
@@ -174,8 +175,12 @@ class Backups:
         path = api_path("nodes", node, "storage", self.block.storage, "content")
         only = {"vmid": GuestId.of(sid).number} if sid else {}
         rows = some_rows(self._api.get(path, deadline=deadline, content="backup", **only).value, f"GET {path}")
-        named = ((row, _SNAPSHOT.fullmatch(row.word("volid")) or _FILE.fullmatch(row.word("volid"))) for row in rows)
-        backups = [_backup(row, match) for row, match in named if match and row.count("size") != _UNFINISHED]
+        backups = []
+        for row in rows:
+            volume = row.word("volid")
+            match = _SNAPSHOT.fullmatch(volume) or _FILE.fullmatch(volume)  # on a backup server, or a vzdump file
+            if match and row.count("size") != _UNFINISHED:
+                backups.append(_backup(row, match))
         return tuple(sorted(backups, key=lambda backup: (-backup.taken, backup.volume)))
 
     def of(self, sid: str, node: str, deadline: Deadline | None = None) -> tuple[Backup, ...]:
@@ -214,6 +219,7 @@ class Backups:
         return read() if backup.is_file else once_per_plan((self._api, backup.volume), read)
 
     def _contents(self, backup: Backup, node: str, deadline: Deadline | None) -> Contents:
+        """Ask the node for the guest's configuration in the backup: its settings, and which drives were saved."""
         path = api_path("nodes", node, "vzdump", "extractconfig")
         text = self._api.get(path, deadline=deadline, volume=backup.volume).value
         if not isinstance(text, str):
@@ -281,7 +287,7 @@ class Backups:
         held = access.privileges(self._api, storage_path, deadline)
         if "Datastore.Allocate" in held:
             return
-        missing = {(storage_path, "Datastore.Audit")} - {(storage_path, name) for name in held}
+        missing = set() if "Datastore.Audit" in held else {(storage_path, "Datastore.Audit")}
         if "VM.Config.Disk" not in access.privileges(self._api, guest_path, deadline):
             missing.add((guest_path, "VM.Config.Disk"))
         if missing:

@@ -75,9 +75,12 @@ def _nic_rights(settings: Mapping[str, str], copy_path: str) -> Iterator[Right]:
         bridge = options.get("bridge", "")
         if not _BRIDGE.fullmatch(bridge):
             continue
-        vlans = [*_vlans_in(options.get("trunks", "")), *([options["tag"]] if options.get("tag") else [])]
-        for vlan_suffix in [f"/{vlan}" for vlan in vlans] or [""]:
-            yield f"/sdn/zones/localnetwork/{bridge}{vlan_suffix}", "SDN.Use"
+        bridge_path = f"/sdn/zones/localnetwork/{bridge}"
+        vlan_paths = [f"{bridge_path}/{vlan}" for vlan in _vlans_in(options.get("trunks", ""))]
+        if options.get("tag"):
+            vlan_paths.append(f"{bridge_path}/{options['tag']}")
+        for path in vlan_paths or [bridge_path]:
+            yield path, "SDN.Use"
 
 
 def _vlans_in(trunks: str) -> Iterator[str]:

@@ -281,9 +281,11 @@ def _rule(row: JsonObject) -> CrushRule:
             parts[-1][1].append(CrushStep(_signed(step, "num"), step.word("type")))
     if not parts or not all(root and steps for root, steps in parts):
         raise ProtocolError(f"{row.where}: rule {row.word('rule_name', '?')[:60]!r} takes or chooses nothing")
-    # Ceph appends a device class to the bucket's name, as in default~ssd
-    named = ((*root.partition("~")[::2], tuple(steps)) for root, steps in parts)
-    return CrushRule(row.count("rule_id"), row.word("rule_name"), tuple(Take(*part) for part in named))
+    takes = []
+    for root, steps in parts:
+        bucket, _, device_class = root.partition("~")  # Ceph appends a device class to the name, as in default~ssd
+        takes.append(Take(bucket, device_class, tuple(steps)))
+    return CrushRule(row.count("rule_id"), row.word("rule_name"), tuple(takes))
 
 
 def _signed(row: JsonObject, key: str) -> int:

@@ -49,9 +49,11 @@ def privileges_on(api: PveApi, paths: Iterable[str], listed: Collection[str]) ->
     known: dict[str, dict[str, bool]] = {}
     if visible_guests := [path for path in wanted if _is_listed(path, listed)]:
         known = dict(once_per_pass((api, _tree), lambda: _tree(api)))
-        if (on_vms := known.get("/vms")) and all(on_vms.values()):  # all of them propagate
+        on_vms = known.get("/vms")  # privilege → whether it propagates to the paths below
+        if on_vms and all(on_vms.values()):
             known = dict.fromkeys(visible_guests, on_vms) | known
-    if len(unknown := [path for path in wanted if path not in known]) > AT_ONCE:  # a few aren't worth threads
+    unknown = [path for path in wanted if path not in known]
+    if len(unknown) > AT_ONCE:  # a few aren't worth threads
         known |= in_parallel(unknown, lambda path: privileges(api, path))
     return {path: known[path] if path in known else privileges(api, path) for path in wanted}
 

@@ -110,7 +110,8 @@ class ClusterLease:
                 holder = _read(node, self._clock, self._folder)
             if holder is not None and holder.run == self._run:  # our attempt on an earlier node did succeed
                 return
-            if holder is not None and not (holder == UNKNOWN and self._may_be_ours):
+            is_our_half_made_lease = holder == UNKNOWN and self._may_be_ours
+            if holder is not None and not is_our_half_made_lease:
                 raise SiteBusy(
                     f"this cluster is held by {holder}{self._time_left(holder, node)}: wait until that run has ended, "
                     f"or end it with `pveha stop`; if it is dead, `pveha heal`, or as a last resort `pveha lease "
@@ -219,7 +220,9 @@ def _now(node: Node, clock: Clock) -> int:
 def _read(node: Node, clock: Clock, folder: str) -> LeaseHolder | None:
     """Return the lease's holder; None if there is no lease, and ``UNKNOWN`` if its file is missing or invalid."""
     names = node.disk.names(folder, clock.deadline(ACT))
-    if not names and folder.rpartition("/")[2] not in node.disk.names(folder.rpartition("/")[0], clock.deadline(ACT)):
+    parent, _, folder_name = folder.rpartition("/")
+    # an empty folder and a missing one both list no names
+    if not names and folder_name not in node.disk.names(parent, clock.deadline(ACT)):
         return None
     if "holder" not in names:
         return UNKNOWN

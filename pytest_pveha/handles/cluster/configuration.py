@@ -21,7 +21,7 @@ from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.handles.nodes.leftovers import TAG
 from pytest_pveha.handles.shell import piped, quote
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed, whatever_printed
-from pytest_pveha.handles.storage.storages import MOUNTED_AT, mounts
+from pytest_pveha.handles.storage.storages import MOUNTED_AT, Mount, mounts
 from pytest_pveha.terms.identity import without_identity
 from pytest_pveha.terms.requests import DISK, NODE_FILES, OPTIONS, ChangeRequest
 
@@ -92,17 +92,13 @@ def read(
 
     None stands for what couldn't be read. A file is a mapping from each of its settings to a digest of the value.
     """
-    readings = [
-        _OWN_COROSYNC,
-        _FSTAB,
-        _MOUNTS,
-        _UNIT_FILES,
-        _UNITS,
-        *_TEXTS.values(),
-        *([_CLUSTER_COROSYNC] if proxmox else []),
-    ]
+    readings = [_OWN_COROSYNC, _FSTAB, _MOUNTS, _UNIT_FILES, _UNITS, *_TEXTS.values()]
+    if proxmox:
+        readings.append(_CLUSTER_COROSYNC)
+    if files:
+        readings.append(_FILES)
     try:
-        answers = node.ask_all(deadline, *readings, *([_FILES] if files else []))
+        answers = node.ask_all(deadline, *readings)
     except SiteError:
         return None, None
     state: dict[str, str] | None = None
@@ -125,23 +121,31 @@ def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
     corosync_state = corosync_hash[:12]
     if proxmox:
         corosync_state = SAME if corosync_hash == answers.of(_CLUSTER_COROSYNC).split()[0] else OTHER
-    # a timer, path or socket is "running" only while the unit that it started does (systemctl --state=help)
-    services = (words for words in _columns(answers.of(_UNITS)) if words[0].endswith(".service"))
-    running = {words[0] for words in services if words[3:4] == [_RUNNING]}
-    enabled = {words[0] for words in _columns(answers.of(_UNIT_FILES)) if words[1:2] == [ENABLED]}
+    unit_states = _unit_states(answers.of(_UNITS), answers.of(_UNIT_FILES))
     mounted = mounts(answers.of(_MOUNTS))
-    mount_states = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}
-    return {
-        COROSYNC: corosync_state,
-        **digested({path: _without_comments(answers.of(reading)) for path, reading in _TEXTS.items()}),
-        **{target: mount_states[target] for target in _mounted_at_boot(answers.of(_FSTAB)) if target in mount_states},
-        **{
-            f"{mount.target}{OPTIONS}": ", ".join(sorted(_RISKY.intersection(mount.options))) or USUAL
-            for mount in mounted
-            if mount.target.startswith(MOUNTED_AT)
-        },
-        **{unit: RUNS if unit in running else ENABLED for unit in sorted(enabled) if TAG not in unit},
-    }
+    file_digests = digested({path: _without_comments(answers.of(reading)) for path, reading in _TEXTS.items()})
+    return {COROSYNC: corosync_state, **file_digests, **_mount_states(mounted, answers.of(_FSTAB)), **unit_states}
+
+
+def _unit_states(units: str, unit_files: str) -> dict[str, str]:
+    """Return the state of each enabled unit but ours, from systemctl's ``list-units`` and ``list-unit-files``."""
+    running = set()
+    for words in _columns(units):  # name, load, active, sub-state
+        # a timer, path or socket is "running" only while the unit that it started does (systemctl --state=help)
+        if words[0].endswith(".service") and words[3:4] == [_RUNNING]:
+            running.add(words[0])
+    enabled = {words[0] for words in _columns(unit_files) if words[1:2] == [ENABLED]}  # name, state
+    return {unit: RUNS if unit in running else ENABLED for unit in sorted(enabled) if TAG not in unit}
+
+
+def _mount_states(mounted: Sequence[Mount], fstab: str) -> dict[str, str]:
+    """Return whether each mounted file system of fstab is read-only, and the risky options of each storage's mount."""
+    by_target = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}
+    states = {target: by_target[target] for target in _mounted_at_boot(fstab) if target in by_target}
+    for mount in mounted:
+        if mount.target.startswith(MOUNTED_AT):
+            states[f"{mount.target}{OPTIONS}"] = ", ".join(sorted(_RISKY.intersection(mount.options))) or USUAL
+    return states
 
 
 def network_of_next_boot(node: Node) -> str:
@@ -196,15 +200,7 @@ def digests(text: str) -> dict[str, dict[str, str]]:
 
 def _guest_settings(lines: Iterable[str]) -> dict[str, str]:
     """Return the guest's settings at its next start: changes that wait for it included, snapshots left out."""
-    sections: dict[str, dict[str, str]] = {"": {}}
-    section = ""
-    for line in lines:
-        if line.startswith("["):
-            section = "[PENDING]" if line.strip() in _PENDING else line.strip()
-        elif not line.startswith("#") and ":" in line:
-            key, _, value = line.partition(":")
-            settings = sections.setdefault(section, {})
-            settings[key] = f"{settings[key]}\n{value.strip()}" if key in settings else value.strip()
+    sections = _sections(lines)
     pending = sections.get("[PENDING]", {})
     to_delete = {name.strip().lstrip("!") for name in pending.pop("delete", "").split(",")}
     settings = without_identity({key: value for key, value in sections[""].items() if key not in to_delete} | pending)
@@ -217,6 +213,23 @@ def _guest_settings(lines: Iterable[str]) -> dict[str, str]:
     return {
         key: value for key, value in settings.items() if key not in _TRANSIENT_KEYS and not key.startswith(_RUNNING)
     }
+
+
+def _sections(lines: Iterable[str]) -> dict[str, dict[str, str]]:
+    """Parse a guest's file into heading → key → value. The present settings come first, under the empty heading.
+
+    The values of a repeated key are joined by line ends.
+    """
+    sections: dict[str, dict[str, str]] = {"": {}}
+    section = ""
+    for line in lines:
+        if line.startswith("["):
+            section = "[PENDING]" if line.strip() in _PENDING else line.strip()
+        elif not line.startswith("#") and ":" in line:
+            key, _, value = line.partition(":")
+            settings = sections.setdefault(section, {})
+            settings[key] = f"{settings[key]}\n{value.strip()}" if key in settings else value.strip()
+    return sections
 
 
 def _blocks(lines: Iterable[str]) -> dict[str, str]:
@@ -232,10 +245,13 @@ def _blocks(lines: Iterable[str]) -> dict[str, str]:
         elif line.strip() and not line.startswith("#"):
             name = line.strip()
             blocks[name] = ""
-    return {
-        name if body else name.partition(":")[0]: _SOURCE_OR_TARGET.sub("\t", body) if body else name
-        for name, body in blocks.items()
-    }
+    parts = {}
+    for first_line, body in blocks.items():
+        if body:
+            parts[first_line] = _SOURCE_OR_TARGET.sub("\t", body)
+        else:  # a single setting
+            parts[first_line.partition(":")[0]] = first_line
+    return parts
 
 
 def writes(node: Node, since: float, deadline: Deadline) -> list[ChangeRequest]:

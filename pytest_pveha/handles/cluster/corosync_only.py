@@ -160,7 +160,7 @@ def nodelist(keys: JsonObject) -> list[JsonObject]:
             number, name = key.split(".")[2:]
             rows.setdefault(number, {})[name] = value
     nodes = [JsonObject(f"{keys.where} nodelist.node.{number}", row) for number, row in sorted(rows.items())]
-    once(((row.name("name"), row) for row in nodes), keys.where)
+    once(((row.name("name"), row) for row in nodes), keys.where)  # only to raise for a repeated name
     return nodes
 
 

@@ -14,29 +14,43 @@ NOWHERE: frozenset[str] = frozenset()
 def homes(rules: Rules, nodes: Collection[str]) -> dict[str, frozenset[str]]:
     """Return the nodes to which HA moves each service back while all nodes are online; none if it stays where it is.
 
-    These homes are the nodes of the highest priority in its node affinity or group. Services that are kept together
-    share their homes. A service may be on any node if it must avoid others, or if its bundle can't all fail back.
+    These homes are the nodes of the highest priority in its node affinity or group. Services that are kept together (a
+    bundle) share their homes. A service may be on any node if it must avoid others, or its bundle can't all fail back.
     Source: PVE Administration Guide, "HA Rules" and "Groups"; failback is on by default (off: ``failback 0``, or
     ``nofailback 1`` of the group before PVE 9).
     """
     homes_of = {sid: _group_homes(rules, resource, nodes) for sid, resource in rules.resources.items()}
-    best_by_rule: dict[str, frozenset[str]] = {}
-    anywhere: set[str] = set()  # services that may be on any node
-    for rule in rules.followed.values():
-        named = [sid for sid in _words(rule.get("resources", "")) if sid in rules.resources]
-        if rule.get("type") == "node-affinity":
-            best_by_rule |= dict.fromkeys(named, _top_priority(rule.get("nodes", ""), nodes))
-        elif rule.get("affinity") != "positive":
-            anywhere |= set(named)
+    best_by_rule = _best_by_node_affinity(rules, nodes)
     homes_of |= {sid: home for sid, home in best_by_rule.items() if _fails_back(rules, sid)}
+
+    anywhere = _avoiding_others(rules)  # services that may be on any node
     for bundle in together(rules):
-        with_rule = [sid for sid in sorted(bundle) if sid in best_by_rule]
-        lacks_failback = bool(with_rule) and not all(_fails_back(rules, sid) for sid in bundle)
+        bundle_homes = [best_by_rule[sid] for sid in sorted(bundle) if sid in best_by_rule]
+        homes_of |= dict.fromkeys(bundle, frozenset().union(*bundle_homes))
+        lacks_failback = bool(bundle_homes) and not all(_fails_back(rules, sid) for sid in bundle)
         if anywhere & bundle or lacks_failback:
             anywhere |= bundle
-        homes_of |= dict.fromkeys(bundle, frozenset().union(*(best_by_rule[sid] for sid in with_rule)))
     homes_of |= dict.fromkeys(anywhere, frozenset(nodes))
     return {sid: home & frozenset(nodes) for sid, home in homes_of.items()}
+
+
+def _best_by_node_affinity(rules: Rules, nodes: Collection[str]) -> dict[str, frozenset[str]]:
+    """Return the nodes with the highest priority for each HA service that has a node affinity."""
+    best: dict[str, frozenset[str]] = {}
+    for rule in rules.followed.values():
+        if rule.get("type") == "node-affinity":
+            named = [sid for sid in _words(rule.get("resources", "")) if sid in rules.resources]
+            best |= dict.fromkeys(named, _top_priority(rule.get("nodes", ""), nodes))
+    return best
+
+
+def _avoiding_others(rules: Rules) -> set[str]:
+    """Return the HA services that have a negative resource affinity."""
+    sids = set[str]()
+    for rule in rules.followed.values():
+        if rule.get("type") != "node-affinity" and rule.get("affinity") != "positive":
+            sids |= {sid for sid in _words(rule.get("resources", "")) if sid in rules.resources}
+    return sids
 
 
 def stays(rules: Rules, nodes: Collection[str], sid: str) -> frozenset[str]:

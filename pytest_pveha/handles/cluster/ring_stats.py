@@ -112,14 +112,15 @@ class Stats:
     retransmits: int
 
     def used_since(self, before: Stats) -> list[tuple[int, int]]:
-        """Return the links that carried corosync's messages since an earlier reading, or would have.
+        """Return (peer, link number) of the links that carried corosync's messages since a reading, or would have.
 
         An idle node sends only the token, to the next node. For the others, the links with the same number count.
         """
         known = sorted(self.links.keys() & before.links.keys())
         busy = {key for key in known if self.links[key].data > before.links[key].data}
-        peers, numbers = {peer for peer, _ in busy}, {number for _, number in busy}
-        return [key for key in known if key in busy or (key[0] not in peers and key[1] in numbers)]
+        busy_peers, busy_numbers = {peer for peer, _ in busy}, {number for _, number in busy}
+        standing_by = {(peer, number) for peer, number in known if peer not in busy_peers and number in busy_numbers}
+        return sorted(busy | standing_by)
 
 
 def stats(node: Node, deadline: Deadline | None = None) -> Stats:

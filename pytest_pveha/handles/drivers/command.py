@@ -50,18 +50,15 @@ class Command(PduDriver):
     """How another node switches the outlets on if the run and its machine are gone."""
 
     def connect(self, place: Place) -> CommandPdu:
-        block = self.from_nodes
-        from_nodes = (
-            None
-            if block is None
-            else FromNodes(block.on, block.status, place.login_file(block.secret), block.off or ())
-        )
-        commands = {"off": self.off, "on": self.on, **({"status": self.status} if self.status else {})}
-        login_variables = (
-            [block.secret.source]
-            if block is not None and block.secret is not None and block.secret.kind == "env"
-            else []
-        )
+        """Return the PDU with its commands for this machine, and those for other nodes if the inventory has any."""
+        commands = {"off": self.off, "on": self.on}
+        if self.status:
+            commands["status"] = self.status
+        from_nodes, login_variables = None, []
+        if (block := self.from_nodes) is not None:
+            from_nodes = FromNodes(block.on, block.status, place.login_file(block.secret), block.off or ())
+            if block.secret is not None and block.secret.kind == "env":
+                login_variables = [block.secret.source]
         return CommandPdu(place.node, commands, self.timeout, place.clock, from_nodes, login_variables)
 
 

@@ -102,6 +102,7 @@ class FenceAgent(BmcDriver):
 
     @model_validator(mode="after")
     def _usable_options(self) -> Self:
+        """Reject options that are misnamed, reserved or repeated, and secrets that are written as plain options."""
         names = [_underscored(name) for name in (*self.options, *self.secrets)]
         for name in names:
             if not _NAME.fullmatch(name):
@@ -139,6 +140,7 @@ class FenceAgent(BmcDriver):
         return self.agent == "fence_dummy" or super().reaches_this_machine_alone()
 
     def connect(self, place: Place) -> Bmc:
+        """Return the power control that runs this fence agent, with the inventory's keys as the agent's options."""
         connection = {"ip": self.address, "ipport": self.port, "username": self.user}
         given = {**connection, **{_underscored(name): value for name, value in self.options.items()}}
         # some agents only look whether a flag is there, so ssl_insecure=0 would switch it on

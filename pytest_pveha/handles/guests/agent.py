@@ -183,9 +183,12 @@ class Agent:
             return None
         if body.truth("out-truncated", False) or body.truth("err-truncated", False):
             raise ProtocolError(f"{where}: the agent kept a part of the output only")
-        # Windows has codes of 32 bits, which the agent sends with a sign, and as a signal from 0xC0000000 on
         signal = body.id("signal") if body.values.get("signal") else 0
-        status = 128 + signal if signal > 0 else (signal or body.id("exitcode")) % 2**32
+        if signal > 0:
+            status = 128 + signal  # as a shell reports it
+        else:  # Windows has codes of 32 bits, which the agent sends with a sign, and as a signal from 0xC0000000 on
+            signed_code = signal or body.id("exitcode")
+            status = signed_code % 2**32
         return status, body.word("out-data", ""), body.word("err-data", "")
 
     def run(self, deadline: Deadline, *words: str, input: str = "", reads: bool = False) -> ProgramResult:

@@ -224,7 +224,7 @@ def _drive(key: str, value: str) -> Drive | None:
 
 @lru_cache(maxsize=3 * MOST_GUESTS)  # a guest's present configuration, its pending one, and that of its backup
 def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], ...]) -> Hardware:
-    """Return the ``hardware`` of these settings. They are tuples so that the result can be cached."""
+    """Parse a guest's settings and its ``raw`` lines for LXC. Both are tuples so that the result can be cached."""
     config = dict(settings)
     drives, devices, mapped = [], [], set[tuple[str, str]]()
     for key, value in sorted(config.items()):
@@ -235,44 +235,54 @@ def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], .
         elif drive := _drive(key, value):
             drives.append(drive)
     devices += [f"args: {device}" for device in passed_through(config.get("args", ""))]
-    files = {config["hookscript"]: "hook script"} if config.get("hookscript") else {}
-    if any(drive.made_anew for drive in drives):
-        custom_files = options_of(config.get("cicustom", "")).values()
-        files |= {volume: "cloud-init file" for volume in custom_files if volume}
-    cores = 0 if "rootfs" in config else _count(config, "sockets") * _count(config, "cores")
+
+    is_container = "rootfs" in config
     cpu = effective_cpu(config)
-    cpu_type = cpu.partition(",")[0]
     machine = main_value(config.get("machine", ""), "type").removesuffix(".pxe")
+    machine_has_version = re.search(r"-\d", machine) is not None  # as in pc-q35-8.1
     bridged = [nic for nic in nics(config).values() if nic.link.bridge]
-    bridges, networks = {nic.link.bridge for nic in bridged}, {str(nic.link) for nic in bridged}
-    mtus = {(nic.link.bridge, nic.mtu) for nic in bridged if nic.mtu is not None}
     connected = tuple(nic for nic in bridged if nic.is_connected)
-    links = {link: _ETHERNET_MTU if nic.mtu is None else nic.mtu for nic in connected for link in nic.links}
     return Hardware(
         drives=tuple(drives),
         devices=tuple(devices),
-        bridges=frozenset(bridges),
-        networks=frozenset(networks),
-        files=files,
-        processors=cores,
-        processor=cpu_type,
+        bridges=frozenset(nic.link.bridge for nic in bridged),
+        networks=frozenset(str(nic.link) for nic in bridged),
+        files=_start_files(config, drives),
+        processors=0 if is_container else _count(config, "sockets") * _count(config, "cores"),
+        processor=cpu.partition(",")[0],
         features=needed_features(cpu),
-        machine=machine if re.search(r"-\d", machine) else "",
+        machine=machine if machine_has_version else "",
         mapped=frozenset(mapped),
         paths=host_paths(config, raw),
         inherited=inherited_features(cpu),
         balloon=_count(config, "balloon", 0) * 2**20,
         huge_pages=config.get("hugepages", ""),
-        mtus=frozenset(mtus),
+        mtus=frozenset((nic.link.bridge, nic.mtu) for nic in bridged if nic.mtu is not None),
         cpu_limit=_cpu_limit(config) or _count(config, "cores", 0),
         not_live=tuple(key for key in ("amd-sev", "intel-tdx", "ivshmem") if config.get(key)),
         vnc_clipboard="clipboard=vnc" in config.get("vga", "").split(","),
-        links=links,
+        links=_link_mtus(connected),
         nics=connected,
         gateways=frozenset(_gateways(config)),
         system=_system(config),
         config=config,
     )
+
+
+def _start_files(config: Mapping[str, str], drives: Iterable[Drive]) -> dict[str, str]:
+    """Return the volumes that Proxmox VE reads when it starts the guest, each with its purpose."""
+    files = {config["hookscript"]: "hook script"} if config.get("hookscript") else {}
+    if any(drive.made_anew for drive in drives):  # it has a cloud-init drive
+        custom_files = options_of(config.get("cicustom", "")).values()
+        files |= {volume: "cloud-init file" for volume in custom_files if volume}
+    return files
+
+
+def _link_mtus(connected: Iterable[GuestNic]) -> dict[NicLink, int]:
+    mtus: dict[NicLink, int] = {}
+    for nic in connected:
+        mtus |= dict.fromkeys(nic.links, _ETHERNET_MTU if nic.mtu is None else nic.mtu)
+    return mtus
 
 
 def disks_of(config: Mapping[str, str]) -> dict[str, Drive]:
@@ -327,7 +337,7 @@ def _container_settings(config: Mapping[str, str]) -> dict[str, str]:
 
 
 def _vm_settings(config: Mapping[str, str]) -> dict[str, str]:
-    """Return a VM's share of the ``boot_settings``. A feature that is off is empty or missing."""
+    """Return the ``boot_settings`` that only VMs have, by display name. A feature that is off is empty or missing."""
     parsed, disk, args = hardware(config), boot_disk(config), config.get("args", "")
     is_uefi = config.get("bios") == "ovmf"
     features = {

@@ -88,15 +88,9 @@ def passed_through(arguments: str) -> list[str]:
 
 def _of_settings(config: Mapping[str, str]) -> Iterator[HostPath]:
     """Yield the devices and sysfs files that a node must have for the guest's devices, NUMA nodes and pinned cores."""
-    for key in sorted(key for key in config if re.fullmatch(r"dev\d+", key)):  # a container gets it by its path
-        for part in config[key].split(","):
-            if (path := part.removeprefix("path=")).startswith("/dev/") and path not in _EVERYWHERE:
-                yield HostPath(path, key)
+    yield from _container_devices(config)
     if config.get("numa") == "1":
-        for key in sorted(key for key in config if re.fullmatch(r"numa\d+", key)):
-            bound = re.search(r"\bhostnodes=([\d;-]+)", config[key])
-            for number in sorted(_numbers(bound[1])) if bound else ():
-                yield HostPath(f"/sys/devices/system/node/node{number}", key)
+        yield from _numa_nodes(config)
     if cores := _numbers(config.get("affinity", "")):  # taskset(1) only fails if none of them exists
         yield HostPath(f"/sys/devices/system/cpu/cpu{min(cores)}", "affinity")
     if "/dev/hwrng" in config.get("rng0", ""):
@@ -105,6 +99,23 @@ def _of_settings(config: Mapping[str, str]) -> Iterator[HostPath]:
         yield HostPath("/dev/dri/renderD128", "vga")
     if config.get("amd-sev"):
         yield HostPath("/dev/sev", "amd-sev")
+
+
+def _container_devices(config: Mapping[str, str]) -> Iterator[HostPath]:
+    """Yield the devices that the settings ``devN`` give to a container, without those that every node has."""
+    for key in sorted(key for key in config if re.fullmatch(r"dev\d+", key)):
+        for part in config[key].split(","):
+            path = part.removeprefix("path=")
+            if path.startswith("/dev/") and path not in _EVERYWHERE:
+                yield HostPath(path, key)
+
+
+def _numa_nodes(config: Mapping[str, str]) -> Iterator[HostPath]:
+    """Yield the sysfs folder of each NUMA node to which the settings ``numaN`` bind a VM."""
+    for key in sorted(key for key in config if re.fullmatch(r"numa\d+", key)):
+        if bound := re.search(r"\bhostnodes=([\d;-]+)", config[key]):
+            for number in sorted(_numbers(bound[1])):
+                yield HostPath(f"/sys/devices/system/node/node{number}", key)
 
 
 def _numbers(text: str) -> set[int]:
@@ -181,7 +192,9 @@ def _made_by(hooks: str, path: str) -> bool:
 def _of_command(line: str) -> list[str]:
     """Return the words of a shell command that certainly must exist: its program, a script, the files of ``chown``."""
     # only the first command of a chain with && is certain to run
-    words = _words(line.partition("&&")[0] if "||" not in line and ";" not in line else line) or _words(line)
+    is_and_chain = "||" not in line and ";" not in line
+    first_command = line.partition("&&")[0] if is_and_chain else line
+    words = _words(first_command) or _words(line)
     if not words:
         return []
     program, *operands = words
@@ -189,7 +202,9 @@ def _of_command(line: str) -> list[str]:
     if name in _SHELLS and operands[:1] == ["-c"]:
         return _of_command(" ".join(operands[1:2]))
     if any(map(_SHELL_SYNTAX.search, words)):  # we can't tell what the shell makes of the operands
-        return [] if _SHELL_SYNTAX.search(program) or re.search(r"[;|]", line) else [program]
+        if _SHELL_SYNTAX.search(program) or re.search(r"[;|]", line):  # the line may succeed without this program
+            return []
+        return [program]
     if name in _OPERANDS_MUST_EXIST:
         return [program, *operands]
     return [program, *operands[:1]] if name in _SHELLS else [program]

@@ -81,6 +81,7 @@ def parse(text: str) -> list[ConfiguredVolume]:
         if header := _SECTION.fullmatch(line.strip()):
             section = header[1]
         elif (drive := _DRIVE.fullmatch(line.strip())) and drive[2] != "none":
-            volume = re.sub("^(?:file|volume)=", "", drive[2])
-            volumes.append(ConfiguredVolume(drive[1], volume, section, "media=cdrom" in drive[3]))
+            key, first_part, options = drive.group(1, 2, 3)
+            volume = re.sub("^(?:file|volume)=", "", first_part)
+            volumes.append(ConfiguredVolume(key, volume, section, "media=cdrom" in options))
     return volumes

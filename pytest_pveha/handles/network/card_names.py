@@ -27,7 +27,7 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.handles.network.interfaces import by_file, cards, lines_below, with_sourced
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.boot import NETWORK
-from pytest_pveha.handles.shell_reading import printed, whatever_printed
+from pytest_pveha.handles.shell_reading import Answers, printed, whatever_printed
 
 _FOLDERS = ("/usr/local/lib/systemd/network", "/run/systemd/network", "/etc/systemd/network", "/etc/udev/rules.d")
 """Where a site names its NICs. A file hides one of the same name in an earlier folder."""
@@ -109,32 +109,57 @@ def lost_cards(node: Node, deadline: Deadline) -> NextBoot:
     if not needed_by:
         return NextBoot()
     nics = _ask_udev(node, [nic for nic in _nics(answers.of(_LINKS)) if nic.name not in virtual], deadline)
+    return _compared(needed_by, nics, _next_names(nics, answers), hooks_add_ports=bool(_ADDS_PORT.search(interfaces)))
+
+
+def _next_names(nics: list[NodeNic], answers: Answers) -> dict[str, str]:
+    """Return each NIC's present name → its name after the next boot, which is empty if it is uncertain."""
     naming_rules = pins(by_file(answers.of(_OWN_FILES)))
-    to_boot = re.sub(r"#.*", "", answers.of(_TO_BOOT))
-    same_scheme = set(_NAMING.findall(to_boot)) == set(_NAMING.findall(answers.of(_BOOTED))) or not to_boot
-    next_names = {
-        nic.name: next_name(nic, naming_rules, [other.name for other in nics], same_scheme=same_scheme) for nic in nics
-    }
-    known_names = {*next_names.values(), *(name for nic in nics for name in (nic.name, *nic.altnames))}
-    # parents (bridges and bonds) that have none of their configured NICs, now or after the boot
-    stranded = {*needed_by.values()} - {parent for card, parent in needed_by.items() if card in known_names}
-    predictable = all(next_names.values()) and not _ADDS_PORT.search(interfaces)
+    next_options = re.sub(r"#.*", "", answers.of(_TO_BOOT))
+    booted_options = answers.of(_BOOTED)
+    same_scheme = not next_options or set(_NAMING.findall(next_options)) == set(_NAMING.findall(booted_options))
+    present = [nic.name for nic in nics]
+    return {nic.name: next_name(nic, naming_rules, present, same_scheme=same_scheme) for nic in nics}
+
+
+def _compared(
+    needed_by: Mapping[str, str], nics: list[NodeNic], next_names: Mapping[str, str], *, hooks_add_ports: bool
+) -> NextBoot:
+    """Compare the NIC names in the network's configuration with the names that the NICs have after the next boot.
+
+    Args:
+        needed_by: each configured name → its parent, such as a bridge or a bond.
+        next_names: each NIC's present name → its next name, which is empty if it is uncertain.
+        hooks_add_ports: whether the configuration has a command that may add a NIC to a bridge or bond.
+    """
+    known_names = set(next_names.values())
+    for nic in nics:
+        known_names.update([nic.name, *nic.altnames])
+    parents_with_nic = {parent for card, parent in needed_by.items() if card in known_names}
+    is_predictable = all(next_names.values()) and not hooks_add_ports
+
     report = NextBoot()
     for card, parent in needed_by.items():
         nic_now = next((nic for nic in nics if card in (nic.name, *nic.altnames)), None)
         if nic_now is None and card in known_names:  # a NIC will get this name at the boot
             continue
-        its_next_name = next_names[nic_now.name] if nic_now else ""
-        if predictable and parent in stranded and (added := [nic.name for nic in nics if nic.master == parent]):
-            report.by_hand.append(f"{parent} is configured with {card}, which doesn't exist, and works with {added[0]}")
+        ports_now = [nic.name for nic in nics if nic.master == parent]
+        if is_predictable and parent not in parents_with_nic and ports_now:
+            report.by_hand.append(
+                f"{parent} is configured with {card}, which doesn't exist, and works with {ports_now[0]}"
+            )
         elif nic_now is None and any(next_names.values()):
             report.lost.append(f"{parent} needs {card}, which no NIC is called")
-        elif nic_now is None or not its_next_name:
+        elif nic_now is None or not next_names[nic_now.name]:
             report.uncertain.append(card)
-        # a NIC that keeps its name also keeps the alternative names that udev's policies give it
-        elif its_next_name != card and not (its_next_name == nic_now.name and card in nic_now.names.values()):
-            report.lost.append(f"{parent} needs {card}, which will be called {its_next_name}")
+        elif not _will_be_called(card, nic_now, next_names[nic_now.name]):
+            report.lost.append(f"{parent} needs {card}, which will be called {next_names[nic_now.name]}")
     return report
+
+
+def _will_be_called(name: str, nic: NodeNic, its_next_name: str) -> bool:
+    # a NIC that keeps its name also keeps the alternative names that udev's policies give it
+    return its_next_name == name or (its_next_name == nic.name and name in nic.names.values())
 
 
 def next_name(nic: NodeNic, own: list[NamingRule], present: Collection[str], *, same_scheme: bool = True) -> str:
@@ -153,6 +178,7 @@ def next_name(nic: NodeNic, own: list[NamingRule], present: Collection[str], *, 
             return ""
     if nic.file and posixpath.basename(nic.file) != _DEFAULT:  # of a package, such as Debian's for USB NICs
         return nic.file_name or nic.name
+    # from here on, udev's default policy decides
     if not same_scheme:
         return ""
     if _GIVEN_BY_KERNEL.fullmatch(nic.name):
@@ -166,19 +192,20 @@ def pins(files: Mapping[str, str]) -> list[NamingRule]:
     Args:
         files: the text of each file by its path.
     """
-    paths = [path for folder in _FOLDERS for path in files if posixpath.dirname(path) == folder]
+    path_by_name: dict[str, str] = {}
+    for folder in _FOLDERS:  # a file hides one of the same name in an earlier folder
+        path_by_name |= {posixpath.basename(path): path for path in files if posixpath.dirname(path) == folder}
     rules, links = [], []
-    # a file hides one of the same name in an earlier folder
-    for _, path in sorted({posixpath.basename(path): path for path in paths}.items()):
+    for _, path in sorted(path_by_name.items()):
+        # drop comments, and join continued lines
         text = re.sub(r"(?m)^\s*[#;].*", "", files[path]).replace("\\\n", " ")
         if path.endswith(".rules"):
             rules += [_pin(path, name[1], line) for line in text.split("\n") if (name := _RULE_NAME.search(line))]
         elif path.endswith(".link"):
             match_section, _, link_section = text.partition("[Link]")
-            links.append(
-                _pin(path, name[1] if (name := _FILE_NAME.search(link_section)) else "", match_section.lower())
-            )
-    return [*reversed(rules), *links]
+            name = _FILE_NAME.search(link_section)
+            links.append(_pin(path, name[1] if name else "", match_section.lower()))
+    return [*reversed(rules), *links]  # udev takes the last rule that matches, but the first .link file
 
 
 def _pin(path: str, name: str, conditions: str) -> NamingRule:
@@ -205,7 +232,8 @@ def _ask_udev(node: Node, nics: list[NodeNic], deadline: Deadline) -> list[NodeN
     if not nics:
         return []
     net_ids = ask("udevadm", "test-builtin", "net_id")
-    # an old udev's net_setup_link changes the NIC if it may; the naming scheme shows that udev is at least so new
+    # An old udev's net_setup_link reconfigures the NIC, so it runs without privileges. A naming scheme such as v257
+    # shows that udev has at least that version.
     schemes = [re.fullmatch(r"v(\d+)", net_id.get("ID_NET_NAMING_SCHEME", "")) for net_id in net_ids]
     harmless = any(scheme and int(scheme[1]) >= _HARMLESS_SINCE for scheme in schemes)
     links = ask(*(() if harmless else _UNPRIVILEGED), "udevadm", "test-builtin", "net_setup_link")

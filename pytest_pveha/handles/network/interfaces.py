@@ -10,6 +10,7 @@ import posixpath
 import re
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
+from typing import NamedTuple
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.handles.node import Node
@@ -64,14 +65,31 @@ def _is_sourced(path: str, pattern: str, *, directory: bool) -> bool:
     return plain and path.count("/") == pattern.count("/") and fnmatchcase(path, pattern)
 
 
+class _Stanzas(NamedTuple):
+    options: dict[str, dict[str, list[str]]]
+    """Interface → option → its words. The option ``iface`` has the stanza's family and method."""
+    started: list[str]
+    """The interfaces of ``auto`` and ``allow-…`` lines."""
+    made_by_hooks: set[str]
+
+
 def cards(interfaces: str) -> dict[str, str]:
     """Return each NIC that this text of interfaces(5) needs, with the bridge, bond or address that needs it.
 
     Links that the network's start creates itself, such as bridges and tunnels, aren't NICs.
     """
+    stanzas = _stanzas(interfaces)
+    needed = _needed_links(stanzas)
+    created = {link for link, options in stanzas.options.items() if _is_created_at_start(options)}
+    no_nics = {"lo", "none", "all"} | stanzas.made_by_hooks | created
+    return {card: iface for card, iface in needed.items() if card not in no_nics and _NAME.fullmatch(card)}
+
+
+def _stanzas(interfaces: str) -> _Stanzas:
+    """Parse a text of interfaces(5)."""
     options: dict[str, dict[str, list[str]]] = {}
     started: list[str] = []
-    created = {"lo", "none", "all"}
+    made_by_hooks = set()
     name = ""
     for keyword, *rest in _lines(interfaces):
         if keyword == "iface" and rest:
@@ -81,24 +99,35 @@ def cards(interfaces: str) -> dict[str, str]:
             started += rest
         elif _COMMAND.search(" ".join(rest)):
             # a hook such as `pre-up ip link add` creates this interface, or the link that it names last
-            created |= {
-                name if "IFACE" in word else word for word in rest if "IFACE" in word or word in (name, rest[-1])
-            }
+            if any("IFACE" in word or word == name for word in rest):
+                made_by_hooks.add(name)
+            if "IFACE" not in rest[-1]:
+                made_by_hooks.add(rest[-1])
         elif name:
             options[name].setdefault(keyword.replace("_", "-"), []).extend(rest)
+    return _Stanzas(options, started, made_by_hooks)
+
+
+def _needed_links(stanzas: _Stanzas) -> dict[str, str]:
+    """Return each link that the started interfaces need, with the bridge, bond or address that needs it."""
     needed: dict[str, str] = {}
+    started = list(stanzas.started)
     for iface in started:  # the list grows: an interface's ports are started too, and may have ports
-        its_options = options.get(iface, {})
-        if "address" in its_options or {"static", "dhcp"} & {*its_options.get("iface", ())}:
-            needed.setdefault(_base_link(iface), "its own address" if _base_link(iface) == iface else iface)
-        for master in (its_options[option][0] for option in _MASTERS if its_options.get(option)):
-            needed.setdefault(_base_link(iface), master)
-        for option in sorted(_PORTS & its_options.keys()):
-            ports = [] if _PATTERNS & set(its_options[option]) else its_options[option]
-            needed |= {_base_link(port): iface for port in ports}
-            started += [link for port in ports for link in (port, _base_link(port)) if link not in started]
-    created |= {link for link, its_options in options.items() if _is_created_at_start(its_options)}
-    return {card: iface for card, iface in needed.items() if card not in created and _NAME.fullmatch(card)}
+        options, base = stanzas.options.get(iface, {}), _base_link(iface)
+        if "address" in options or {"static", "dhcp"}.intersection(options.get("iface", ())):
+            needed.setdefault(base, "its own address" if base == iface else iface)
+        for option in _MASTERS:
+            if masters := options.get(option):
+                needed.setdefault(base, masters[0])
+        for option in sorted(_PORTS & options.keys()):
+            if _PATTERNS.intersection(options[option]):  # a pattern names no certain port
+                continue
+            links_below = []
+            for port in options[option]:
+                needed[_base_link(port)] = iface
+                links_below += [port, _base_link(port)]
+            started += [link for link in links_below if link not in started]
+    return needed
 
 
 def _lines(interfaces: str) -> Iterator[list[str]]:

@@ -75,8 +75,12 @@ class RingWiring:
         Those on a VLAN of another bridge, as SDN makes them, are left out: that one has the NIC.
         """
         bridges = [name for name in self.links if self.kind(name) == "bridge"]
-        stacked = {name for name in bridges if set(self._all_below(name)).intersection(bridges)}
-        return {name: min(over) for name in bridges if name not in stacked and len(over := self.cards(name)) == 1}
+        only_nic = {}
+        for bridge in bridges:
+            is_on_other_bridge = not set(self._all_below(bridge)).isdisjoint(bridges)
+            if not is_on_other_bridge and len(nics := self.cards(bridge)) == 1:
+                (only_nic[bridge],) = nics
+        return only_nic
 
     def bonds(self, name: str) -> dict[str, str]:
         """Return the bonds that the link is or goes over, each with its mode; the mode is empty if it isn't shown."""
@@ -125,7 +129,9 @@ class RingWiring:
         if kind == "veth" and name.startswith(_SDN_UPLINK):
             joined = self.links.get(str(row.get("link")), {}).get("master")
             return [str(joined)] if joined and joined != row.get("master") else []
-        return [port for port, row in self.links.items() if kind in _WITH_PORTS and row.get("master") == name]
+        if kind in _WITH_PORTS:
+            return [port for port, port_row in self.links.items() if port_row.get("master") == name]
+        return []
 
     def _all_below(self, name: str) -> list[str]:
         return [link for below in self._below(name) for link in (below, *self._all_below(below))]

@@ -46,18 +46,17 @@ def time_servers(node: Node, deadline: Deadline | None = None) -> tuple[str, ...
     except ProtocolError:
         words = ("timedatectl", "show-timesync", "--property=ServerAddress", "--value")
         return _usable_addresses(node.command(deadline, *words).split())
-    # servers and peers, but no local clocks
+    # chrony's columns are mode, state and address; the modes ^ and = are servers and peers, but no local clocks
     return _usable_addresses(row[2] for row in rows if len(row) > 2 and row[0] in ("^", "="))
 
 
 def file_servers(node: Node, deadline: Deadline | None = None) -> dict[str, str]:
     """Return the server's address for each network file system that the node has mounted, except its storages."""
-    return {
-        mount.target: address
-        for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))
-        if not mount.target.startswith(MOUNTED_AT)
-        for address in _usable_addresses([mount.option("addr") or ""])
-    }
+    servers = {}
+    for mount in mounts(node.command(deadline, "cat", "/proc/mounts")):
+        if not mount.target.startswith(MOUNTED_AT) and (addresses := _usable_addresses([mount.option("addr") or ""])):
+            servers[mount.target] = addresses[0]
+    return servers
 
 
 def resolved(node: Node, host: str, deadline: Deadline | None = None) -> tuple[str, ...]:

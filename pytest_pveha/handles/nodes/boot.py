@@ -134,20 +134,16 @@ def lost_pools(node: Node, of_storages: Collection[str], deadline: Deadline) -> 
     if not answers.of(_ZFS_IS_LOADED):
         return []
     pools = node.command(deadline, "zpool", "list", "-H", "-o", "name").split("\n")
-    roots = {
-        mount.source.partition("/")[0]  # the initial RAM disk imports it
+    root_pools = {  # the initial RAM disk imports them
+        mount.source.partition("/")[0]
         for mount in mounts(answers.of(_MOUNTS))
         if mount.target == "/" and mount.type == "zfs"
     }
-    other_pools = [name for name in pools if name and name not in roots and name not in of_storages]
+    other_pools = [name for name in pools if name and name not in root_pools and name not in of_storages]
     if not other_pools:
         return []
     # a boot imports the pools in the cache file; only if that has none, zfs-import-scan imports all
-    listed = node.ssh.run(quote("zdb", "-C"), deadline=deadline, reads=True)
-    output = listed.stdout.decode(errors="replace")
-    if listed.exit_status != 0 and "cannot open" not in output:
-        raise ProtocolError(f"node {node.name}: `zdb -C` ended with status {listed.exit_status}: {output[:200]}")
-    cached = set(_POOL.findall(output))
+    cached = _cached_pools(node, deadline)
     if not cached and _is_enabled(node, "zfs-import-scan.service", deadline):
         return []
     return [
@@ -155,6 +151,15 @@ def lost_pools(node: Node, of_storages: Collection[str], deadline: Deadline) -> 
         for name in other_pools
         if name not in cached and not _is_enabled(node, f"zfs-import@{_escaped(name)}.service", deadline)
     ]
+
+
+def _cached_pools(node: Node, deadline: Deadline) -> set[str]:
+    """Return the pools in ZFS's cache file; none if there is no such file."""
+    listed = node.ssh.run(quote("zdb", "-C"), deadline=deadline, reads=True)
+    output = listed.stdout.decode(errors="replace")
+    if listed.exit_status != 0 and "cannot open" not in output:
+        raise ProtocolError(f"node {node.name}: `zdb -C` ended with status {listed.exit_status}: {output[:200]}")
+    return set(_POOL.findall(output))
 
 
 def _is_enabled(node: Node, unit: str, deadline: Deadline) -> bool:

@@ -47,20 +47,22 @@ class RulesAndUnits:
 def read(node: Node, deadline: Deadline | None = None) -> RulesAndUnits:
     """Return the firewall rules and units that are on the node now."""
     tables, rules, unit_lines = _lines(node, deadline, _TABLES, _RULES, _UNITS)
-    table_names = None if tables is None else [line.removeprefix("table ").strip() for line in tables]
-    # units that the run keeps between its tests aren't leftovers
-    units = (
-        None if unit_lines is None else [line.split()[0] for line in unit_lines if f"-{LASTING}" not in line.split()[0]]
-    )
-    return RulesAndUnits(
-        {kind: _ours(kind, seen) for kind, seen in ((TABLE, table_names), (RULE, rules), (UNIT, units))},
-        None if table_names is None else frozenset(name for name in table_names if not _tagged(name)),
-        None if rules is None else frozenset(rule.removeprefix("-P ") for rule in rules if rule.startswith("-P ")),
-    )
+    table_names = other_tables = policies = units = None  # each stays None if its command failed
+    if tables is not None:
+        table_names = [line.removeprefix("table ").strip() for line in tables]
+        other_tables = frozenset(name for name in table_names if not _tagged(name))
+    if rules is not None:
+        policies = frozenset(rule.removeprefix("-P ") for rule in rules if rule.startswith("-P "))
+    if unit_lines is not None:
+        unit_names = [line.split()[0] for line in unit_lines]
+        # units that the run keeps between its tests aren't leftovers
+        units = [name for name in unit_names if f"-{LASTING}" not in name]
+    ours = {TABLE: _ours(TABLE, table_names), RULE: _ours(RULE, rules), UNIT: _ours(UNIT, units)}
+    return RulesAndUnits(ours, other_tables, policies)
 
 
 def remove(node: Node, item: str, deadline: Deadline) -> None:
-    """Remove that thing. Does nothing if it doesn't carry our tag."""
+    """Remove a unit, nft table, iptables rule or chain that ``read`` has listed. Does nothing if it lacks our tag."""
     if not _tagged(item):
         return
     if item.startswith(UNIT):

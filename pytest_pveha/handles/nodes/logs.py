@@ -85,8 +85,10 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
     result = node.ssh.run(line, deadline=deadline, acts=True)
     output = _checked(node, line, result)
     lines = _parse(output)
-    # the text of each of our markers → the index of its first line
-    marker_index = {line.text: index for index, line in reversed(list(enumerate(lines))) if line.unit == OURS}
+    marker_index: dict[str, int] = {}  # the text of each of our markers → the index of its first line
+    for index, entry in enumerate(lines):
+        if entry.unit == OURS:
+            marker_index.setdefault(entry.text, index)
     cursor = next((match[1] for match in map(_CURSOR.match, reversed(output)) if match), None)
     if cursor is None or text not in marker_index:
         raise ProtocolError(
@@ -96,6 +98,7 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
     if isinstance(begin, Marker) and begin.text not in marker_index:
         why = _why_lost(node, begin, deadline)
         raise ProtocolError(f"the journal of {node.name} lost what was written before the fault: {why}")
+    # the node wrote the marker between our question and its answer, which shows how far its clock is ahead of ours
     written_at = lines[marker_index[text]].at
     asked, answered = result.asked_at.utc / SECOND, result.answered_at.utc / SECOND
     ahead = ClockOffset(written_at - (asked + answered) / 2, (answered - asked) / 2 + 0.001)
@@ -201,7 +204,10 @@ def _output_lines(node: Node, line: ShellLine, deadline: Deadline, *, none: int 
 
 
 def _checked(node: Node, line: ShellLine, result: CommandResult, *, none: int = 0) -> list[str]:
-    """Return the output's lines. ProtocolError if journalctl failed, or may not show us everything."""
+    """Return the output's lines. ProtocolError if journalctl failed, or may not show us everything.
+
+    ``none`` is the exit status with which this command says that no line matches.
+    """
     said = result.stderr.decode(errors="replace")
     if result.exit_status == _TIMED_OUT:
         raise ProtocolError(f"node {node.name}: its journal is too long to be searched in time: `{line}`"[:400])

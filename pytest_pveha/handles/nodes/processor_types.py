@@ -85,13 +85,11 @@ def inherited_features(cpu: str) -> frozenset[str]:
 
 def _flags(cpu: str, sign: str) -> set[str]:
     """Return the features that the setting switches on (``+``) or off (``-``)."""
-    return {
-        flag[1:].replace("-", "_")
-        for option in cpu.split(",")
-        if option.startswith("flags=")
-        for flag in option.removeprefix("flags=").split(";")
-        if flag.startswith(sign)
-    }
+    flags = []
+    for option in cpu.split(","):
+        if option.startswith("flags="):
+            flags += option.removeprefix("flags=").split(";")
+    return {flag[1:].replace("-", "_") for flag in flags if flag.startswith(sign)}
 
 
 def needed_features(cpu: str) -> frozenset[str]:
@@ -107,7 +105,7 @@ def needed_features(cpu: str) -> frozenset[str]:
         return frozenset(wanted)
     name = variant["name"]
     if name in _NO_TSX_SINCE and not variant["no_tsx"] and int(variant["version"] or 1) < _NO_TSX_SINCE[name]:
-        wanted |= {"hle", "rtm"}
+        wanted |= {"hle", "rtm"}  # the flags of Intel TSX, which later versions of the type have dropped
     while name:  # each type extends an older one
         name, added = _NAMED[name]
         wanted |= set(added.split())

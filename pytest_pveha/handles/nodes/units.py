@@ -123,7 +123,9 @@ class Units:
         if len(words) < len(units) and _NO_UNIT.search(result.stderr.decode(errors="replace")):
             # an older systemd stops at a missing unit, so ask again about those after it
             rest = units[len(words) + 1 :]
-            words += ["not-found", *(word for _, word in (self._words(verb, rest, known, deadline) if rest else ()))]
+            words.append("not-found")
+            if rest:
+                words += [word for _, word in self._words(verb, rest, known, deadline)]
         if len(words) != len(units) or not set(words) <= known:
             output = " ".join(words) or result.stderr.decode(errors="replace").strip()
             raise ProtocolError(f"node {self._name}: `systemctl {verb} {' '.join(units)}` said {output[:100]!r}")

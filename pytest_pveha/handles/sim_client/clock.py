@@ -204,6 +204,22 @@ def _readable(descriptor: int) -> bool:
     return bool(asked.poll(0))
 
 
+def _real_outcomes(descriptors: Collection[int]) -> dict[int, bool]:
+    """Wait in real time for these connection attempts, and return whether each has connected. Lost ones are missing."""
+    waiting = select.poll()
+    for descriptor in descriptors:
+        waiting.register(descriptor, select.POLLOUT | select.POLLERR | select.POLLHUP)
+    outcomes: dict[int, bool] = {}
+    while len(outcomes) < len(descriptors):
+        answers = waiting.poll(LOST)
+        if not answers:
+            break
+        for descriptor, events in answers:
+            outcomes[descriptor] = events == select.POLLOUT
+            waiting.unregister(descriptor)
+    return outcomes
+
+
 class SiteClock:
     """The virtual time of a simulated site. The thread that creates this clock is the main participant."""
 
@@ -279,19 +295,12 @@ class SiteClock:
         new_attempts = {descriptor: port for descriptor, port in pending.items() if descriptor not in known}
         outcomes = {descriptor: outcome for descriptor, outcome in me.coming.items() if descriptor in known}
         silent, delays = me.mute(set(new_attempts.values()))  # only asks the site, and changes nothing
-        waiting = select.poll()
         will_answer = {descriptor for descriptor, port in new_attempts.items() if port not in silent}
-        for descriptor in will_answer:
-            waiting.register(descriptor, select.POLLOUT | select.POLLERR | select.POLLHUP)
         begun = me.now
-        while not will_answer <= outcomes.keys():
-            answers = waiting.poll(LOST)
-            if not answers:  # treat those ports as silent
-                break
-            for descriptor, events in answers:
-                delay = delays.get(new_attempts[descriptor], 0)
-                outcomes[descriptor] = Decided(begun + delay, connected=events == select.POLLOUT)
-                waiting.unregister(descriptor)
+        for descriptor, is_connected in _real_outcomes(will_answer).items():
+            delay = delays.get(new_attempts[descriptor], 0)
+            outcomes[descriptor] = Decided(begun + delay, connected=is_connected)
+
         decided: dict[int, Decided] = {}  # sleep until each outcome is due; later ones are kept for the next call
         for descriptor, outcome in sorted(outcomes.items(), key=lambda item: (item[1].mono, item[0])):
             if outcome.mono > me.now:

@@ -175,21 +175,6 @@ def _recreate_runtime(runtime: Path) -> None:
 def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any], *, found: bool) -> Embedded:
     """Return the running site, with the addresses and credentials of its ``site.json`` filled into the inventory."""
     loopback = "127.0.0.1"
-    nodes = {
-        name: {
-            "address": loopback,
-            "ssh": {
-                "user": "root",
-                "port": ports["ssh"],
-                "key_file": str(runtime / "id_ed25519"),
-                "host_key": described["host_keys"][name],
-            },
-            **({"bmc": _bmc(inventory, name, ports["bmc"], described, runtime)} if _plays_bmc(inventory, name) else {}),
-            **({"pdu": _pdu(name, runtime)} if _plays_pdu(inventory, name) else {}),
-            **_operator(inventory, inventory.model.nodes[name].operator, name, runtime),
-        }
-        for name, ports in described["nodes"].items()
-    }
     extra: dict[str, Any] = {
         "cluster": {
             "api": {
@@ -199,7 +184,7 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
                 "ca_file": str(runtime / "ca.pem"),
             }
         },
-        "nodes": nodes,
+        "nodes": {name: _node(inventory, name, described, runtime) for name in described["nodes"]},
         "switches": {
             name: _operator(inventory, inventory.model.switches.get(name, Switch()).operator, name, runtime)
             for name in named_switches(inventory.model)
@@ -230,6 +215,23 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
     return Embedded(runtime, supplied, described["pid"], described["epoch_utc"], found, described["paced"])
 
 
+def _node(inventory: InventoryFile, name: str, described: dict[str, Any], runtime: Path) -> dict[str, Any]:
+    """Return the inventory's block for a simulated node: its SSH login, and its BMC, PDU and operator if it has any."""
+    ports = described["nodes"][name]
+    ssh = {
+        "user": "root",
+        "port": ports["ssh"],
+        "key_file": str(runtime / "id_ed25519"),
+        "host_key": described["host_keys"][name],
+    }
+    block: dict[str, Any] = {"address": "127.0.0.1", "ssh": ssh}
+    if _plays_bmc(inventory, name):
+        block["bmc"] = _bmc(inventory, name, ports["bmc"], described, runtime)
+    if _plays_pdu(inventory, name):
+        block["pdu"] = _pdu(name, runtime)
+    return block | _operator(inventory, inventory.model.nodes[name].operator, name, runtime)
+
+
 def _probes(
     inventory: InventoryFile, declared: Sequence[Probe], ports: Sequence[int], *, tls: bool = True
 ) -> list[dict[str, Any]]:
@@ -239,16 +241,21 @@ def _probes(
     """
     probes: list[dict[str, Any]] = []
     for port, probe in zip_longest(ports, served_probes(declared)):  # a port without a probe gets a TCP probe
-        as_page = probe and (probe.http or probe.command)
-        original = as_page or (probe and probe.tcp)
-        timing = {key: f"{seconds:.3f} s" for key in ("timeout", "every") if (seconds := getattr(original, key, None))}
-        if as_page:
+        if probe and (probe.http or probe.command):
             scheme = "https" if tls and speaks_tls(inventory.model, probe) else "http"
-            url = f"{scheme}://127.0.0.1:{port}/"
-            probes.append({"http": {"url": url, **timing, **({"contains": probe.text} if probe.text else {})}})
+            page = {"url": f"{scheme}://127.0.0.1:{port}/", **_timing(probe.http or probe.command)}
+            if probe.text:
+                page["contains"] = probe.text
+            probes.append({"http": page})
         else:
-            probes.append({"tcp": {"host": "127.0.0.1", "port": port, **timing}})
-    return [*probes, *({probe.kind: True} for probe in declared if probe.agent or probe.process)]
+            probes.append({"tcp": {"host": "127.0.0.1", "port": port, **_timing(probe.tcp if probe else None)}})
+    without_port = [{probe.kind: True} for probe in declared if probe.agent or probe.process]
+    return [*probes, *without_port]
+
+
+def _timing(block: object) -> dict[str, str]:
+    """Return the ``timeout`` and ``every`` that a probe's block sets, as the inventory writes them."""
+    return {key: f"{seconds:.3f} s" for key in ("timeout", "every") if (seconds := getattr(block, key, None))}
 
 
 def _pbs(described: Mapping[str, Any], runtime: Path) -> dict[str, Any]:

@@ -11,7 +11,7 @@ import math
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
@@ -230,15 +230,26 @@ def _volumes(listed: str, disks: _Disks, luns: list[Lun]) -> Iterator[PhysicalVo
     If a group's active volumes bypass multipath, its physical volume gets the name of the path that they use.
     ``pvs`` hides such a path, or names the multipath device that isn't used (seen with lvm2 2.03.31).
     """
-    by_path = {path.device: lun for lun in luns for path in lun.paths}
-    # a LUN may be named by its multipath device, by a path, or by its NVMe device
-    by_device = {device: lun for lun in luns for device in disks.maps_on(lun.paths[0].device)} | by_path
-    by_device |= {lun.device: lun for lun in luns if lun.subsystem}
+    by_path: dict[str, Lun] = {}
+    by_map: dict[str, Lun] = {}
+    for lun in luns:
+        by_path |= {path.device: lun for path in lun.paths}
+        by_map |= dict.fromkeys(disks.maps_on(lun.paths[0].device), lun)
+    by_nvme_device = {lun.device: lun for lun in luns if lun.subsystem}
+    by_device = by_map | by_path | by_nvme_device
+    # (volume group, LUN) → the single path that the group's active volumes use
     bypassing = {(group, by_path[device]): f"/dev/{device}" for group, device in disks.groups if device in by_path}
-    for group, uuid, name in (line.strip().split("|") for line in listed.split("\n") if line.count("|") == 2):
-        lun = by_device.get(disks.below(name))
-        yield PhysicalVolume(group, uuid, bypassing.pop((group, lun), name) if lun else name, lun)
-    yield from (PhysicalVolume(group, "", name, lun) for (group, lun), name in bypassing.items())
+
+    for line in listed.split("\n"):
+        if line.count("|") != 2:
+            continue
+        group, uuid, name = line.strip().split("|")
+        its_lun = by_device.get(disks.below(name))
+        if its_lun:
+            name = bypassing.pop((group, its_lun), name)
+        yield PhysicalVolume(group, uuid, name, its_lun)
+    for (group, lun), name in bypassing.items():  # ``pvs`` has hidden these
+        yield PhysicalVolume(group, "", name, lun)
 
 
 def _mapped(maps: list[dict[str, Any]], polling: str, sessions: Mapping[str, IscsiSession]) -> Iterator[Lun]:
@@ -248,8 +259,10 @@ def _mapped(maps: list[dict[str, Any]], polling: str, sessions: Mapping[str, Isc
         # the next request goes to the active group, or else to the first one that has a path
         usable = [group for group in groups if any(path["dm_st"] == "active" for path in group["paths"])]
         active = min(usable, key=lambda group: group["dm_st"] != "active", default=None)
-        paths = tuple(_path(path, sessions, in_use=group is active) for group in groups for path in group["paths"])
-        if paths := tuple(path for path in paths if _DEVICE.fullmatch(path.device)):
+        listed = []
+        for group in groups:
+            listed += [_path(path, sessions, in_use=group is active) for path in group["paths"]]
+        if paths := tuple(path for path in listed if _DEVICE.fullmatch(path.device)):
             if not _DEVICE.fullmatch(row["sysfs"]):
                 raise ValueError(row["sysfs"])
             yield Lun(str(row["uuid"]), paths, row["sysfs"], *_queueing(row, polling))
@@ -336,20 +349,25 @@ class _Disks:
         return name
 
 
+class _SessionBlock(NamedTuple):
+    fields: dict[str, str]
+    disks: list[str]
+
+
 def _sessions(node: str, result: CommandResult) -> tuple[IscsiSession, ...]:
     """Parse ``iscsiadm -m session -P 3``. It names a target and a portal only before their first session."""
     latest_fields: dict[str, str] = {}
-    blocks: list[tuple[dict[str, str], list[str]]] = []
+    blocks: list[_SessionBlock] = []
     for line in good(node, _SESSIONS.line(0), result).stdout.decode(errors="replace").split("\n"):
         if (match := _FIELD.match(line)) is None:
             continue
         key, value, disk = match.groups()
         if key == "SID":
-            blocks.append(({**latest_fields, key: value}, []))
+            blocks.append(_SessionBlock({**latest_fields, key: value}, disks=[]))
         elif blocks and disk:
-            blocks[-1][1].append(disk)
+            blocks[-1].disks.append(disk)
         elif blocks and key in ("iSCSI Session State", "Recovery Timeout"):
-            blocks[-1][0][key] = value
+            blocks[-1].fields[key] = value
         elif key:
             latest_fields[key] = value
     try:
@@ -359,6 +377,7 @@ def _sessions(node: str, result: CommandResult) -> tuple[IscsiSession, ...]:
 
 
 def _session(fields: Mapping[str, str], disks: list[str]) -> IscsiSession:
+    """Return the session with these fields of ``iscsiadm``. Raises KeyError or ValueError for a missing or bad one."""
     portal = _PORTAL.fullmatch(fields["Current Portal"]) or _PORTAL.fullmatch(fields["Persistent Portal"])
     if portal is None:
         raise KeyError("Portal")

@@ -120,42 +120,39 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
     storage = defined[name]
     if storage.type != NFS and not storage.may_be_on_san:
         raise ProtocolError(f"storage {name} is of type {storage.type}; its server can't be cut off")
-    sans = {
-        node.name: multipath.read(node, deadline(), lvm=True) for node in site.nodes if machine or storage.type != NFS
-    }
-    mounted = {
-        node.name: storages.mounts(node.command(deadline(), "cat", "/proc/mounts"))
-        for node in site.nodes
-        if machine or storage.type == NFS
-    }
-    # a LUN that was removed from the SAN leaves a map without a working path
-    working_luns = {node: tuple(lun for lun in luns_of(storage, san) if lun.working) for node, san in sans.items()}
-    luns = {node: node_luns for node, node_luns in working_luns.items() if node_luns and storage.on(node)}
+
+    # one machine may serve both LUNs and NFS
+    sans: dict[str, San] = {}
+    if machine or storage.type != NFS:
+        sans = {node.name: multipath.read(node, deadline(), lvm=True) for node in site.nodes}
+    mounted: dict[str, list[Mount]] = {}
+    if machine or storage.type == NFS:
+        mounted = {node.name: storages.mounts(node.command(deadline(), "cat", "/proc/mounts")) for node in site.nodes}
+
+    # the storage's own LUNs and servers
+    luns = _working_luns(storage, sans)
     servers = _nfs_servers(storage, mounted) | _portals(storage, sans, luns)
     hosts = {address for address, _ in servers}
     own_luns = _with_nodes(luns)
-    ports = {path.port for _, lun in own_luns for path in lun.paths if path.port}
 
-    def fails(path: Path) -> bool:
-        if not machine:
-            return path.is_cut_with(servers)
-        return path.port in ports or (path.session is not None and path.session.portal[0] in hosts)
-
+    # the other LUNs, mounts and storages that depend on these servers
+    fails = _failing_paths(own_luns, servers, machine=machine)
     neighbours = _neighbours(sans, luns, fails)
     paused = own_luns + _with_nodes(neighbours)
     lost = own_luns + [(node, lun) for node, lun in _with_nodes(neighbours) if _loses_every_path(lun, fails)]
     hung_mounts = _mounts_from(hosts, mounted, only_nfs=not machine)
     gives_up, gives_up_by = _first_to_give_up(hung_mounts, lost)
-    in_qemu = _in_qemu(defined, servers | {(host, SERVED[ISCSI]) for host in hosts if machine})
+    iscsi_portals = {(host, SERVED[ISCSI]) for host in hosts} if machine else set()
+    in_qemu = _in_qemu(defined, servers | iscsi_portals)
     hung_storages = {name, *in_qemu, *_on_luns(defined, sans, paused)}
 
-    def hangs(node: str, drive: Drive) -> bool:
+    # the guests' drives that are on any of those
+    drives = []
+    for sid, node, drive in _drives(site, deadline):
         path = defined[drive.storage].path if drive.storage in defined else drive.volume
-        return drive.storage in hung_storages or (node, _mount_of(path, mounted.get(node, ()))) in hung_mounts
+        if drive.storage in hung_storages or (node, _mount_of(path, mounted.get(node, ()))) in hung_mounts:
+            drives.append((sid, node, drive))
 
-    drives = [(sid, node, drive) for sid, node, drive in _drives(site, deadline) if hangs(node, drive)]
-    hung_roots = {node for node, lun in lost if lun.holds_root}
-    hung_roots |= {node for node, mount in hung_mounts if mount.target == "/"}
     return Served(
         name=name,
         type=storage.type,
@@ -167,10 +164,39 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
         luns=luns,
         images={node: image for _, node, drive in drives if (image := _image(storage, drive))},
         under_lvm=any(volume.lun == lun for node, lun in lost for volume in sans[node].volumes),
-        boots=tuple(sorted(hung_roots)),
+        boots=_nodes_with_root_on(lost, hung_mounts),
         neighbours=neighbours,
         in_qemu=in_qemu,
     )
+
+
+def _working_luns(storage: Defined, sans: Mapping[str, San]) -> dict[str, tuple[Lun, ...]]:
+    """Return the storage's LUNs that have a working path, for each of its nodes that has any."""
+    luns = {}
+    for node, san in sans.items():
+        # a LUN that was removed from the SAN leaves a map without a working path
+        working = tuple(lun for lun in luns_of(storage, san) if lun.working)
+        if working and storage.on(node):
+            luns[node] = working
+    return luns
+
+
+def _failing_paths(own_luns: list[tuple[str, Lun]], servers: set[Server], *, machine: bool) -> Callable[[Path], bool]:
+    """Return a test for whether a path fails when these servers' TCP ports are cut off, or their machine pauses.
+
+    A path leads to that machine if it has one of its addresses, or ends at the same port as a path of ``own_luns``.
+    """
+    if not machine:
+        return lambda path: path.is_cut_with(servers)
+    hosts = {address for address, _ in servers}
+    ports = {path.port for _, lun in own_luns for path in lun.paths if path.port}
+    return lambda path: path.port in ports or (path.session is not None and path.session.portal[0] in hosts)
+
+
+def _nodes_with_root_on(luns: list[tuple[str, Lun]], mounts: list[tuple[str, Mount]]) -> tuple[str, ...]:
+    nodes = {node for node, lun in luns if lun.holds_root}
+    nodes |= {node for node, mount in mounts if mount.target == "/"}
+    return tuple(sorted(nodes))
 
 
 def _with_nodes(luns: Mapping[str, tuple[Lun, ...]]) -> list[tuple[str, Lun]]:
@@ -222,8 +248,10 @@ def _first_to_give_up(mounts: list[tuple[str, Mount]], luns: list[tuple[str, Lun
 
 def _nfs_servers(storage: Defined, mounted: Mapping[str, list[Mount]]) -> set[Server]:
     """Return the servers from which the nodes have mounted that storage, if it is NFS."""
+    if storage.type != NFS:
+        return set()
     servers = set()
-    for node in filter(storage.on, mounted if storage.type == NFS else ()):
+    for node in filter(storage.on, mounted):
         mount = next((entry for entry in mounted[node] if entry.target == storage.path and entry.is_nfs), None)
         if mount is None:
             raise ProtocolError(f"node {node} has no NFS mounted at {storage.path}, the path of {storage.name}")
@@ -245,7 +273,9 @@ def _on_sans(defined: Mapping[str, Defined]) -> Iterator[Defined]:
 
 def _portals(storage: Defined, sans: Mapping[str, San], luns: Mapping[str, tuple[Lun, ...]]) -> set[Server]:
     """Return the portals of the storage's target, and of other targets that lead to its LUNs."""
-    sessions = [path.session for node_luns in luns.values() for lun in node_luns for path in lun.paths if path.session]
+    sessions = []
+    for _, lun in _with_nodes(luns):
+        sessions += [path.session for path in lun.paths if path.session]
     for node, san in sans.items():
         if storage.type == ISCSI and storage.on(node):
             if not (to_target := [session for session in san.sessions if session.target == storage.target]):
@@ -278,7 +308,10 @@ def _failure_times(lun: Lun) -> Iterator[tuple[float, str]]:
 
 def _on_luns(defined: Mapping[str, Defined], sans: Mapping[str, San], lost: list[tuple[str, Lun]]) -> set[str]:
     """Return the storages that have one of these LUNs, or may have: shared LVM can be on a layer that we don't know."""
-    names = {one.name for one in defined.values() for node, lun in lost if lun in luns_of(one, sans[node])}
+    names = set()
+    for storage in defined.values():
+        if any(lun in luns_of(storage, sans[node]) for node, lun in lost):
+            names.add(storage.name)
     for storage in _on_sans(defined):
         has_known_luns = any(luns_of(storage, san) for san in sans.values())
         if lost and storage.type == LVM and not has_known_luns:
@@ -294,12 +327,11 @@ def _mount_of(path: str, table: Iterable[Mount]) -> Mount | None:
 
 def _drives(site: Site, deadline: Callable[[], Deadline]) -> list[tuple[str, str, Drive]]:
     """Return the drives of all running guests, each with its guest and node."""
-    return [
-        (sid, row.node, drive)
-        for sid, row in sorted(site.cluster.guests(deadline()).items())
-        if row.status != "stopped" and not row.template
-        for drive in site.cluster.hardware(sid, row.node, deadline()).drives
-    ]
+    drives = []
+    for sid, row in sorted(site.cluster.guests(deadline()).items()):
+        if row.status != "stopped" and not row.template:
+            drives += [(sid, row.node, drive) for drive in site.cluster.hardware(sid, row.node, deadline()).drives]
+    return drives
 
 
 def _image(storage: Defined, drive: Drive) -> str:

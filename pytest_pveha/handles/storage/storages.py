@@ -267,8 +267,8 @@ def nfs_patience(mount: Mount) -> tuple[float | None, str]:
     Requests of a soft mount fail with a major timeout: timeo tenths of a second times (retrans + 1) over TCP (nfs(5);
     the kernel's net/sunrpc/xprt.c, xprt_calc_majortimeo). Mounts are hard by default.
     """
-    soft = next((name for name in ("soft", "softerr", "softreval") if mount.option(name) is not None), None)
-    if soft in (None, "softreval"):
+    soft = next((name for name in ("soft", "softerr") if mount.option(name) is not None), None)
+    if soft is None:
         return None, "hard"
     timeo, retrans = mount.option("timeo") or "", mount.option("retrans") or ""
     if not (timeo.isdigit() and retrans.isdigit()):

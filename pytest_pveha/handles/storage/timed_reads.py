@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pytest_pveha.clock import SECOND, Deadline
 from pytest_pveha.errors import ProtocolError
@@ -76,17 +76,44 @@ def stall(node: Node, since: int, deadline: Deadline | None = None) -> ReadStall
     return longest(node.name, lines, float(uptime[1]), result.answered_at.mono, since)
 
 
+@dataclass(slots=True)
+class _Tally:
+    """The reads in a log. Moments are seconds of the node's uptime."""
+
+    waits: list[tuple[float, float]] = field(default_factory=list)
+    """The begin and the end of each wait that is over."""
+    last_end: dict[str, float] = field(default_factory=dict)
+    """Each device that is still being read → the end of its last read."""
+    disk_reads: list[float] = field(default_factory=list)
+    """The seconds that each read of a disk took. Reads of single paths don't count."""
+    failed: int = 0
+    """How many of those failed."""
+
+
 def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) -> ReadStall:
     """Return the longest stall that the log's lines show after the moment ``since`` (our mono ns).
 
-    The log was read at the node's uptime ``now``, which is ``ours`` by our clock. A wait lasts from the end of one read
-    to the end of the device's next. Devices that already failed before ``since`` don't count until they work again.
+    The log was read at the node's uptime ``now``, which is ``ours`` by our clock.
     """
-    since_uptime = now - (ours - since) / SECOND
-    last_end: dict[str, float] = {}
+    tally = _tally(node, lines, since_uptime=now - (ours - since) / SECOND)
+    hanging = [(ended, now) for ended in tally.last_end.values() if now - ended > PAUSE + SLACK]
+    if not tally.disk_reads and not hanging:
+        raise ProtocolError(f"node {node} has read nothing from the storage since the fault")
+    begin, end = max(_joined([*tally.waits, *hanging]), key=lambda wait: wait[1] - wait[0])
+    span = (ours - round((now - begin) * SECOND), ours - round((now - end) * SECOND))  # by our clock
+    at_least = max(0.0, max(tally.disk_reads, default=0.0) - SLACK)
+    at_most = math.inf if hanging else end - begin + SLACK
+    return ReadStall(at_least, at_most, span, tally.failed, len(tally.disk_reads))
+
+
+def _tally(node: str, lines: Sequence[str], since_uptime: float) -> _Tally:
+    """Parse the log, and collect the reads that ended from ``since_uptime`` on.
+
+    A wait lasts from the end of one read to the end of the device's next. Devices that already failed before that
+    moment don't count until they work again.
+    """
+    tally = _Tally()
     already_failing: set[str] = set()
-    waits: list[tuple[float, float]] = []
-    longest_read, failed, reads = 0.0, 0, 0
     for line in lines:
         if (match := _LINE.fullmatch(line)) is None:
             raise ProtocolError(f"node {node}: {LOG} has the line {line[:80]!r}")
@@ -96,23 +123,15 @@ def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) 
         elif outcome == "failed" and ended < since_uptime:  # as with a LUN that another host has reserved
             already_failing.add(device)
         if ended >= since_uptime and outcome != "begun" and device not in already_failing:
-            waits.append((last_end.get(device, began), ended))
+            tally.waits.append((tally.last_end.get(device, began), ended))
             if kind == "disk":
-                longest_read = max(longest_read, ended - began)
-                reads += 1
+                tally.disk_reads.append(ended - began)
                 if outcome == "failed":
-                    failed += 1
-        last_end[device] = ended
+                    tally.failed += 1
+        tally.last_end[device] = ended
         if kind == "path" and outcome == "failed":  # its reader has ended, so it doesn't hang
-            del last_end[device]
-    hanging = [(ended, now) for ended in last_end.values() if now - ended > PAUSE + SLACK]
-    if not reads and not hanging:
-        raise ProtocolError(f"node {node} has read nothing from the storage since the fault")
-    begin, end = max(_joined([*waits, *hanging]), key=lambda wait: wait[1] - wait[0])
-    span = (ours - round((now - begin) * SECOND), ours - round((now - end) * SECOND))
-    at_least = max(0.0, longest_read - SLACK)
-    at_most = math.inf if hanging else end - begin + SLACK
-    return ReadStall(at_least, at_most, span, failed, reads)
+            del tally.last_end[device]
+    return tally
 
 
 def _joined(waits: list[tuple[float, float]]) -> list[tuple[float, float]]:
