@@ -352,6 +352,7 @@ class GuestRestored(Fault):
         logged = site.copies.created(task.upid, self.node).volumes
         if logged or not (task.killed or task.succeeded):
             return [volume for volume in volumes if volume in logged]
+        # the log names no volume, so count those whose index one of the backup's disks would get
         return [volume for volume in volumes if (name := _DISK.search(volume)) and int(name["index"]) < self.disks]
 
 
@@ -417,7 +418,7 @@ class Choice:
     ejected: tuple[str, ...] = ()
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
-        """Return the copy that the fault makes."""
+        """Describe the copy that this restore creates, with the inventory's settings for checking it."""
         guest_block = self.terms.of(self.guest.sid)
         return RestoredCopy(
             self.copy_sid,
@@ -498,10 +499,8 @@ def _chosen_on_standby(observer: Observer, guest: Guest, planned_node: str) -> C
     if node not in nodes:
         with_space = [name for name in nodes if _has_space(takeover.usage(name), takeover.size(guest.sid))]
         node = _most_free_memory(observer, with_space or nodes)
-    copy_sid, saved_guest = (
-        _id_of_copy(observer, guest, restore_block, node),
-        Original.saved_as(saved.contents.settings),
-    )
+    copy_sid = _id_of_copy(observer, guest, restore_block, node)
+    saved_guest = Original.saved_as(saved.contents.settings)
     ejected = tuple(takeover.missing_images(guest.sid, node))
     return Choice(guest, saved.usable[0], copy_sid, node, restore_block, saved_guest, saved.contents, ejected)
 
@@ -534,28 +533,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
             would start it before it is isolated.
     """
     site, settings = observer.site, choice.contents.settings
-    if GuestId.of(choice.copy_sid).is_vm and (kept := kept_volumes(settings, choice.contents.saved)):
-        raise refusal(
-            COPY_NOT_ISOLATED,
-            f"the backup of {choice.guest.sid} is not restored, because Proxmox VE would leave the original's volume "
-            f"in the copy: {'; '.join(kept)}. Correct or remove that drive, and back up again",
-        )
-    if live and choice.backup.is_file:
-        raise refusal(
-            WRONG_TARGET,
-            f"{choice.backup.volume} is a vzdump file, which Proxmox VE can't restore live; remove backup.restore.live",
-        )
-    if live and (devices := hazards(settings)):
-        raise refusal(
-            COPY_NOT_ISOLATED,
-            f"the backup of {choice.guest.sid} has {', '.join(devices)}: a live restore would start it with them; "
-            f"it is not made",
-        )
-    agent_privilege = AGENT_USED if choice.guest.canary or choice.terms.runs_programs(choice.guest.sid) else AGENT_ASKED
-    if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, agent_privilege, [choice.node]):
-        raise refusal(
-            RESTORE_DENIED, f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}"
-        )
+    _check_restore(site, choice, live=live)
     disk_sizes = new_volumes(settings, choice.contents.saved)
     offset = site.nodes[choice.node].clock_offset()
     number, removed_at = GuestId.of(choice.copy_sid).number, site.clock.now().utc / SECOND + at_most
@@ -579,6 +557,33 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         stated=stated_size(site, choice.guest.sid) or 0,
         boot_settings=tuple(sorted(boot_settings(settings).items())),
     )
+
+
+def _check_restore(site: Site, choice: Choice, *, live: bool) -> None:
+    """Raise PreflightRefused if the chosen restore is impossible, isn't permitted, or wouldn't isolate the copy."""
+    settings = choice.contents.settings
+    if GuestId.of(choice.copy_sid).is_vm and (kept := kept_volumes(settings, choice.contents.saved)):
+        raise refusal(
+            COPY_NOT_ISOLATED,
+            f"the backup of {choice.guest.sid} is not restored, because Proxmox VE would leave the original's volume "
+            f"in the copy: {'; '.join(kept)}. Correct or remove that drive, and back up again",
+        )
+    if live and choice.backup.is_file:
+        raise refusal(
+            WRONG_TARGET,
+            f"{choice.backup.volume} is a vzdump file, which Proxmox VE can't restore live; remove backup.restore.live",
+        )
+    if live and (devices := hazards(settings)):
+        raise refusal(
+            COPY_NOT_ISOLATED,
+            f"the backup of {choice.guest.sid} has {', '.join(devices)}: a live restore would start it with them; "
+            f"it is not made",
+        )
+    agent_privilege = AGENT_USED if choice.guest.canary or choice.terms.runs_programs(choice.guest.sid) else AGENT_ASKED
+    if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, agent_privilege, [choice.node]):
+        raise refusal(
+            RESTORE_DENIED, f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}"
+        )
 
 
 def _first_free_vmid(observer: Observer, backups: Backups, restore: Restore, node: str) -> int | None:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import ip_address, ip_network
+from itertools import product
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
@@ -297,9 +298,8 @@ class CephNetworkCut(Fault):
         """Answer yes if no other node gets a ping reply from the victim on that network, and at least one could try."""
         site, errors, pingers = observer.site, [], []
         victim_addresses = dict(self.addresses)[self.node]
-        for name, address in (
-            (name, address) for name, _ in self.addresses if name != self.node for address in victim_addresses
-        ):
+        others = [name for name, _ in self.addresses if name != self.node]
+        for name, address in product(others, victim_addresses):
             try:
                 replies = echoes(site.nodes[name], address, ECHOES, ECHO_EVERY).times
             except SiteError as error:
@@ -345,7 +345,8 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
             addresses[place.host].add(osds[osd].back if network == CLUSTER else osds[osd].public)
     if network != CLUSTER:  # mons listen only on the public network
         for name, address in mons.addresses.items():
-            addresses.get(name, set()).add(address)
+            if name in addresses:
+                addresses[name].add(address)
     return run.break_with(
         lambda tag: CephNetworkCut(
             tag,
@@ -415,7 +416,7 @@ class NooutSet(Fault):
             )
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let two other nodes unset it, in different rooms if possible."""
+        """Let two other nodes unset ``noout``. Nodes outside the victim's room are tried first."""
         nodes = observer.site.nodes
         room = nodes[self.victim].room if self.victim else ""
         others = sorted((node for node in nodes if node.name != self.victim), key=lambda node: node.room == room)

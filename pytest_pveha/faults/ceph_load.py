@@ -206,14 +206,19 @@ def _begin(run: FaultScenario, osd: OsdDaemon, terms: LoadTerms, at_most: float,
         raise NoLoad(f"the load didn't start: {error}") from error
     LoadLine(osd.node, pool, load.size, load.block_size, load.rate, load.depth).write_to(observer.write)
     writes = cleanup.enter_context(LoadWrites(observer, run.site.nodes[osd.node], made[-1].scratch))
-    deadline = run.site.clock.deadline(load.before + WARM_UP)
-    # ``read`` records the new writes, and returns the seconds that are measured so far
-    while writes.read() < load.before - 1 and not (writes.error or deadline.expired()):
-        run.hold("5 s")
+    _measure_for(run, writes, load.before)
     if writes.error or not writes.seconds:
         cleanup.close()
         why = writes.error or f"no write returned in {WARM_UP:g} s; choose a smaller `ceph.load.size`"
         raise NoLoad(f"the load failed: {why}")
+
+
+def _measure_for(run: FaultScenario, writes: LoadWrites, seconds: float) -> None:
+    """Record the load's writes until they cover these seconds, the load fails, or its warm-up takes too long."""
+    deadline = run.site.clock.deadline(seconds + WARM_UP)
+    # ``read`` records the new writes, and returns the seconds that are measured so far
+    while writes.read() < seconds - 1 and not (writes.error or deadline.expired()):
+        run.hold("5 s")
 
 
 def pool_for(maps: CephMap, osd: int, ceph: Ceph) -> str:
@@ -246,10 +251,10 @@ def _check_room(maps: CephMap, pool: Pool, fullest_after_rebuild: float, size: i
     Args:
         fullest_after_rebuild: the used share of the fullest OSD then. The image may lie on it completely.
     """
-    osd_usage, limit = [osd for osd in maps.rooms.values() if osd.total], maps.osd_map.nearfull
-    fullest = max(fullest_after_rebuild, *(osd.used / osd.total for osd in osd_usage)) + size / min(
-        osd.total for osd in osd_usage
-    )
+    osds, limit = [osd for osd in maps.rooms.values() if osd.total], maps.osd_map.nearfull
+    fullest_without_image = max(fullest_after_rebuild, *(osd.used / osd.total for osd in osds))
+    share_of_smallest_osd = size / min(osd.total for osd in osds)
+    fullest = fullest_without_image + share_of_smallest_osd
     remedy = "free some space, or choose a smaller `ceph.load.size`"
     if fullest >= limit:
         raise NoLoad(f"the image could fill an OSD to {fullest:.0%}, and Ceph is nearly full at {limit:.0%}; {remedy}")

@@ -366,15 +366,22 @@ def _ask_to_run(observer: Observer, sid: str) -> None:
         return
     view = observer.look()
     row = view.manager.services.get(sid) if view.manager is not None else None
-    wanted = {"error": "disabled", "stopped": "started"}.get(row.state) if row is not None else None
-    if row is not None and row.state == "started" and _seconds_waited(observer) > HA_TAKES:
+    if row is None:
+        return
+    if row.state == "error":
+        trouble, wanted = "was in error", "disabled"
+    elif row.state == "stopped":
+        trouble, wanted = "was stopped", "started"
+    elif row.state == "started" and _seconds_waited(observer) > HA_TAKES:
         running = sid in observer.processes(_node(observer, row.node)).ages
         starting = any(task.id == GuestId.of(sid).number for task in observer.site.cluster.running_tasks())
-        wanted = None if running or starting else "stopped"  # HA believes that it runs: stop it first, then start it
-    if wanted is not None:
-        was = {"disabled": "was in error", "started": "was stopped", "stopped": "had no process"}[wanted]
-        request(observer, sid, wanted)
-        note_repair(observer, f"{sid} {was}, so HA was asked to have it {wanted}")
+        if running or starting:
+            return
+        trouble, wanted = "had no process", "stopped"  # HA believes that it runs: stop it first, then start it
+    else:
+        return
+    request(observer, sid, wanted)
+    note_repair(observer, f"{sid} {trouble}, so HA was asked to have it {wanted}")
 
 
 def _changed_by_others(observer: Observer, sid: str, home: str = "") -> Answer | None:

@@ -163,12 +163,13 @@ def note_bmc(observer: Observer, node: Node) -> str:
     """Record and return what the BMC says of the chassis: ``on``, ``off``, ``silent``, or ``none`` without a BMC."""
     clock = observer.site.clock
     asked = clock.now()
-    try:
-        reading = node.bmc.fresh_power_state(clock.deadline(BMC)) if node.bmc is not None else None
-    except SiteError:
-        reading = None
-    chassis = "none" if node.bmc is None else "silent" if reading is None else "on" if reading.on else "off"
-    bmc_state = "answers" if reading is not None else chassis
+    chassis = "none"
+    if node.bmc is not None:
+        try:
+            chassis = "on" if node.bmc.fresh_power_state(clock.deadline(BMC)).on else "off"
+        except SiteError:
+            chassis = "silent"
+    bmc_state = "answers" if chassis in ("on", "off") else chassis
     observer.note(f"bmc/{node.name}", bmc_state, asked, clock.now(), "bmc")
     return chassis
 

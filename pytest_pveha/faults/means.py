@@ -47,30 +47,31 @@ def injected(kinds: Iterable[str], inventory: Inventory) -> tuple[str, ...]:
     """
     used = {means_of(node) for node in controls(inventory).values()}
     power_cut_kinds = [kind for means, kind in POWER_CUT.items() if means in used]
-    return tuple(
-        dict.fromkeys(
-            real_kind for kind in kinds for real_kind in (power_cut_kinds if kind == POWER_CUT["bmc"] else [kind])
-        )
-    )
+    real_kinds = []
+    for kind in kinds:
+        real_kinds += power_cut_kinds if kind == POWER_CUT["bmc"] else [kind]
+    return tuple(dict.fromkeys(real_kinds))
 
 
 def impossible(kind: str, inventory: Inventory, victims: Collection[str]) -> str | None:
-    """Return why that fault can't be injected or undone on some victim; None if it can on all.
-
-    A power cut needs no power control on Proxmox VE, because an isolation can stand in for it there.
-    """
+    """Return why that fault can't be injected or undone on some victim; None if it can on all."""
     switched_at_outlet = [name for name, node in inventory.nodes.items() if node.bmc and node.bmc.switches_outlet]
     if kind == "clean-power-off" and (stuck := [name for name in switched_at_outlet if name in victims]):
         return _OUTLET.format(nodes=", ".join(stuck))
     consent = inventory.consent
     if kind == "power-cut-by-peer" and consent is not None and consent.without_dead_men:
         return "the nodes don't switch each other's power (consent.without_dead_men)"
+    return _lacking_means(kind, inventory, victims)
+
+
+def _lacking_means(kind: str, inventory: Inventory, victims: Collection[str]) -> str | None:
+    """Return a message if some victims lack the power control (BMC, PDU, operator) that this fault needs; else None."""
     any_control: tuple[Means, ...] = ("bmc", "pdu", "operator")
     if kind in _ONLY_WITH:
         sufficient_means, why = _ONLY_WITH[kind]
     elif kind == "kernel-crash" and not inventory.cluster.restarts_after_panic:
         sufficient_means, why = any_control, _STAYS_DARK
-    elif kind == POWER_CUT["bmc"] and not inventory.cluster.proxmox:
+    elif kind == POWER_CUT["bmc"] and not inventory.cluster.proxmox:  # on Proxmox VE an isolation can stand in
         sufficient_means, why = any_control, _NO_WATCHDOG
     else:
         return None

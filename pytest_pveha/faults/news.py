@@ -59,15 +59,16 @@ class News:
         victim_nodes = tuple(victims) if majority else ()  # no names means every node
         # the others may be without quorum until the quorum device votes, if the fault takes nodes away at all
         without_quorum = _UNDECIDED if self.on_victims and not majority else ()
-        news = [
-            *expected(without_quorum),
-            *expected(self.on_victims, victim_nodes),
-            *expected(name for name in self.anywhere if name != _LINK_DOWN),
-            *(self._links(victim_nodes, ids or {}) if _LINK_DOWN in self.anywhere else []),
-            *expected(self.about_victims, about=victim_nodes),
-            *([Expected("slow-round", within=changes + ROUND)] if changes > SLOW else []),
-            *([Expected("disk-failed", saying=rf"I/O error, dev (?:{'|'.join(self.paths)}),")] if self.paths else []),
-        ]
+        news = list(expected(without_quorum))
+        news += expected(self.on_victims, victim_nodes)
+        news += expected(name for name in self.anywhere if name != _LINK_DOWN)
+        if _LINK_DOWN in self.anywhere:
+            news += self._links(victim_nodes, ids or {})
+        news += expected(self.about_victims, about=victim_nodes)
+        if changes > SLOW:  # the HA daemons wait for the new membership, and then warn of a long round
+            news.append(Expected("slow-round", within=changes + ROUND))
+        if self.paths:
+            news.append(Expected("disk-failed", saying=rf"I/O error, dev (?:{'|'.join(self.paths)}),"))
         return [replace(line, most=self.most) for line in news]
 
     def _links(self, victims: tuple[str, ...], ids: Mapping[str, int]) -> list[Expected]:

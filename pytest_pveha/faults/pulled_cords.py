@@ -126,7 +126,8 @@ class CordPulled(Fault):
         silence, left_cluster = observer.change(f"answering/{self.node}"), observer.change(f"membership/{self.node}")
         if silence is None or left_cluster is None:
             return answer
-        return yes(answer.saw, (silence[0], max(silence[1], left_cluster[1])))
+        (last_response, first_silence), (_, first_missed) = silence, left_cluster
+        return yes(answer.saw, (last_response, max(first_silence, first_missed)))
 
     def heal(self, observer: Observer) -> None:
         """Tell operators which cords to plug in, and switch the node on at its BMC if it has power and stays off."""

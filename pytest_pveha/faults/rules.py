@@ -138,12 +138,14 @@ def _rules(traffic: TrafficFilter, address_field: str, *, leaving: bool) -> list
     """Return the nft rules for this traffic in one direction. ``address_field`` is ``saddr`` or ``daddr``."""
     if not (traffic.leaves if leaving else traffic.incoming):
         return []
-    return [
-        f"        {'ip' if version == 4 else 'ip6'} {address_field} {{ {', '.join(addresses)} }}"
-        f"{''.join(f' {word}' for word in ports or ())} {'counter drop' if drops else 'accept'}"
-        for version, addresses in _families(traffic.addresses).items()
-        for ports, drops in _ports_and_drops(traffic, leaving=leaving)
-    ]
+    lines = []
+    for version, addresses in _families(traffic.addresses).items():
+        family = "ip" if version == 4 else "ip6"
+        address_match = f"{family} {address_field} {{ {', '.join(addresses)} }}"
+        for ports, drops in _ports_and_drops(traffic, leaving=leaving):
+            words = [address_match, *(ports or ()), "counter drop" if drops else "accept"]
+            lines.append(f"        {' '.join(words)}")
+    return lines
 
 
 def _ports_and_drops(traffic: TrafficFilter, *, leaving: bool) -> list[tuple[Ports | None, bool]]:

@@ -135,7 +135,8 @@ class Saturation(Fault):
                     f"{peer} doesn't report the speed of its NIC with {address}, as with virtio or Open vSwitch, so "
                     f"nobody could tell when the {self.network} network is full"
                 )
-            most_offered = STREAM * STREAMS[1] * sender_counts[peer, stream.nics]
+            _, most_streams = STREAMS
+            most_offered = STREAM * most_streams * sender_counts[peer, stream.nics]  # Mbit/s
             slowest = min(speeds)
             if most_offered < slowest * FULL / 100:
                 raise RuledOut(
@@ -184,7 +185,8 @@ class Saturation(Fault):
             # the receiver only counts the bytes; the tag is a shell comment by which pkill finds the connection
             connection = detached(quote(*timeout, "nice", *login, *timeout, "wc", "-c", "#", self.tag), "/dev/zero")
             needed_count = math.ceil(max(speed for _, speed in stream.nics) / STREAM)
-            connections = [connection] * min(max(needed_count, STREAMS[0]), STREAMS[1])
+            fewest, most = STREAMS
+            connections = [connection] * min(max(needed_count, fewest), most)
             site.nodes[stream.sender].act(site.clock.deadline(READ), "sh", "-c", all_of(*connections))
 
         # senders to the same receiver start one after the other, so that its sshd accepts all logins
@@ -206,7 +208,7 @@ class Saturation(Fault):
         for name in dict.fromkeys(stream.sender for stream in self.streams):
             if not self._sends(observer, name):
                 return no(f"{name} doesn't send")
-        return (yes if least.share >= FLOWS else no)(_in_words(least))
+        return yes(_in_words(least)) if least.share >= FLOWS else no(_in_words(least))
 
     def heal(self, observer: Observer) -> None:
         """Ask every node, even after one that doesn't answer. ``healed`` says what is left."""
@@ -317,15 +319,18 @@ def _storages(observer: Observer, wired: Mapping[str, RingWiring]) -> list[dict[
             )
     for storage in site.storages.defined().values():
         if storage.server and (storage.content & HOLDS_GUESTS or storage.type == ISCSI):  # LVM may lie on a LUN
-            host, its_nodes = services.host_of(storage.server), (node for node in site.nodes if storage.on(node.name))
-            networks.append(
-                {
-                    client.name: source_to(client, server_ip)
-                    for client in its_nodes
-                    for server_ip in services.resolved(client, host)[:1]
-                }
-            )
+            clients = [node for node in site.nodes if storage.on(node.name)]
+            networks.append(_addresses_towards(services.host_of(storage.server), clients))
     return networks
+
+
+def _addresses_towards(host: str, nodes: list[Node]) -> dict[str, str]:
+    """Return the address from which each node reaches that host; nothing for a node that finds no usable IP for it."""
+    addresses = {}
+    for node in nodes:
+        if host_ips := services.resolved(node, host):
+            addresses[node.name] = source_to(node, host_ips[0])
+    return addresses
 
 
 def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str, RingWiring]) -> tuple[Stream, ...]:
@@ -338,6 +343,7 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
     """
 
     def nics_to(name: str, address: str) -> Nics:
+        """Return the NICs over which that node reaches the address, each with its Mbit/s."""
         below = nic_load.nics(wired[name], link_to(nodes[name], address))
         return tuple((nic, nic_load.speed(nodes[name], nic)) for nic in sorted(below))
 
@@ -345,9 +351,11 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
     seen: set[tuple[str, Nics]] = set()
     for addresses in networks:
         names = [name for name in nodes.names if name in addresses]
-        # each node's NICs towards another node of this network
-        ports = {name: nics_to(name, addresses[names[index - 1]]) for index, name in enumerate(names) if len(names) > 1}
-        # ``ports`` has (NIC, Mbit/s) pairs, and a node is as fast as its fastest NIC
+        if len(names) < 2:
+            continue
+        # any other node of this network shows a node's NICs in it; we take the previous one
+        ports = {name: nics_to(name, addresses[names[index - 1]]) for index, name in enumerate(names)}
+        # a node is as fast as its fastest NIC
         speeds = {name: max((speed for _, speed in nics), default=0.0) for name, nics in ports.items()}
         if not_yet_loaded := [name for name in reversed(ports) if (name, ports[name]) not in seen]:
             streams_to = Counter(stream.receiver for stream in streams)

@@ -76,8 +76,9 @@ class Undone:
     def cut(self, observer: Observer, *more: rules.TrafficFilter) -> None:
         """Drop the traffic to the servers' TCP ports and ``more``, and let multipathd fail the paths in ``failed``."""
         site, traffic = observer.site, [rules.TrafficFilter((address,), tcp=port) for address, port in self.servers]
-        for name in self.nodes if traffic else ():
-            rules.add(site.nodes[name], self.tag, *traffic, *more, deadline=site.clock.deadline(READ))
+        if traffic:
+            for name in self.nodes:
+                rules.add(site.nodes[name], self.tag, *traffic, *more, deadline=site.clock.deadline(READ))
         for name in dict(self.failed):
             lines = (quote(*multipath.set_path(device, "fail")) for node, device in self.failed if node == name)
             site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", each_of(*lines))
@@ -196,7 +197,9 @@ class StorageCut(Undone, Fault):
         """
         observer.look()
         nodes = observer.site.nodes
-        reached = [name for name in self.nodes for server in self.servers[:1] if storages.reaches(nodes[name], *server)]
+        reached = []
+        if self.servers:
+            reached += [name for name in self.nodes if storages.reaches(nodes[name], *self.servers[0])]
         reached += [node for node, path in paths_now(observer, self.failed) if path.works]
         if reached:
             return no(f"{', '.join(dict.fromkeys(reached))} still reaches the server of {self.storage}")
@@ -221,8 +224,8 @@ def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s", node:
     if not (storage.servers or paths_to_fail):
         raise RuledOut(f"storage {storage.name} is on no SAN that can be cut off")
     seconds = parse_duration(lasting)
-    # confirming the cut takes some seconds for each node
-    at_most = seconds + LOOKED_AT * (len(nodes) + bool(node))
+    # confirming the cut takes some seconds for each node, and a single node gets a reserve of as much again
+    at_most = seconds + LOOKED_AT * (2 if node else len(nodes))
     undone_by = at_most + TRIAL_GRACE
     return faults.run.break_with(
         lambda tag: StorageCut(

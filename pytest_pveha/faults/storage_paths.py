@@ -122,11 +122,8 @@ def storage_path_loss(
     lost = [(name, path) for name, path in to_port if link.carries(path)]
     if not lost:
         raise refusal(WRONG_TARGET, f"{', '.join(candidates)} has no path to {link.port} of storage {storage.name}")
-    # the portal of each lost path whose traffic passes the node's firewall
-    portals = [path.session.portal for _, path in lost if path.session and path.session.filtered]
-    # rules cut a whole portal, so they serve only if all its paths are to go and all can be filtered
-    by_firewall = lost == to_port and len(portals) == len(lost)
-    servers = tuple(set(portals)) if by_firewall else ()
+    # rules cut a whole portal, so they serve only if all its paths are to go
+    servers = _portals_to_filter([path for _, path in lost]) if lost == to_port else ()
     nodes = tuple(dict.fromkeys(name for name, _ in lost))
     disks = tuple((name, path.device) for name, path in lost)
     # QEMU connects to these storages itself, without multipath
@@ -153,6 +150,12 @@ def storage_path_loss(
         dies=False,  # no node may be reset
         grace=TRIAL_GRACE,
     )
+
+
+def _portals_to_filter(paths: list[multipath.Path]) -> tuple[multipath.Server, ...]:
+    """Return the iSCSI portals of these paths; none if any path's traffic doesn't pass its node's firewall."""
+    portals = [path.session.portal for path in paths if path.session and path.session.filtered]
+    return tuple(set(portals)) if len(portals) == len(paths) else ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,15 +203,9 @@ class StorageFailover(Fault):
         """Refuse unless all paths work, the nodes would wait out the failover, and the storage is healthy."""
         site, outage = observer.site, self._failover(observer).outage
         storage = served(site, self.storage, lambda: site.clock.deadline(READ), machine=True)
-        for node, lun in ((node, lun) for node, luns in storage.all_luns.items() for lun in luns):
-            if dead := [path for path in lun.paths if not path.works]:
-                raise refusal(
-                    ALREADY_DOWN,
-                    f"the path {dead[0]} of {lun} is down on {node}, and may be the one to the other controller; look "
-                    f"at `multipath -ll` there",
-                )
-            if not lun.device and len(lun.paths) > 1:
-                raise refusal(NO_SPARE_PATH, f"{node} uses {lun} without multipath, so it can't change to another path")
+        for node, luns in storage.all_luns.items():
+            for lun in luns:
+                _check_can_change_paths(node, lun)
         if storage.gives_up is not None and storage.gives_up < outage:
             raise RuledOut(
                 f"a failover of {self.storage} may take {outage:g} s (storages.{self.storage}.failover.outage), but "
@@ -324,3 +321,15 @@ def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min"
         parse_duration(at_most) + (failover.operator.answer_within if failover.operator else 0.0),
         dies=False,
     )
+
+
+def _check_can_change_paths(node: str, lun: multipath.Lun) -> None:
+    """Refuse a failover if one of the LUN's paths is down on that node, or it has several paths without multipath."""
+    if dead := [path for path in lun.paths if not path.works]:
+        raise refusal(
+            ALREADY_DOWN,
+            f"the path {dead[0]} of {lun} is down on {node}, and may be the one to the other controller; look "
+            f"at `multipath -ll` there",
+        )
+    if not lun.device and len(lun.paths) > 1:
+        raise refusal(NO_SPARE_PATH, f"{node} uses {lun} without multipath, so it can't change to another path")

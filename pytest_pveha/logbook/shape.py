@@ -66,12 +66,12 @@ class Shape:
     def to_json(self) -> dict[str, Any]:
         """Return the object as the journal has it, without the ``Omitted`` fields that have their default."""
         model: type = type(self)
-        return {
-            key.name: _plain(value)
-            for key in _keys(model)
-            for value in [getattr(self, key.field.name)]
-            if not (key.mark == "omitted" and _is_default(value, key.field.default))
-        }
+        data = {}
+        for key in _keys(model):
+            value = getattr(self, key.field.name)
+            if not (key.mark == "omitted" and _is_default(value, key.field.default)):
+                data[key.name] = _plain(value)
+        return data
 
     def __getitem__(self, key: str) -> Any:
         """Return the value of a key. Measures that were written for earlier versions read lines as dictionaries."""

@@ -137,13 +137,12 @@ class RingGuard:
             tokens_lost=max(0, now.tokens_lost - before.tokens_lost),
             retransmits=max(0, now.retransmits - before.retransmits),
         )
-        # the bounds of the round trip in ms, the peer's name and the link's number, for each link to another known node
-        used = [
-            (bounds, self._names[peer], link_number)
-            for peer, link_number in now.used_since(before)
-            if self._names.get(peer, name) != name
-            and (bounds := now.links[peer, link_number].round_trip_since(before.links[peer, link_number]))
-        ]
+        used = []  # for each link: the bounds of its round trip in ms, the peer's name and the link's number
+        for peer, link_number in now.used_since(before):
+            if peer not in self._names or self._names[peer] == name:
+                continue
+            if bounds := now.links[peer, link_number].round_trip_since(before.links[peer, link_number]):
+                used.append((bounds, self._names[peer], link_number))
         if not used:
             return line
         (least, most), peer_name, link_number = max(used)

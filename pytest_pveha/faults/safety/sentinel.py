@@ -239,10 +239,8 @@ class Sentinel:
         """Raise HarmSeen if a node or the quorum is lost that no active fault was meant to take."""
         if view.membership is None:
             return
-        gone, reaches = self._gone(view.membership), self.active_faults
-        # a split may cost either side, so assume the sides that explain the most missing nodes
-        possible_losses = product(*(reach.sides or (reach.nodes,) for reach in reaches))
-        unexplained = min((sorted(gone - frozenset().union(*losses)) for losses in possible_losses), key=len)
+        reaches = self.active_faults
+        unexplained = _unexplained(self._gone(view.membership), reaches)
         # if the cluster decides which side loses, the answer may come from the losing side
         may_lose_quorum = any(reach.quorum.intended or reach.sides for reach in reaches)
         lost_quorum = not view.membership.quorate and not may_lose_quorum
@@ -279,10 +277,7 @@ class Sentinel:
             raise harm_seen(*map(GIVEN_UP, newly_given_up))
 
     def _check_other_guests(self) -> None:
-        """Raise HarmSeen if a guest went down that no fault was meant to take, and that nobody stopped on purpose.
-
-        The API's list may be old, so this asks the node about each guest that seems to be down.
-        """
+        """Raise HarmSeen if a guest went down that no fault was meant to take, and that nobody stopped on purpose."""
         protected = {
             sid: before
             for sid, before in self._running.items()
@@ -296,6 +291,15 @@ class Sentinel:
             return
         self.site.clock.sleep(A_READ)
         self._note_recovered_guests(guests)
+        self._check_listed(protected, guests)
+
+    def _check_listed(self, protected: Mapping[str, GuestRow], guests: Mapping[str, GuestRow]) -> None:
+        """Raise HarmSeen if a protected guest is gone or down, unless somebody stopped it on purpose.
+
+        Args:
+            protected: the guests that must keep running, as they were before the fault.
+            guests: the API's list. It may be old, so this asks the node about each guest that seems to be down.
+        """
         state_unknown = {}
         for sid, before in sorted(protected.items()):
             row = guests.get(sid)
@@ -341,14 +345,21 @@ class Sentinel:
         for fault in self._standing:
             if fault.away or not fault.fallen:
                 continue
-            listed = {sid: row for sid in fault.fallen if (row := guests.get(sid)) and row.status == "running"}
-            for name in {row.node for row in listed.values()} & {*self.site.nodes.names}:
-                try:
-                    processes = self.site.nodes[name].processes().ages
-                except SiteError:
-                    continue
-                fault.fallen -= {sid for sid, row in listed.items() if row.node == name and sid in processes}
-                self._running |= {sid: row for sid, row in listed.items() if row.node == name and sid in processes}
+            listed = {sid: guests[sid] for sid in fault.fallen if sid in guests and guests[sid].status == "running"}
+            recovered = self._with_process(listed)
+            fault.fallen -= recovered.keys()
+            self._running |= recovered
+
+    def _with_process(self, guests: Mapping[str, GuestRow]) -> dict[str, GuestRow]:
+        """Return those of the guests whose process their node shows. A node that doesn't respond shows none."""
+        running: dict[str, GuestRow] = {}
+        for name in {row.node for row in guests.values()} & {*self.site.nodes.names}:
+            try:
+                processes = self.site.nodes[name].processes().ages
+            except SiteError:
+                continue
+            running |= {sid: row for sid, row in guests.items() if row.node == name and sid in processes}
+        return running
 
     def _is_down(self, sid: str, node: str) -> bool | None:
         """Whether the guest's node says that it is stopped; None if the node doesn't answer."""
@@ -402,3 +413,12 @@ class Sentinel:
 def _names(reaches: Iterable[Reach]) -> str:
     names = {name for reach in reaches for name in reach.nodes | reach.guests.down | reach.guests.hung}
     return or_nobody(names)
+
+
+def _unexplained(gone: set[str], reaches: Iterable[Reach]) -> list[str]:
+    """Return the missing nodes that no fault was meant to take.
+
+    A split may cost either side, so this assumes the sides that explain the most missing nodes.
+    """
+    possible_losses = product(*(reach.sides or (reach.nodes,) for reach in reaches))
+    return min((sorted(gone - frozenset().union(*losses)) for losses in possible_losses), key=len)

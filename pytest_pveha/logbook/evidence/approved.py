@@ -28,11 +28,7 @@ def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], lis
     approval = _approval(run_dir)
     plan, signature = run_dir / PLAN, run_dir / f"{PLAN}{SUFFIX}"
     if approval is None:
-        leftover = [path.name for path in (plan, signature) if path.exists() or path.is_symlink()]
-        findings = [SealFinding("approval", name, "exists, but the run names no approval") for name in leftover]
-        if approvers is not None and not leftover:
-            findings.append(SealFinding("approval", "verdict.json", "names no approval, but one is expected"))
-        return [], findings
+        return [], _findings_without_approval([plan, signature], is_expected=approvers is not None)
     if missing := [path.name for path in (plan, signature) if not is_plain_file(path)]:
         return [], [SealFinding("approval", name, "is missing, but the run names an approval") for name in missing]
     approver, key = str(approval.get("approved_by")), str(approval.get("key"))
@@ -41,18 +37,32 @@ def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], lis
         text = f"has the digest {digest}, but the approved plan has {approval.get('plan_digest')}"
         return [], [SealFinding("approval", plan.name, text)]
     try:
-        armored = signature.read_bytes().decode("utf-8", errors="replace")
-        signing_key = sshsig.intact(plan_content, armored, namespace=NAMESPACE).fingerprint
-        if signing_key != key:
-            raise BadSignature(f"made by {signing_key}, but the run names {key}")
-        if approvers is not None:
-            names = sshsig.signers(plan_content, armored, approvers, namespace=NAMESPACE)
-            if approver not in names and not any(sshsig.matches(name, approver) for name in names):
-                raise BadSignature(f"signed by {', '.join(names)}, but the run names {approver}")
+        _verify(plan_content, signature.read_bytes().decode("utf-8", errors="replace"), key, approver, approvers)
     except BadSignature as error:
         return [], [SealFinding("approval", signature.name, str(error))]
     trust_remark = OWN_KEY if approvers is None else "and the given approvers include this person"
     return [f"approval   plan {digest}, approved by {approver} with {key}: the signature is valid, {trust_remark}"], []
+
+
+def _findings_without_approval(files: list[Path], *, is_expected: bool) -> list[SealFinding]:
+    """Return the findings for a run that names no approval: it has an approval's files, or the reader expects one."""
+    if leftover := [path.name for path in files if path.exists() or path.is_symlink()]:
+        return [SealFinding("approval", name, "exists, but the run names no approval") for name in leftover]
+    if is_expected:
+        return [SealFinding("approval", "verdict.json", "names no approval, but one is expected")]
+    return []
+
+
+def _verify(plan: bytes, signature: str, key: str, approver: str, approvers: str | None) -> None:
+    """Raise BadSignature unless ``key`` has signed the plan and, if ``approvers`` are given, is the approver's key."""
+    signing_key = sshsig.intact(plan, signature, namespace=NAMESPACE).fingerprint
+    if signing_key != key:
+        raise BadSignature(f"made by {signing_key}, but the run names {key}")
+    if approvers is None:
+        return
+    names = sshsig.signers(plan, signature, approvers, namespace=NAMESPACE)
+    if approver not in names and not any(sshsig.matches(name, approver) for name in names):
+        raise BadSignature(f"signed by {', '.join(names)}, but the run names {approver}")
 
 
 def _approval(run_dir: Path) -> dict[str, Any] | None:

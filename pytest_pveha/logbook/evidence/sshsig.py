@@ -245,9 +245,8 @@ def _keygen(*words: str | bytes, text: bytes = b"", agent: str | None = None) ->
             try:
                 output, errors = process.communicate(text, timeout=SECONDS)
             except BaseException as error:
-                os.killpg(
-                    process.pid, signal.SIGKILL
-                )  # the process is not reaped yet, so the group id is still its own
+                # the process is not reaped yet, so the group id is still its own
+                os.killpg(process.pid, signal.SIGKILL)
                 if not isinstance(error, subprocess.TimeoutExpired):
                     raise
                 raise EvidenceError(
@@ -385,17 +384,12 @@ def parse(armored: str) -> Signature:
         BadSignature: it is not exactly one signature in the form that ssh-keygen writes.
     """
     try:
-        if not (armored.startswith(_BEGIN) and armored.endswith(_END)):
-            raise ValueError("its first or last line is not that of an SSH signature")
-        blob = base64.b64decode(armored[len(_BEGIN) : -len(_END)].replace("\n", ""), validate=True)
-        text = base64.b64encode(blob).decode()
-        if _BEGIN + "".join(text[n : n + _WIDTH] + "\n" for n in range(0, len(text), _WIDTH)) + _END != armored:
-            raise ValueError("it is not in the form that ssh-keygen writes: the file was changed")
+        blob = _without_armor(armored)
         if not blob.startswith(_MAGIC):
             raise ValueError("it is not an SSHSIG of version 1")
         key_blob, namespace, reserved, _, signature = _strings(blob[len(_MAGIC) :])
         kind, *numbers = _strings(key_blob)
-        _, end = _string_at(signature, 0)
+        _, end = _string_at(signature, 0)  # the algorithm's name comes before the value
         value, _ = _string_at(signature, end)
         # ssh-keygen pads an RSA signature to the length of the key's modulus, which is the key's second number
         if reserved or (kind == b"ssh-rsa" and len(value) != (_bits(numbers[1]) + 7) // 8):
@@ -405,6 +399,18 @@ def parse(armored: str) -> Signature:
         return Signature(key_blob, namespace.decode("ascii"))
     except (ValueError, IndexError) as error:
         raise BadSignature(f"the signature cannot be read: {error}") from error
+
+
+def _without_armor(armored: str) -> bytes:
+    """Decode a signature's text. Raises ValueError unless ssh-keygen would write exactly this text for the result."""
+    if not (armored.startswith(_BEGIN) and armored.endswith(_END)):
+        raise ValueError("its first or last line is not that of an SSH signature")
+    blob = base64.b64decode(armored[len(_BEGIN) : -len(_END)].replace("\n", ""), validate=True)
+    text = base64.b64encode(blob).decode()
+    lines = [text[start : start + _WIDTH] + "\n" for start in range(0, len(text), _WIDTH)]
+    if _BEGIN + "".join(lines) + _END != armored:
+        raise ValueError("it is not in the form that ssh-keygen writes: the file was changed")
+    return blob
 
 
 def _parse_for(armored: str, namespace: str) -> Signature:

@@ -88,18 +88,20 @@ class CephSurvey(FaultSurvey):
         survivors = [node for node in self.members() if node.name not in reach.nodes] or list(site.nodes)
         status, is_clean = settled(self.observer, lambda: site.ceph.status(self.deadline()))
         daemons = site.ceph.daemons([node.name for node in survivors], self.deadline())
-        osds = tuple(sorted({osd for node in reach.nodes for osd in daemons.osds.get(node, ())} | reach.ceph.osds))
-        stoppable: tuple[bool | None, str] | None = None
+        osds_of_nodes = [daemons.osds.get(node, ()) for node in reach.nodes]
+        osds = tuple(sorted(reach.ceph.osds.union(*osds_of_nodes)))
+        answer, maps = None, None
         if osds:
-            stoppable = self.ask_first(survivors, lambda node: node.ceph_ok_to_stop(osds, self.deadline()))
-        maps = self._steady_maps(reach, osds) if osds else None
+            answer = self.ask_first(survivors, lambda node: node.ceph_ok_to_stop(osds, self.deadline()))
+            maps = self._steady_maps(reach, osds)
+        ok_to_stop, said = answer or (None, "no other node answered `ceph osd ok-to-stop` over SSH")
         return CephState(
             clean=is_clean.verdict == "yes",
             unsure=is_clean.saw if is_clean.verdict == "cant_tell" else "",
             pgs=status.pgs,
             flags=site.ceph.flags(self.deadline()),
-            ok_to_stop=stoppable[0] if stoppable else None,
-            said=stoppable[1] if stoppable else "no other node answered `ceph osd ok-to-stop` over SSH",
+            ok_to_stop=ok_to_stop,
+            said=said,
             osds=osds,
             mons=daemons.mons,
             in_quorum=frozenset(status.quorum),
@@ -236,9 +238,13 @@ def mons(survey: CephSurvey, reach: Reach) -> Objections:
     if ceph is None or reach.quorum.intended:
         return
     lost_nodes = reach.nodes | reach.ceph.mons
-    all_mons = {mon for mons in ceph.mons.values() for mon in mons}
-    lost_mons = {mon for node, mons in ceph.mons.items() if node in lost_nodes for mon in mons}
-    left, needed = len(ceph.in_quorum - lost_mons), max(len(all_mons), len(ceph.in_quorum)) // 2 + 1
+    all_mons, lost_mons = set[str](), set[str]()
+    for node, its_mons in ceph.mons.items():
+        all_mons.update(its_mons)
+        if node in lost_nodes:
+            lost_mons.update(its_mons)
+    left = len(ceph.in_quorum - lost_mons)
+    needed = max(len(all_mons), len(ceph.in_quorum)) // 2 + 1  # a majority
     if lost_mons and left < needed:
         figures = f"{left} of {len(all_mons)} would be left, and quorum takes {needed}"
         yield FEW_MONS(only(lost_nodes), figures, nodes=sorted(lost_nodes), left=left, needed=needed)

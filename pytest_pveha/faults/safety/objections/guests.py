@@ -223,9 +223,10 @@ def left_down(survey: GuestSurvey, reach: Reach) -> frozenset[str]:
     if reach.act.undone_by or not survey.stay_down:
         return frozenset()
     sides = [replace(reach, nodes=nodes) for nodes in reach.sides] or [reach]
-    return survey.stay_down & {
-        sid for side in sides for sid, outcome in survey.outcomes(side).items() if outcome.fate == "no-node"
-    }
+    without_node = set[str]()
+    for side in sides:  # a split may cost either side
+        without_node |= {sid for sid, outcome in survey.outcomes(side).items() if outcome.fate == "no-node"}
+    return survey.stay_down & without_node
 
 
 NO_REPLICA = objection(

@@ -207,11 +207,11 @@ def clocks(survey: ManagerSurvey, reach: Reach) -> Objections:
         yield from unsure
         return
     # the least and the greatest possible offset of each clock from ours
-    bounds = {"this machine": (0.0, 0.0)} | {
-        node: (clock.offset - clock.error, clock.offset + clock.error) for node, clock in survey.clocks.items()
-    }
-    slowest = min(bounds, key=lambda name: bounds[name][1])
-    fastest = max(bounds, key=lambda name: bounds[name][0])
-    apart = bounds[fastest][0] - bounds[slowest][1]  # without the errors of both readings
+    least, greatest = {"this machine": 0.0}, {"this machine": 0.0}
+    for node, clock in survey.clocks.items():
+        least[node], greatest[node] = clock.offset - clock.error, clock.offset + clock.error
+    slowest = min(greatest, key=lambda name: greatest[name])
+    fastest = max(least, key=lambda name: least[name])
+    apart = least[fastest] - greatest[slowest]  # without the errors of both readings
     if apart > CLOCKS:
         yield CLOCKS_APART(ahead=fastest, behind=slowest, seconds=round(apart, 1), limit=CLOCKS)

@@ -84,15 +84,13 @@ class OwnSurvey(FaultSurvey):
         """Node → its own addresses, without loopback, which every machine has."""
         # the node's interfaces, and the address at which our SSH connection arrives there
         listed, connections = self.readings(ADDRESSES), self.readings(WAY)
-        with_loopback = {
-            node.name: listed.get(node.name, frozenset())
-            | ({connections[node.name].at} if node.name in connections else set())
-            for node in self.members()
-        }
-        return {
-            node: frozenset(address for address in addresses if not ip_address(address).is_loopback)
-            for node, addresses in with_loopback.items()
-        }
+        by_node = {}
+        for node in self.members():
+            addresses = set(listed.get(node.name, ()))
+            if node.name in connections:
+                addresses.add(connections[node.name].at)
+            by_node[node.name] = frozenset(address for address in addresses if not ip_address(address).is_loopback)
+        return by_node
 
     @cached_property
     def privileges(self) -> Mapping[str, Mapping[str, bool]]:
