@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
+from itertools import permutations
 from typing import NoReturn
 
 from pytest_pveha.clock import READ
@@ -141,7 +142,7 @@ class SlowNetwork(Fault):
 
         A loss without a delay shows only when netem has dropped a packet.
         """
-        site, ids = observer.site, dict(self.ids)
+        site = observer.site
         before = self._ask_senders(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
         site.clock.sleep(2 * (Timeouts(*self.timeouts).ping_interval + TICK) / 1000)  # two of its pings
         after = self._ask_senders(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
@@ -149,22 +150,34 @@ class SlowNetwork(Fault):
         counts = {name: shaping.counted(site.nodes[name], self.tag, site.clock.deadline(READ)) for name in after}
         if idle := [name for name, counted in counts.items() if not any(counted)]:
             return no(f"no packet of corosync has reached netem on {', '.join(idle)}")
-        passed, dropped = (sum(column) for column in zip(*counts.values(), strict=True))
+        passed, dropped = (sum(column) for column in zip(*counts.values(), strict=True))  # of all nodes
         if not self.delay and not dropped:
             return no(f"netem has dropped none of {passed} packets")
-        rtts = []
+        delayed = self._pings_delayed(before, after)
+        if delayed.verdict != "yes":
+            return delayed
+        return yes(f"{delayed.saw}; netem has dropped {dropped} of {passed + dropped} packets")
+
+    def _pings_delayed(self, before: Mapping[str, Stats], after: Mapping[str, Stats]) -> Answer:
+        """Whether corosync's pings show the delay on every way, between these two readings of each node's counters."""
+        ids = dict(self.ids)
+        round_trips = []
         for name, peer, link in self.ways:
-            old, new = (reading[name].links.get((ids[peer], link)) for reading in (before, after))
+            old, new = before[name].links.get((ids[peer], link)), after[name].links.get((ids[peer], link))
             bounds = new.round_trip_since(old) if old and new else None
-            if bounds is None and not self.excess:
+            if bounds is None:
+                if self.excess:  # beyond what corosync tolerates, pings may stay unanswered
+                    continue
                 return cant_tell(f"corosync on {name} got no answer from {peer} on link {link}")
+            least, most = bounds  # milliseconds
             # A round trip is delayed twice, but we require only one delay: corosync's mean is inexact if it counts a
-            # ping while we read. ``bounds`` are the least and the most milliseconds that the mean may have.
-            if bounds is not None and bounds[1] < self.delay - self.jitter:
-                return no(f"corosync on {name} measures only {bounds[1]:.1f} ms to {peer} on link {link}")
-            rtts += [bounds[0]] if bounds else []
-        measured = f"round trips of {min(rtts):.0f} to {max(rtts):.0f} ms" if rtts else "no answers to its pings"
-        return yes(f"corosync measures {measured}; netem has dropped {dropped} of {passed + dropped} packets")
+            # ping while we read.
+            if most < self.delay - self.jitter:
+                return no(f"corosync on {name} measures only {most:.1f} ms to {peer} on link {link}")
+            round_trips.append(least)
+        if not round_trips:
+            return yes("corosync measures no answers to its pings")
+        return yes(f"corosync measures round trips of {min(round_trips):.0f} to {max(round_trips):.0f} ms")
 
     def _ask_senders(self, observer: Observer, ask: Callable[[Node], Stats]) -> dict[str, Stats]:
         with one_pass(observer.site.clock):  # so that all nodes are asked at the same time
@@ -213,7 +226,8 @@ def slow_link(
     chosen = numbers[cluster.preferred_link()] if link is None else link
 
     def is_slow(way: Way) -> bool:
-        return way[2] == chosen and (way[0] in nodes.names or way[1] in nodes.names)
+        sender, receiver, number = way
+        return number == chosen and (sender in nodes.names or receiver in nodes.names)
 
     return _slowed(faults.run, nodes, is_slow, delay, jitter, loss, at_most)
 
@@ -267,15 +281,15 @@ def _slowed(
     addresses = site.cluster.link_addresses()
     for name in nodes.names:
         check_addresses(name, addresses.get(name, {}).values())
-    all_ways = [(name, peer, link) for name in nodes.names for peer in nodes.names for link in addresses[peer]]
-    ways = tuple(way for way in all_ways if way[0] != way[1] and is_slow(way))
+    ways = tuple(filter(is_slow, _all_ways(nodes, addresses)))
     if not ways:
         raise UsageError("no corosync link would be slowed; name some of the nodes, and not all of them as a room")
     slowed_links, ids = {link for _, _, link in ways}, site.cluster.node_ids()
 
     def hooks(node: Node) -> tuple[shaping.Hook, ...]:
         flows = [(addresses[peer][link], KNET[0] + link) for name, peer, link in ways if name == node.name]
-        return shaping.hooks(node, [(link_to(node, flow[0]), flow) for flow in flows], site.clock.deadline(READ))
+        with_interfaces = [(link_to(node, address), (address, port)) for address, port in flows]
+        return shaping.hooks(node, with_interfaces, site.clock.deadline(READ))
 
     with _refusing(), one_pass(site.clock):
         timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))
@@ -284,8 +298,12 @@ def _slowed(
         hooks_by_node = tuple(senders.each(hooks).items())
         has_spare = bool(loss) and all(spare(links, slowed_links) for links in senders.each(corosync.links).values())
     too_much = excess(timeouts.tolerated(len(ids)), *delay_jitter_loss, has_spare=has_spare)
-    undone_by = corosync.ring(site.cluster).undone_by if too_much else 0.0
-    seconds = min(parse_duration(at_most), undone_by - SOON) if too_much else parse_duration(at_most)
+    if too_much:
+        undone_by = corosync.ring(site.cluster).undone_by
+        endangered, seconds, grace = nodes, min(parse_duration(at_most), undone_by - SOON), SOON
+    else:
+        undone_by = 0.0
+        endangered, seconds, grace = victims, parse_duration(at_most), GRACE
     timeout_fields = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
     return run.break_with(
         lambda tag: SlowNetwork(
@@ -300,11 +318,17 @@ def _slowed(
             undone_by,
         ),
         SlowNetwork.kind,
-        nodes.names if too_much else victims.names,
+        endangered.names,
         seconds,
         dies=False,
-        grace=SOON if too_much else GRACE,
+        grace=grace,
     )
+
+
+def _all_ways(nodes: Nodes, addresses: Mapping[str, Mapping[int, str]]) -> Iterator[Way]:
+    for name, peer in permutations(nodes.names, 2):
+        for link in addresses[peer]:
+            yield name, peer, link
 
 
 def impairment(tolerated: float, delay: str | None, jitter: str | None, loss: float) -> tuple[float, float, float]:
@@ -318,8 +342,13 @@ def impairment(tolerated: float, delay: str | None, jitter: str | None, loss: fl
     """
     if delay is None and GENTLE * tolerated < 1:
         _rule_out("its ping timeout (totem.token, knet_ping_timeout) leaves no room for a delay")
-    delay_ms = 0.8 * GENTLE * tolerated if delay is None else _milliseconds("delay", delay)
-    jitter_ms = _milliseconds("jitter", jitter) if jitter is not None else delay_ms / 4 if delay is None else 0.0
+    if delay is None:
+        delay_ms = 0.8 * GENTLE * tolerated
+        jitter_ms = delay_ms / 4  # the remaining fifth
+    else:
+        delay_ms, jitter_ms = _milliseconds("delay", delay), 0.0
+    if jitter is not None:
+        jitter_ms = _milliseconds("jitter", jitter)
     if isinstance(loss, bool) or not isinstance(loss, int | float) or not 0 <= loss <= 100:
         raise UsageError(f"loss={loss!r}: expected per cent from 0 to 100, such as loss=0.5")
     if jitter_ms > delay_ms:
