@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.cluster.tasks import RecentTask, parse_task
-from pytest_pveha.handles.json_reply import some_rows
+from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.wire.pve_api import QUEUED, TASK_STARTED
 from pytest_pveha.handles.wire.transcript import Call
 from pytest_pveha.terms.changes import SLACK
@@ -69,7 +69,7 @@ class OurTasks:
 
         A migration that we expect becomes one of our tasks when it first appears.
         """
-        tasks = map(parse_task, some_rows(call.value, call.request))
+        tasks = map(parse_task, filter(self._may_be_ours, some_rows(call.value, call.request)))
         # within one second, HA's request comes before the migration that it queues
         for task in sorted(tasks, key=lambda task: (task.began, task.type != ASK_TO_MOVE)):
             if self._is_expected(task):
@@ -83,6 +83,10 @@ class OurTasks:
             elif task.type == ASK_TO_MOVE:  # it has only queued the migration
                 self.expect_migration(task.id, asked)
             yield task
+
+    def _may_be_ours(self, row: JsonObject) -> bool:
+        """Return whether we follow that task, or it is a migration. A large cluster lists hundreds of others."""
+        return row.word("upid", "") in self.unended or row.word("type") in MIGRATIONS
 
     def _is_expected(self, task: RecentTask) -> bool:
         if task.type not in MIGRATIONS or task.id not in self._queued or task.upid in self._ended:

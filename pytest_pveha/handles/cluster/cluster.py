@@ -497,7 +497,11 @@ class Cluster:
     def guests(self, deadline: Deadline | None = None) -> dict[str, GuestRow]:
         """Return all guests of the cluster, with and without HA, by service id (``vm:101``)."""
         path = "/cluster/resources"
-        return dict(self._parsed(_parse_guests, self._api.get(path, deadline=deadline, type="vm"), path))
+        reply = self._api.get(path, deadline=deadline, type="vm")
+        last = self._last_parsed.get(_parse_guests)
+        if last is not None and last[0] is not reply and last[0].value == reply.value:
+            reply = last[0]  # nodes report every ten seconds, and comparing the rows costs far less than parsing them
+        return dict(self._parsed(_parse_guests, reply, path))
 
     def guest_status(self, sid: str, node: str, deadline: Deadline | None = None) -> str:
         """Return ``running``, ``stopped``, ``paused`` or ``io-error``, as the guest's own node sees it now."""
