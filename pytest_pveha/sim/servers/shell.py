@@ -37,8 +37,8 @@ _DEVICES = (NOWHERE, "/dev/zero")
 _NETWORK = ("/dev/tcp/", "/dev/udp/")
 """Bash opens a connection for these (bash(1), REDIRECTION)."""
 STDIN = "/dev/stdin"
-_POLLS = frozenset({"cat", "corosync-quorumtool", "echo", "ps"})
-"""The commands with which a run polls its nodes. They change nothing, whatever their arguments."""
+_POLLS = frozenset({"cat", "corosync-quorumtool", "echo", "export", "ps", "umask"})
+"""The commands with which a run polls its nodes. They leave the site as it is, whatever their arguments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -339,13 +339,19 @@ def only_polls(line: str) -> bool:
 
 
 def _is_poll(command: Simple) -> bool:
-    if command.redirections:
-        return False
-    match command.words:
-        case ["timeout", "-s", "KILL", _, "lxc-attach", "-n", _, "--keep-env", "--", "true"]:
+    files = {redirection.target for redirection in command.redirections if isinstance(redirection.target, str)}
+    return files <= {"/dev/null"} and are_words_of_poll(command.words)
+
+
+def are_words_of_poll(words: Sequence[str]) -> bool:
+    """Return whether the program with these arguments certainly leaves the world as it is."""
+    match words:
+        case ["lxc-attach", "-n", _, "--keep-env", "--", "true"]:
             return True
-        case ["timeout", seconds, name, *_] if seconds.isdecimal():
-            return name in _POLLS
+        case ["timeout", "-s", "KILL", _, *program]:
+            return are_words_of_poll(program)
+        case ["timeout", seconds, *program] if seconds.isdecimal():
+            return are_words_of_poll(program)
         case [name, *_]:
             return name in _POLLS
     return False

@@ -74,6 +74,25 @@ class CanaryFolder:
     """How many losses of the storage were already taken off."""
     read: int = 0
     """How many bytes a reader has got for sure, because it has asked for those after them."""
+    size: int = 0
+    """The bytes of all rows."""
+
+    def append(self, row: CanaryLine) -> None:
+        self.rows.append(row)
+        self.size += len(row.text)
+
+    def keep_only(self, rows: list[CanaryLine]) -> None:
+        self.rows, self.size = rows, sum(len(row.text) for row in rows)
+
+    def text_from(self, offset: int) -> str:
+        """Return the file from that byte on. Readers follow its end, so this reads the rows from there."""
+        texts, begins_at = [], self.size
+        for row in reversed(self.rows):
+            if begins_at <= offset:
+                break
+            texts.append(row.text)
+            begins_at -= len(row.text)
+        return "".join(reversed(texts))[offset - begins_at :]
 
 
 class Canaries:
@@ -146,9 +165,9 @@ class Canaries:
                 if writer.process is process:
                     writer.until = self._world.timeline.now + lease * SECOND
             word = "writing" if self._writing(mine, process) else "idle"
-            return 0, self._told(guest, process, word) + _text(mine)[offset : offset + count], ""
+            return 0, self._told(guest, process, word) + mine.text_from(offset)[:count], ""
         if verb == "digest":
-            text = _text(mine)[: int(more[0])] if mine else ""
+            text = mine.text_from(0)[: int(more[0])] if mine else ""
             return 0, self._told(guest, process, hashlib.sha256(text.encode()).hexdigest()), ""
         if verb == "stop":
             if mine is not None or tag.endswith("-all"):
@@ -158,7 +177,7 @@ class Canaries:
 
     def _told(self, guest: Guest, process: GuestProcess, word: str) -> str:
         disk = self._disks.get(guest.vmid)
-        size = len(_text(disk)) if disk else 0
+        size = disk.size if disk else 0
         return f"{self._incarnation(guest, process)} {self._uptime(process)} {size} {word}\n"
 
     def _incarnation(self, guest: Guest, process: GuestProcess) -> str:
@@ -240,7 +259,7 @@ class Canaries:
         writer.hash = hashlib.sha256(f"{writer.hash} {body}".encode()).hexdigest()
         row = CanaryLine(f"{writer.begin}{body} {writer.hash}\n", begun, None)
         writer.begin, writer.count = "", writer.count + 1
-        disk.rows.append(row)
+        disk.append(row)
         writer.hanging = row
         done = self._done(guest, writer, begun, stalls)
         if done is not None and done <= self._world.timeline.now:
@@ -276,7 +295,7 @@ class Canaries:
         """Remove what never reached the disk, or isn't on this copy of it."""
         for writer in disk.writers:
             if writer.ended is not None and writer.hanging is not None:
-                disk.rows.remove(writer.hanging)
+                disk.keep_only([row for row in disk.rows if row is not writer.hanging])
                 writer.hanging = None
         ended = [writer for writer in disk.writers if writer.ended is not None]
         for writer in ended:
@@ -310,7 +329,7 @@ class Canaries:
                 lost.append(row.acknowledged)
                 if position <= disk.read:
                     read_back.append(row.acknowledged)
-        disk.rows = left
+        disk.keep_only(left)
         if lost:
             disk.read = 0
             earlier = [row.acknowledged for row in left if row.acknowledged is not None and row.begun < lost[0]]
@@ -324,7 +343,3 @@ class Canaries:
 @lru_cache(maxsize=1024)
 def _boot_id(name: str) -> str:
     return str(uuid5(NAMESPACE_OID, name))
-
-
-def _text(disk: CanaryFolder) -> str:
-    return "".join([row.text for row in disk.rows])

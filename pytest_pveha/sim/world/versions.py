@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 RULES = (9, 0)
 """Rules in place of groups, and ``failback`` of each resource (pve-ha-manager 5.0)."""
 DISARM = (9, 1, 9)
@@ -32,6 +34,7 @@ MESSAGE = (8, 4)
 """Errors say their text in the body too (libpve-http-server-perl 5.2.0); before, in the reason phrase alone."""
 
 
+@lru_cache(64)
 def parsed(version: str) -> tuple[int, ...]:
     """Return the version's numbers, for comparisons."""
     return tuple(int(part) for part in version.replace("-", ".").split(".") if part.isdigit())

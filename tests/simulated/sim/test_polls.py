@@ -7,6 +7,7 @@ import pytest
 from pytest_pveha.handles.cluster.corosync import QUORUM
 from pytest_pveha.handles.node import PROCESSES
 from pytest_pveha.handles.shell_reading import in_one_session
+from pytest_pveha.handles.wire.ssh import PRELUDE
 from pytest_pveha.sim.servers.shell import only_polls
 
 ATTACHED = "timeout -s KILL 3 lxc-attach -n 105 --keep-env --"
@@ -14,7 +15,7 @@ ATTACHED = "timeout -s KILL 3 lxc-attach -n 105 --keep-env --"
 
 @pytest.mark.parametrize("line", [in_one_session([PROCESSES.line(1), QUORUM.line(1)]), f"{ATTACHED} true"])
 def test_the_simulator_compares_no_ports_after_a_poll(line: str) -> None:
-    assert only_polls(line)
+    assert only_polls(f"{PRELUDE}{line} </dev/null")
 
 
 @pytest.mark.parametrize(

@@ -52,6 +52,8 @@ class Kernel:
         self.running: Participant
         self.changes = 0
         """How many requests may have changed the world."""
+        self.events = 0
+        """How many events the world has played."""
         self._queue: list[tuple[int, int, int, Participant]] = []
         self._tickets = count(1)
         self._unheard: dict[Participant, int] = {}
@@ -122,6 +124,7 @@ class Kernel:
                 timeline.now = due
                 return heappop(queue)[3]
             timeline.run_next()
+            self.events += 1
             self.site.changed()
 
     def bury(self) -> None:

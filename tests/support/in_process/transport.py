@@ -17,12 +17,14 @@ from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers import ipmi_session
 from pytest_pveha.sim.servers.commands import COMMANDS
 from pytest_pveha.sim.servers.https_api import BASE
-from pytest_pveha.sim.servers.https_server import HttpRequest
+from pytest_pveha.sim.servers.https_server import HttpRequest, Reply
 from pytest_pveha.sim.servers.ports import PortState, Silence
 from pytest_pveha.sim.servers.shell import Shell
 from pytest_pveha.sim.servers.ssh import note_missing_login
 from tests.support.in_process.kernel import Kernel, Participant, reset_by_peer
 from tests.support.in_process.wiring import Directory
+
+_LONG_LISTS = (f"{BASE}/cluster/resources", f"{BASE}/cluster/tasks")
 
 
 class Calls(DirectTransport):
@@ -102,6 +104,11 @@ class Connection:
 
 
 class Api(Connection):
+    def __init__(self, calls: Calls, port: int) -> None:
+        super().__init__(calls, port)
+        self._lists: dict[str, tuple[object, Reply]] = {}
+        """Path → the question and state of the world for which that list was last made, and the list."""
+
     def request(self, method: str, path: str, params: Mapping[str, Any], authorization: str) -> tuple[int, str, bytes]:
         if not self.up:
             self.open()
@@ -109,8 +116,20 @@ class Api(Connection):
             key: "\0".join(map(str, value)) if isinstance(value, list) else str(value) for key, value in params.items()
         }
         request = HttpRequest(method, BASE + path, form, authorization, _Buffers())
-        reply = self.exchange(lambda: self._directory.https[self._port.port].answer(request))
+        reply = self.exchange(lambda: self._answer(request))
         return reply.status, reply.reason, reply.body
+
+    def _answer(self, request: HttpRequest) -> Reply:
+        """Ask the server, but don't let it make a long list again while the world stands still."""
+        server, kernel = self._directory.https[self._port.port], self._kernel
+        if request.path not in _LONG_LISTS or kernel.site.world.points.replaces("api_call_loses"):
+            return server.answer(request)
+        question = request.params, request.authorization, kernel.timeline.now, kernel.changes, kernel.events
+        last_question, reply = self._lists.get(request.path, (None, None))
+        if reply is None or question != last_question or any(node.syncing for node in kernel.site.world.nodes.values()):
+            reply = server.answer(request)
+            self._lists[request.path] = question, reply
+        return reply
 
 
 class Ssh(Connection):

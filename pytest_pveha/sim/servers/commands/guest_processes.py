@@ -46,11 +46,11 @@ def _lxc_info(call: Invocation) -> Result:
 def _lxc_attach(call: Invocation) -> Result:
     """Run a program in a container that runs here. It needs no /etc/pve, and waits while the container is frozen."""
     name, words = option(call.args, "-n"), call.args[call.args.index("--") + 1 :]
-    for guest, process in processes_here(call.facts):
-        if guest.kind == "ct" and str(guest.vmid) == name:
-            if guest.paused:
-                raise Stalled
-            return Result(*call.facts.world.canaries.run(guest, process, words, call.input))
+    guest = call.facts.world.guests.get(int(name)) if name and name.isdecimal() else None
+    if guest is not None and guest.kind == "ct" and (process := guest.processes.get(call.facts.node.name)):
+        if guest.paused:
+            raise Stalled
+        return Result(*call.facts.world.canaries.run(guest, process, words, call.input))
     where = f"lxc-attach: {name}: ../src/lxc/attach.c"
     return Result(
         1,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from pytest_pveha.sim.servers.shell import Command, Invocation, Result
+from pytest_pveha.sim.servers.shell import Command, Invocation, Result, are_words_of_poll
 from pytest_pveha.sim.world.witness import TruthRecorder
 
 COMMANDS: dict[str, Command] = {}
@@ -17,6 +17,8 @@ def command(*names: str) -> Callable[[Command], Command]:
 
     def enter(function: Command) -> Command:
         def served(call: Invocation) -> Result:
+            if are_words_of_poll([names[0], *call.args]):
+                return function(call)
             return _as_ours(call.facts.world.witness, partial(function, call))
 
         COMMANDS.update(dict.fromkeys(names, served))
