@@ -40,9 +40,9 @@ def without_cache(
 
 
 def _may_have_cache(node: str, total: int, used: int, guests: Collection[GuestRow]) -> bool:
-    """Return whether the guests leave much of the used memory unexplained. On a full node, KSM may hide that."""
+    """Return whether the guests leave more than ``c_min`` unexplained. On a full node, KSM may hide that."""
     of_guests = sum(guest.used for guest in guests if guest.node == node)
-    return used - of_guests > total / 10 or used > total * 0.7
+    return used - of_guests > total / _LEAST_SHARE or used > total * 0.7
 
 
 def _reclaimable(node: Node, deadline: Deadline) -> int:

@@ -19,8 +19,8 @@ from tests.proof.generated.lived_in_site import LivedInSite, draw, grow_disks
 from tests.support.lasting_site import lasting_site
 from tests.support.proof import keep
 
-KEPT = (2, 24, 28, 45)
-"""No backups; a trunk that no trial covers; Ceph; the only BMC on a node that can't be emptied."""
+KEPT = (2, 24, 28, 45, 8102)
+"""No backups; a trunk that no trial covers; Ceph; the only BMC on a node that can't be emptied; a small ARC."""
 
 
 def seeds() -> list[int]:

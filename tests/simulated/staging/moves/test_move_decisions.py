@@ -210,6 +210,14 @@ def test_the_cache_of_zfs_leaves_room_for_guests(tmp_path: Path) -> None:
     assert site.site.memory()["pve2"] == (total, 2 * GIB + total // 32)
 
 
+def test_a_small_cache_on_a_nearly_empty_node_counts_as_free_too(tmp_path: Path) -> None:
+    """Otherwise a shutdown that makes room would take the cache out of the sum on which the plan relied."""
+    site = Moving(tmp_path, arc_max_bytes=4 * GIB)
+    total, used = site.site.cluster.memory()["pve2"]
+    assert total // 32 + 2 * GIB < used < total / 10
+    assert site.site.memory()["pve2"] == (total, 2 * GIB + total // 32)
+
+
 def test_a_token_alone_finds_the_cache_in_the_statistics(tmp_path: Path) -> None:
     site = Moving(tmp_path, arc_max_bytes=1024 * GIB).site
     no_shell = cast("Any", SimpleNamespace(exists=False))
