@@ -37,7 +37,7 @@ _DEVICES = (NOWHERE, "/dev/zero")
 _NETWORK = ("/dev/tcp/", "/dev/udp/")
 """Bash opens a connection for these (bash(1), REDIRECTION)."""
 STDIN = "/dev/stdin"
-_POLLS = frozenset({"cat", "corosync-quorumtool", "echo", "export", "ps", "umask"})
+_POLLS = frozenset({"cat", "corosync-quorumtool", "echo", "export", "ping", "ps", "umask"})
 """The commands with which a run polls its nodes. They leave the site as it is, whatever their arguments."""
 
 
@@ -348,7 +348,9 @@ def are_words_of_poll(words: Sequence[str]) -> bool:
     match words:
         case ["lxc-attach", "-n", _, "--keep-env", "--", "true"]:
             return True
-        case ["timeout", "-s", "KILL", _, *program]:
+        case ["sh", "-c", line]:
+            return only_polls(line)
+        case ["exec", *program] | ["timeout", "-s", "KILL", _, *program]:
             return are_words_of_poll(program)
         case ["timeout", seconds, *program] if seconds.isdecimal():
             return are_words_of_poll(program)

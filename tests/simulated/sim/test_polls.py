@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 import pytest
 
 from pytest_pveha.handles.cluster.corosync import QUORUM
@@ -15,7 +17,7 @@ ATTACHED = "timeout -s KILL 3 lxc-attach -n 105 --keep-env --"
 
 @pytest.mark.parametrize("line", [in_one_session([PROCESSES.line(1), QUORUM.line(1)]), f"{ATTACHED} true"])
 def test_the_simulator_compares_no_ports_after_a_poll(line: str) -> None:
-    assert only_polls(f"{PRELUDE}{line} </dev/null")
+    assert only_polls(f"{PRELUDE}timeout -s KILL 5 sh -c {shlex.quote(line)} </dev/null")
 
 
 @pytest.mark.parametrize(
@@ -24,3 +26,4 @@ def test_the_simulator_compares_no_ports_after_a_poll(line: str) -> None:
 )
 def test_any_other_line_may_change_the_world(line: str) -> None:
     assert not only_polls(line)
+    assert not only_polls(f"exec timeout -s KILL 5 sh -c {shlex.quote(line)}")
