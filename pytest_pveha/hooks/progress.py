@@ -43,6 +43,9 @@ _WORD: Final = len(results.OPEN) + 2
 """The width of the column of results."""
 _MEASURE_PACE: Final = 60.0
 """Seconds of site time needed to estimate the time left, because a simulated clock runs faster than ours."""
+_TOO_NEAR: Final = 300.0
+"""Seconds of site time below which no time left is told. Production's return and the last checks can take that long,
+and the last test's estimate doesn't include them."""
 
 _ERASE_BELOW, _DOWN, _UP = "\x1b[J", "\x1bD", "\x1b[A"
 _SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
@@ -311,10 +314,16 @@ class Progress:
         site_start, real_start = self._first_test_at or (now, 0.0)
         if now - site_start < _MEASURE_PACE:
             return place
-        site_seconds_left = self._seconds_ahead + max(0.0, self._expected - (now - self._start))
+        left_of_this_test = self._expected - (now - self._start)
+        site_seconds_left = self._seconds_ahead + max(0.0, left_of_this_test)
+        if site_seconds_left < _TOO_NEAR:
+            return place
         # in real time, at the pace so far
         minutes = site_seconds_left * (self._real() - real_start) / (now - site_start) / 60
-        return f"{place}, {length(round(minutes) * 60) if minutes >= 1 else 'less than 1 min'} left"
+        time_left = length(round(minutes) * 60) if minutes >= 1 else "less than 1 min"
+        if left_of_this_test < 0:  # we don't know when a test ends that has outlasted its estimate
+            return f"{place}, {time_left} left after it"
+        return f"{place}, {time_left} left"
 
     def _real(self) -> float:
         return self._clock.now().mono / SECOND

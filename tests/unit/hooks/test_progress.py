@@ -189,6 +189,27 @@ def test_refused_tests_of_one_event_take_its_time_from_the_rest_only_once(monkey
     assert screen.lines[-1] == "test 4 of 4, 30 min left: restore"
 
 
+@pytest.mark.parametrize(
+    ("expected", "ahead", "elapsed", "position"),
+    [
+        pytest.param(90, 0, 40, "test 2 of 2", id="a real run's last test, 6 minutes before its end"),
+        (600, 0, 900, "test 2 of 2"),
+        (600, 1200, 300, "test 2 of 2, 25 min left"),
+        (600, 1200, 900, "test 2 of 2, 20 min left after it"),
+    ],
+)
+def test_no_end_is_promised_that_is_not_known(
+    monkeypatch: pytest.MonkeyPatch, expected: int, ahead: int, elapsed: int, position: str
+) -> None:
+    shown = progress(Screen(isatty=False))
+    shown.expect(["one", "two"], 3600 + expected + ahead)
+    monkeypatch.setattr(shown, "_real", lambda: 0.0)
+    shown.begin(0, 3600, "first", test="one")
+    shown.begin(3600, expected, "second", test="two")
+    monkeypatch.setattr(shown, "_real", lambda: 3600.0 + elapsed)
+    assert shown._position(3600 + elapsed) == position
+
+
 def test_a_judged_test_counts_by_its_verdict() -> None:
     """pytest prints neither letter nor section for it; a bug keeps its traceback."""
     shown = progress(Screen(isatty=False))
