@@ -20,14 +20,17 @@ from pytest_pveha.terms.pytest_ids import function_of
 
 @dataclass(slots=True)
 class LiveOutage:
-    """A guest's present outage, or else its longest one, between two moments (mono ns)."""
+    """A guest's present outage, or else its longest one, between two moments (mono ns).
+
+    It counts from the guest's last response. A result's "back after" counts from the fault, which may be much earlier.
+    """
 
     guest: str
     rto: float | None
     """None for a guest without HA."""
     since: int
     until: int
-    state: Literal["down for", "back after", "unknown after"] = "down for"
+    state: Literal["down for", "was down for", "unknown after"] = "down for"
 
     @property
     def seconds(self) -> float:
@@ -40,7 +43,7 @@ class LiveOutage:
 
     @property
     def is_over(self) -> bool:
-        return self.state == "back after"
+        return self.state == "was down for"
 
 
 class Outages:
@@ -89,7 +92,7 @@ class Outages:
         elif silent:
             outage.until, outage.state = now, "down for"
         elif (back_at := responses.good_since(guest)) is not None:
-            outage.until, outage.state = back_at, "back after"
+            outage.until, outage.state = back_at, "was down for"
             if (judged_length := longest_outage(self._lines, guest.sid)) is not None:
                 outage.since = back_at - judged_length  # show the same length as the report will
         else:
@@ -132,7 +135,7 @@ def rows(outages: Sequence[LiveOutage], room: int) -> list[tuple[str, str]]:
         colour = "green" if outage.is_over else "yellow"
         if outage.share > 1:
             limit, colour = f"{limit}, EXCEEDED", "red"
-        text = f"  {outage.guest:<{width}}  {f'{outage.state} {length(outage.seconds)}':<22}  {limit}"
+        text = f"  {outage.guest:<{width}}  {f'{outage.state} {length(outage.seconds)}':<24}  {limit}"
         lines.append((text, colour))
     if (rest := ordered[len(shown) :]) and room > 0:
         lines.append((f"  and {len(rest)} more guests, of which {sum(outage.is_over for outage in rest)} are back", ""))

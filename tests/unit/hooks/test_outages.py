@@ -40,8 +40,8 @@ def test_an_outage_counts_until_the_guest_is_seen_to_respond() -> None:
         (11, FIRST.id, None, ("down for", 1)),
         (100, FIRST.id, None, ("down for", 90)),
         (110, "", None, ("unknown after", 90)),
-        (130, "", 125, ("back after", 115)),
-        (200, "", 125, ("back after", 115)),
+        (130, "", 125, ("was down for", 115)),
+        (200, "", 125, ("was down for", 115)),
         (202, FIRST.id, None, ("down for", 2)),
     ):
         assert [(one.state, one.seconds) for one in look(outages, second, silent, good)] == [expected]
@@ -59,7 +59,7 @@ def test_a_short_outage_does_not_replace_the_failover() -> None:
     outages = Outages()
     lines = [streak("good", 1, 9), streak("bad", 10, 170), streak("good", 171, 199), streak("bad", 200, 207)]
     look(outages, 205, FIRST.id, lines=lines[:3])
-    assert [(one.state, one.seconds) for one in look(outages, 210, good=208, lines=lines)] == [("back after", 161)]
+    assert [(one.state, one.seconds) for one in look(outages, 210, good=208, lines=lines)] == [("was down for", 161)]
 
 
 def test_only_ha_guests_have_an_rto() -> None:
@@ -68,7 +68,7 @@ def test_only_ha_guests_have_an_rto() -> None:
 
 
 def test_of_forty_guests_the_most_urgent_are_shown() -> None:
-    back = [LiveOutage(f"vm:{number}", 60, 0, 50 * SECOND, "back after") for number in range(38)]
+    back = [LiveOutage(f"vm:{number}", 60, 0, 50 * SECOND, "was down for") for number in range(38)]
     shown = rows([*back, LiveOutage("web", 300, 0, 90 * SECOND), LiveOutage("mail", 60, 0, 90 * SECOND)], 3)
     assert [(" ".join(text.split()), colour) for text, colour in shown] == [
         ("mail down for 1 min 30 s RTO 1 min, EXCEEDED", "red"),
@@ -76,3 +76,12 @@ def test_of_forty_guests_the_most_urgent_are_shown() -> None:
         ("and 38 more guests, of which 38 are back", ""),
     ]
     assert rows(back, -2) == []
+
+
+def test_a_silence_is_not_called_a_recovery_time() -> None:
+    """A guest that is cut off responds for another 70 s. Its result, "back after", includes these."""
+    outages = Outages()
+    lines = [streak("good", 1, 70), streak("bad", 71, 173)]
+    look(outages, 100, FIRST.id, lines=lines[:1])
+    ((text, _),) = rows(look(outages, 175, good=174, lines=lines), 1)
+    assert "  was down for 1 min 43 s  " in text
