@@ -33,6 +33,8 @@ _SLOW = 2 / 3
 @dataclass
 class FirstAcceptance:
     site: LastingSite
+    overflows: bool = False
+    """Whether a failover would really need more memory than a node has."""
     plans: int = 0
     announced: dict[str, str] = field(default_factory=dict)
     """The reason of each gap that the last plan has named."""
@@ -88,7 +90,8 @@ class FirstAcceptance:
         self.untrue = [violation.text for violation in signed_record.check(record, reality)]
         self.slow = self._measured_as_slow(reality)
         failed = {*record.ids("guest", "failed")}
-        if failed and all(reality.trials.recoveries[sid] <= reality.rto(sid) for sid in reality.listed):
+        all_return = all(reality.trials.recoveries[sid] <= reality.rto(sid) for sid in reality.listed)
+        if failed and all_return and not self.overflows:
             self.untrue.append(
                 f"The record rejects {', '.join(sorted(failed))}, and all guests return in time in forks."
             )

@@ -45,6 +45,12 @@ class LivedInSite:
     def memory_in_use(self) -> float:
         return _used_per_node(self.site) / _node_memory(self.site)
 
+    @property
+    def overflows(self) -> bool:
+        """Whether HA would put more on a node than it has. Linux then kills a guest, but the simulator only refuses a
+        start, and its HA finds another node."""
+        return _fullest_node(self.site) > _node_memory(self.site)
+
     def __str__(self) -> str:
         site = self.site
         bmcs = len(site.nodes) - sum(bmc.get("state") == "absent" for bmc in site.simulator["bmcs"])

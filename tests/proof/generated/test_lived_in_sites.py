@@ -44,7 +44,7 @@ def play(seed: int) -> FirstAcceptance:
     drawn = draw(seed)
     with lasting_site(drawn.site.inventory()) as site:
         site.call(grow_disks, drawn.disks)
-        acceptance = FirstAcceptance(site)
+        acceptance = FirstAcceptance(site, drawn.overflows)
         try:
             acceptance.prepare()
             acceptance.play()
