@@ -244,21 +244,22 @@ class _AlertsOfFault:
             return "not proven (an alert was still open)", self._finding(STILL_OPEN, some(of_earlier_faults))
         if first in maybe_in_time:
             too_close = self._finding(UNCLEAR, f"{when_in_words}, too close to the objective")
-            return f"can't tell ({when_in_words})", too_close.advising(
-                "Lower `alerts.every`, or shorten the rule's delay"
-            )
+            remedy = "Lower `alerts.every`, or shorten the rule's delay"
+            return f"can't tell ({when_in_words})", too_close.advising(remedy)
         if doubts:
             return "can't tell", self._finding(UNCLEAR, some(doubts))
         if first is not None:
-            return f"{when_in_words}, too late", self._finding(
-                LATE, f"{first.name}, {when_in_words.removeprefix('alert ')}"
-            )
+            late = self._finding(LATE, f"{first.name}, {when_in_words.removeprefix('alert ')}")
+            return f"{when_in_words}, too late", late
+        return "no alert", self._no_alert(already_open, maybe_in_time)
 
-        others = [f"{alert.name} was open before the fault" for alert in already_open]
-        for alert in maybe_in_time:
+    def _no_alert(self, already_open: Sequence[AlertLine], about_others: Sequence[AlertLine]) -> Finding:
+        """Return the finding that the fault raised no alert. Its details say why these alerts don't count."""
+        reasons = [f"{alert.name} was open before the fault" for alert in already_open]
+        for alert in about_others:
             if alert.subjects:
-                others.append(f"{alert.name} is about {', '.join(alert.subjects[:3])}")
-        return "no alert", self._finding(NO_ALERT, some(others))
+                reasons.append(f"{alert.name} is about {', '.join(alert.subjects[:3])}")
+        return self._finding(NO_ALERT, some(reasons))
 
     def _too_short(self, came: str, doubts: Sequence[str]) -> tuple[str, Finding]:
         """Return the words and the finding for a fault that ended before its alert was due."""
@@ -276,8 +277,9 @@ class _AlertsOfFault:
         names_nothing = not alert.subjects
         names_node = not set(alert.subjects).isdisjoint(target.nodes)
         names_target = not set(alert.subjects).isdisjoint(target.subjects)
-        if self._other_topic(alert):
-            return None if names_node or names_target or names_nothing else False
+        if self._other_topic(alert):  # it seems to be about something else, such as free space
+            may_mean_target = names_node or names_target or names_nothing
+            return None if may_mean_target else False
         if names_target or (names_node and target.topic in alert.topics):
             return True
 

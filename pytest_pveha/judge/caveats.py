@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from pytest_pveha.judge.records import TestFacts, strings
@@ -63,20 +63,23 @@ def caveat(test: Mapping[str, Any]) -> str:
     moves = _claims(test, "stopped_by_policy", "not_moved")  # these count guests that didn't migrate
     maybe_stopped = [claim for claim in moves if claim["high"] != 0]
     if maybe_stopped:
-        return STOPPED if any(claim["low"] for claim in maybe_stopped) else NO_MIGRATION
+        was_surely_stopped = any(claim["low"] for claim in maybe_stopped)
+        return STOPPED if was_surely_stopped else NO_MIGRATION
+    return " ".join(_unseen_parts(test))
 
+
+def _unseen_parts(test: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a sentence for each part that the test promises but didn't see: recovery, writes, failback, power cut."""
     name = function_of(test["id"])
-    caveats = []
     if _is_unproven(test, "recovery_time"):
-        caveats.append(NO_RECOVERY)
+        yield NO_RECOVERY
     # only tests of Ceph claim ``unserved``
     if _claims(test, "unserved") and _is_unproven(test, "write_stall"):
-        caveats.append(NO_WRITES)
+        yield NO_WRITES
     if name == "test_failback" and not any(claim["low"] for claim in _claims(test, "moves")):
-        caveats.append(NO_FAILBACK)
+        yield NO_FAILBACK
     if name == "test_power_loss_of_one_node" and "isolation" in test.get("means", ()):
-        caveats.append(NO_POWER_CUT)
-    return " ".join(caveats)
+        yield NO_POWER_CUT
 
 
 def _claims(test: Mapping[str, Any], *measures: str) -> list[Mapping[str, Any]]:

@@ -196,9 +196,19 @@ def results(tests: Iterable[Mapping[str, Any]]) -> tuple[ClassicOutcome, ...]:
 def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
     """Return the results of the six classic tests in one verdict.json.
 
-    A pass doesn't count if the coverage map shows that the test's fault was never injected. A test that didn't run on
-    one node takes nothing from its result on another.
+    A test that didn't run on one node takes nothing from its result on another.
     """
+    tests = _without_hollow_passes(verdict)
+    judged_somewhere = {without_target(test["id"]) for test in tests if _was_judged(test)}
+    counted = []
+    for test in tests:
+        if test["verdict"] != NOT_PROVEN or without_target(test["id"]) not in judged_somewhere:
+            counted.append(test)
+    return results(counted)
+
+
+def _without_hollow_passes(verdict: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the tests of a verdict.json, except passes whose fault the coverage map shows was never injected."""
     cells = (verdict.get("coverage") or {}).get("cells") or ()
     injected = {cell["fault"] for cell in cells if cell["here"]}  # ``here``: this run has tried it
     tests = []
@@ -206,13 +216,7 @@ def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
         passed_without_fault = cells and test["verdict"] == "accepted" and lacks_its_fault(test["id"], injected)
         if not passed_without_fault:
             tests.append(test)
-
-    judged_somewhere = {without_target(test["id"]) for test in tests if _was_judged(test)}
-    counted = []
-    for test in tests:
-        if test["verdict"] != NOT_PROVEN or without_target(test["id"]) not in judged_somewhere:
-            counted.append(test)
-    return results(counted)
+    return tests
 
 
 def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutcome:

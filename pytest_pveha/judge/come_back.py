@@ -109,7 +109,9 @@ class GuestRecovery:
             return NOT_SHOWN
         if self.guest.lacks_memory and not self.came_back:
             return IN_PART
-        return IN_PART if self.in_time == "agent" or UNSEEN in self.shown.values() else "accepted"
+        if self.in_time == "agent" or UNSEEN in self.shown.values():  # its boot's end, or one of its needs, wasn't seen
+            return IN_PART
+        return "accepted"
 
     def findings(self) -> Iterator[Finding]:
         """Yield a failure if the guest would surely miss its RTO, and a warning if it may."""

@@ -101,10 +101,14 @@ class CoveringTest(Protocol):
 
 
 def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> Coverage:
-    """Return the coverage map after this run: each cell with its newest proof, and with this run's worst verdict."""
+    """Return the coverage map after this run: each cell with its newest proof, and with this run's worst verdict.
+
+    A cell is one kind of fault on one node or guest.
+    """
     history = facts.history or HistoryLine()
     provable = _provable_cells(history, facts)
     all_proofs = [*earlier_proofs(facts), *proofs(tests, facts)]
+    # the map also keeps what was proven, but is no longer among the provable cells
     proven_besides = {proof.cell for proof in all_proofs if not _is_listed(proof.cell, provable)}
     tried = [(cell, test.verdict) for cell, test in _tried(tests, facts) if test.verdict in WORST_FIRST]
 

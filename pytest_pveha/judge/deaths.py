@@ -62,6 +62,7 @@ def death_of(test: TestFacts, node: str, *, by_api: bool = True) -> Death:
     silences = [silence for silence in silences if lived_until <= silence.high <= booted_by]
     if not silences:
         return Death(lived_until, booted_by)
+    # a silence counts only until the boot, and of equally long ones the last wins
     longest = max(silences, key=lambda silence: (min(silence.end, booted_by) - silence.high, silence.high))
     if longest.unasked:
         raise Inconclusive(f"{node} was not asked for {seconds_up(longest.unasked):.1f} s around its death")

@@ -132,7 +132,7 @@ def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
     """Return the findings of a test's end: those that its error carries, or else one for the error's class."""
     outcome, error = close.outcome, close.error or ""
     message = _skipped_as("not proven", close) or close.reason or "no reason was given"
-    # after a fault of this test, that is no mere refusal to begin
+    # before a fault, SiteDirty only refuses to begin; after one, this test has left the site dirty
     if error == "SiteDirty" and _broke_something(test):
         return [DIRTY(message=message)]
     if outcome == "interrupted":
@@ -141,7 +141,8 @@ def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
         return []
 
     code = _BY_ERROR.get(error, SKIPPED if outcome == "skipped" else ERROR)
-    general = _error(error or outcome or "it ended", message) if code is ERROR else code(message=message)
+    error_name = error or outcome or "it ended"
+    general = _error(error_name, message) if code is ERROR else code(message=message)
     carried = _carried_by(test, close)
     if not carried:
         return [general]

@@ -127,14 +127,14 @@ def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -
         others = [other for other in others if other.before is None or other.before > undone_at]
     if fired.low <= undone_at:
         return False
+    return all(_lies_outside(other, fired.low, fired.high + _SELF_HEAL_TIME) for other in others)
 
-    # each other fault must lie outside the time in which the timer acted
-    for other in others:
-        was_healed_before = other.healed_at is not None and other.healed_at < fired.low
-        began_long_after = other.before is not None and other.before > fired.high + _SELF_HEAL_TIME
-        if not was_healed_before and not began_long_after:
-            return False
-    return True
+
+def _lies_outside(fault: FaultRecord, since: int, until: int) -> bool:
+    """Return whether the fault was surely healed before that period, or injected after it."""
+    was_healed_before = fault.healed_at is not None and fault.healed_at < since
+    was_injected_after = fault.before is not None and fault.before > until
+    return was_healed_before or was_injected_after
 
 
 def of_effect(test: TestFacts, fault: FaultRecord) -> list[Finding]:

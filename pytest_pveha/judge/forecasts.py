@@ -53,7 +53,7 @@ class GuestCheck:
             expected = " or ".join(self.nodes) or "no node"
             results[f"HA chose {self.node}, not {expected}"] = "held" if self.node in self.nodes else "missed"
         for verb, forecast, seen in (("start", self.starts, self.started), ("respond", self.responds, self.responded)):
-            if forecast is None or seen is None:
+            if forecast is None or seen is None:  # each is a pair of bounds, in seconds since the fault
                 continue
             low, high = seen
             what = f"didn't {verb} for {duration(low)}" if high is None else f"{verb}ed after {duration(high)}"
@@ -114,7 +114,8 @@ def _compared(forecast: tuple[float, float], seen: Bounds) -> Result:
     if high < earliest:
         return "missed"
     inside = min(high, latest) - max(low, earliest)
-    return "not checked" if 2 * inside < high - low else "held"
+    is_mostly_inside = 2 * inside >= high - low
+    return "held" if is_mostly_inside else "not checked"
 
 
 def checked(test: TestFacts) -> list[ForecastCheck]:

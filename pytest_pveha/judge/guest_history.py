@@ -295,9 +295,7 @@ def _unexplained_silences(test: TestFacts, sid: str, probe: str) -> list[ValuePe
     if not since_fault:
         return []
     requests = asked_for(test, sid)
-    migrations = live_migrations(test, sid)
-    # A task's times are less exact than HA's states, so the migration's task may reach beyond them.
-    migrations += [task for task in tasks(test, sid, ChangeKind.MOVED) if touches(task, migrations)]
+    migrations = _live_migrations_and_tasks(test, sid)
     kind = asked_by(test, probe)
     allowed_stall = (test.scene.guest(sid).stall or 0) * SECOND if kind in NEED_DISKS else 0
 
@@ -310,6 +308,12 @@ def _unexplained_silences(test: TestFacts, sid: str, probe: str) -> list[ValuePe
         if length >= allowed_stall and not was_requested and not asked_old_address:
             unexplained.append(silence)
     return unexplained
+
+
+def _live_migrations_and_tasks(test: TestFacts, sid: str) -> list[Span]:
+    """Return the spans of the VM's live migrations, and those of their tasks, whose less exact times reach further."""
+    migrations = live_migrations(test, sid)
+    return migrations + [task for task in tasks(test, sid, ChangeKind.MOVED) if touches(task, migrations)]
 
 
 def _repeated_brief_outages(test: TestFacts, probe: str, brief: Sequence[Span]) -> list[Interruption]:

@@ -69,7 +69,7 @@ def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
                 outage = _until_it_responds(facts, test, sid, within_test) if test.moves else within_test
                 row = {"guest": sid, "test": name, **_row(facts, test, sid, outage)}
                 rows.append((outage.began_by, sid, row))
-    rows.sort(key=lambda entry: entry[:2])
+    rows.sort(key=lambda entry: entry[:2])  # by time and guest; the rows themselves can't be compared
     return [row for _, _, row in rows]
 
 
@@ -108,7 +108,8 @@ def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage:
     for test in broken_tests(facts).values():
         for _, stay in stays_of(test, sid):
             # look for the first process that began after the outage did
-            if stay.begin[0] <= outage.began_by:
+            earliest_start, _ = stay.begin
+            if earliest_start <= outage.began_by:
                 continue
             response = _first_response(test, sid, stay)
             spell = ValuePeriod(begin, response or stay.begin)
@@ -144,7 +145,8 @@ def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
 
     migrations = live_migrations(test, sid)
     for gap in gaps:
-        has_restarted = gap.end[1] < NEVER
+        _, restarted_by = gap.end
+        has_restarted = restarted_by < NEVER
         its_migrations = [task for task in migrations if has_restarted and touches(gap.end, [task])]
         # a probe has seen this gap already
         if any(touches(outage.spell.possibly, [gap.possibly, *its_migrations]) for outage in probed):
@@ -175,7 +177,8 @@ def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
     merged: list[Downtime] = []
     for outage in sorted(chain(*outages_by_probe.values()), key=lambda outage: outage.start_high):
         spell, low = outage.period, outage.low
-        if merged and outage.start_high < merged[-1].spell.end[1]:
+        began_within_previous = merged and outage.start_high < merged[-1].spell.end[1]
+        if began_within_previous:
             earlier = merged.pop()
             spell, low = earlier.spell.joined(spell), max(earlier.low, low)
         first_moment, last_moment = spell.possibly
@@ -229,7 +232,13 @@ def stays_of(test: TestFacts, sid: str) -> list[tuple[str, ValuePeriod]]:
     for node in sorted(nodes):
         for stay in spells_of(test, seen_name("runs", sid, node), value="running", until=NEVER):
             stays.append((node, replace(stay, end=_died_with_node(test, node, stay.end))))
-    return sorted(stays, key=lambda placed: placed[1].begin[1])
+    return sorted(stays, key=_started_by)
+
+
+def _started_by(node_and_stay: tuple[str, ValuePeriod]) -> int:
+    _, stay = node_and_stay
+    _, latest_start = stay.begin
+    return latest_start
 
 
 def without_doubles(stays: Sequence[tuple[str, ValuePeriod]]) -> list[tuple[str, ValuePeriod]]:

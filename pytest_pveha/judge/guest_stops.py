@@ -166,7 +166,7 @@ def _watched_to_the_end(test: TestFacts, node: str) -> bool:
 
 
 def _how_it_ended(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_start: Span | None) -> str:
-    """Return how that process ended: by a crash, a clean restart, a live migration, or in an unknown way.
+    """Return how the guest's process on that node ended: by a crash, a clean restart, a live migration, or unknown.
 
     Tasks decide first. But a node lists only its last tasks, so the faults and HA's states decide the rest.
     """
@@ -180,16 +180,21 @@ def _how_it_ended(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_
         return RESTART
 
     if next_start and _is_one_migration(test, sid, stay.end, next_start):
-        was_without_process = next_start[0] > stay.end[1] + _AGE_ERROR
+        (_, ended_by), (earliest_start, _) = stay.end, next_start
+        was_without_process = earliest_start > ended_by + _AGE_ERROR
         return UNKNOWN if was_without_process or _migrated_from_elsewhere(test, sid, node, stay) else MIGRATION
+    return _end_without_task(test, sid, node, stay.end, faults)
 
+
+def _end_without_task(test: TestFacts, sid: str, node: str, end: Span, faults: Sequence[FaultRecord]) -> str:
+    """Return how a process ended that no task explains. ``faults`` are those that were in force at its ``end``."""
     node_was_shut_down = any(fault.proves in _SHUTDOWNS and node in fault.of for fault in faults)
-    ended_with_node = touches(stay.end, [boot.span for boot in test.told(f"boots/{node}")])
-    if node_was_shut_down:
+    ended_with_node = touches(end, [boot.span for boot in test.told(f"boots/{node}")])
+    if node_was_shut_down:  # a shutdown stops guests cleanly, unless a reset cuts it short
         return UNKNOWN if ended_with_node and _was_reset(test, node) else RESTART
     if ended_with_node:
         return CRASH
-    return RESTART if _was_stopped_by_ha(test, sid, stay.end) else UNKNOWN
+    return RESTART if _was_stopped_by_ha(test, sid, end) else UNKNOWN
 
 
 def _faults_in_force(test: TestFacts, moment: Span) -> list[FaultRecord]:

@@ -92,7 +92,11 @@ def shared(sides: Sequence[Sequence[ValuePeriod]], *, surely: bool) -> int:
 
     ``sides`` has these two lists. The result is the lower bound if ``surely``, and otherwise the upper bound.
     """
-    first, second = (_union(spell.surely if surely else spell.possibly for spell in side) for side in sides)
+
+    def spans_of(side: Sequence[ValuePeriod]) -> list[Span]:
+        return _union(spell.surely if surely else spell.possibly for spell in side)
+
+    first, second = map(spans_of, sides)
     total = 0
     for (begin, end), (other_begin, other_end) in product(first, second):
         total += max(0, min(end, other_end) - max(begin, other_begin))

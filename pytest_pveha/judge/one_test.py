@@ -149,16 +149,12 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
 
     # from here on, the test's audits have their answers at the site's levels
     test, audit_findings = _judge_audits(test, levels)
-    claims = []
-    for claim in test.claims:
-        claims.append(_at_level(_judge_claim(test, claim), version, levels))
+    claims = [_at_level(_judge_claim(test, claim), version, levels) for claim in test.claims]
     notes = []
     if version >= WITH_NOTES:
         claims = [stand_ins.explained(test, claim, test_guests) for claim in claims]
         notes = stand_ins.notes_on_production(test, claims, test_guests)
-    rule_results = []
-    for result in rules.judged(test, version):
-        rule_results.append(_at_level(result, version, levels))
+    rule_results = [_at_level(result, version, levels) for result in rules.judged(test, version)]
 
     findings = _without_duplicates(_collect_findings(test, claims, rule_results, audit_findings))
     findings += ceph_writes.findings(test, test_guests)

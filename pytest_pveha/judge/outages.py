@@ -140,7 +140,7 @@ def unasked(runs: Sequence[Samples]) -> list[Span]:
     for streak, following in zip_longest(runs, runs[1:]):
         if streak.answer != "unknown":
             last_answer = streak.last
-        elif last_answer is None:
+        elif last_answer is None:  # the probe hasn't begun to work yet
             continue
         elif following is None:
             spans.append((last_answer, streak.last_end))
@@ -177,9 +177,9 @@ def _surely_down_for(bad: Sequence[Samples], all_streaks: Sequence[Samples], lim
     unknown_since = [streak.first for streak in all_streaks if streak.answer == "unknown"]
 
     def has_gap(earlier: Samples, later: Samples) -> bool:
-        return later.first - earlier.last > limit or any(
-            earlier.last <= moment <= later.first for moment in unknown_since
-        )
+        if later.first - earlier.last > limit:
+            return True
+        return any(earlier.last <= moment <= later.first for moment in unknown_since)
 
     stretches: list[Span] = []
     previous: Samples | None = None

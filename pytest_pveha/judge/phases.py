@@ -159,7 +159,7 @@ def _first(seen: Iterable[Seen], fits: Callable[[Seen], bool]) -> _Moment | None
     changes = sorted((change for change in seen if fits(change)), key=lambda change: (change.high, change.low))
     if not changes:
         return None
-    # several sources may have seen that same change
+    # several sources may have seen that same change; the one with the narrowest bounds wins
     same = [change for change in changes if change.low <= changes[0].high]
     return _moment(min(same, key=lambda change: (change.high - change.low, change.high, change.source)))
 

@@ -36,28 +36,33 @@ _RESTARTS: Final = SUDDEN_LOSSES | {"guest-killed", "guest-moved", "clean-reboot
 
 
 def measured(facts: RunFacts) -> RecoveryTimes:
-    """Return the failover times and the guests' boot times that this run measured, each as one range.
+    """Return the failover times and the guests' boot times that this run measured, each as one range."""
+    failovers = {lost: _range_of(timings) for lost, timings in _timings(facts, _failovers).items()}
+    boots = _boot_times(facts)
+    for sid in production.own(facts):  # test guests are left out
+        boots.pop(sid, None)
+    return RecoveryTimes(failovers, boots)
 
-    A guest's own restart outranks the boot of its copy, unless only the copy showed the system's start. Test guests are
-    left out.
+
+def _boot_times(facts: RunFacts) -> dict[str, Timed]:
+    """Return guest → the range of its boot times in this run.
+
+    A guest's own restart outranks the boot of its restored copy, unless only the copy showed the system's start.
     """
     guests = facts.outlook.guests if facts.outlook else {}
     # the outlook records the probes only of HA guests
     serving = {sid for sid, guest in guests.items() if guest.ha and guest.serves}
-    failovers = _timings(facts, _failovers)
     restarts = _timings(facts, lambda test: _boots(test, serving))
 
     boots = {sid: _range_of(timings) for sid, timings in restarts.items()}
     for sid, timings in _timings(facts, _boots_of_copies).items():
-        not_live = [timed for timed in timings if timed.by == Timed.COPY]
+        not_live = [timed for timed in timings if timed.by == Timed.COPY]  # a live restore slows the boot down
         of_copy = _range_of(not_live or timings)
         if sid not in boots:
             boots[sid] = of_copy
         elif of_copy.shows_system and not boots[sid].shows_system:
             boots[sid] = _completed(boots[sid], of_copy)
-    for sid in production.own(facts):
-        boots.pop(sid, None)
-    return RecoveryTimes({lost: _range_of(timings) for lost, timings in failovers.items()}, boots)
+    return boots
 
 
 def _timings(facts: RunFacts, measure: Callable[[TestFacts], Iterator[tuple[str, Timed]]]) -> dict[str, list[Timed]]:
@@ -99,23 +104,26 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     if old is None or changed_settings(old.settings, new.settings):
         return new
     is_copy_after_restart = old.by == Timed.RESTART and new.by != Timed.RESTART
-    if not is_copy_after_restart:
-        # the new boot wasn't timed to its end, so the old upper bound stays
-        if old.shows_system and not new.ended:
-            return replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
-        return new
-    # from here on, ``old`` is a restart of the guest, and ``new`` the boot of its copy
-    if old.unfinished:
-        return old
-    if new.shows_system and not old.ended:
-        return _completed(old, new)
+    if is_copy_after_restart:
+        return _with_later_copy(old, new)
+    if old.shows_system and not new.ended:  # the new boot wasn't timed to its end, so the old upper bound stays
+        return replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
+    return new
 
-    old = replace(old, settings=old.settings or new.settings)
-    merged = _range_of([old, new])
-    ranges_overlap = new.low <= old.high and old.low <= new.high
-    copy_ended_later = new.ended and new.high > old.high
+
+def _with_later_copy(restart: Timed, copy: Timed) -> Timed:
+    """Return a guest's boot time from its own restart, completed or widened by the later boot of its restored copy."""
+    if restart.unfinished:  # the guest was still booting when we stopped waiting, and a copy can't settle that
+        return restart
+    if copy.shows_system and not restart.ended:
+        return _completed(restart, copy)
+
+    restart = replace(restart, settings=restart.settings or copy.settings)
+    merged = _range_of([restart, copy])
+    ranges_overlap = copy.low <= restart.high and restart.low <= copy.high
+    copy_ended_later = copy.ended and copy.high > restart.high
     if ranges_overlap and not copy_ended_later:
-        return replace(old, nodes=merged.nodes)  # the copy confirms the restart's time
+        return replace(restart, nodes=merged.nodes)  # the copy confirms the restart's time
     return merged
 
 
@@ -193,9 +201,12 @@ def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> 
         return None
     low, high = responded
     observed_layers = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
-    has_ended = observed_layers != {"process"} if observed_layers else is_serving
+    has_ended = is_serving  # without a probe of the test, a move has watched the guest
+    if observed_layers:
+        has_ended = observed_layers != {"process"}
     # what its system reported while this process ran
-    states = [state for state in test.told(system_state(sid)) if stay.begin[0] <= state.low < stay.end[0]]
+    (started, _), (ran_until, _) = stay.begin, stay.end
+    states = [state for state in test.told(system_state(sid)) if started <= state.low < ran_until]
     if states and not has_ended:
         high = max(high, states[-1].high)
         has_ended = states[-1].new == BOOTED
@@ -226,15 +237,24 @@ def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None
 
     responses = []
     for silences in silences_by_probe:
-        # the silence that began before the process, and ended while it ran
-        booting = next((spell for spell in silences if spell.begin[0] <= start_low < spell.end[1] < ended_by), None)
+        booting = _silence_during_boot(silences, start_low, ended_by)
         if booting is None or readdressed(test, sid, booting.surely):
             return None
         responses.append(booting.end)
     low = max(low for low, _ in responses)
     high = max(high for _, high in responses)
+    # a container's shell responds as soon as it runs, which says nothing about its boot
     may_be_its_shell = not probes and GuestId.of(sid).is_container and low <= start_high
     return None if may_be_its_shell else (low, high)
+
+
+def _silence_during_boot(silences: Sequence[ValuePeriod], started: int, ended: int) -> ValuePeriod | None:
+    """Return the first silence that began before the guest's process started, and ended while that process ran."""
+    for silence in silences:
+        since, until = silence.possibly
+        if since <= started < until < ended:
+            return silence
+    return None
 
 
 def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
@@ -282,12 +302,8 @@ def _marks_reached(test: TestFacts, sid: str) -> dict[str, Span]:
             claimed_marks.update(strings(claim.params.get("marks")))
     reached = {}
     for expectation in test.expects:
-        if (
-            expectation.outcome == "met"
-            and expectation.condition in claimed_marks
-            and expectation.low
-            and expectation.high
-        ):
+        is_reached_mark = expectation.outcome == "met" and expectation.condition in claimed_marks
+        if is_reached_mark and expectation.low and expectation.high:
             reached[expectation.code] = expectation.low, expectation.high
     return reached
 

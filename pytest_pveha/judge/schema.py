@@ -24,8 +24,9 @@ _MOMENT: dict[str, Any] = {"type": ["string", "null"], "format": "date-time"}
 
 def verdict_schema() -> dict[str, Any]:
     """Return the JSON Schema (2020-12) of verdict.json, schema 1. Later versions may add keys, and remove none."""
-    beside = [f"accepted ({', '.join(some)})" for count in (1, 2, 3, 4) for some in combinations(QUALIFIERS, count)]
-    accepted = ["accepted", *beside]
+    accepted = ["accepted"]
+    for count in (1, 2, 3, 4):  # with qualifiers, such as "accepted (partial, simulated)"
+        accepted += [f"accepted ({', '.join(some)})" for some in combinations(QUALIFIERS, count)]
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "pytest-pveha verdict",
@@ -103,6 +104,7 @@ def verdict_schema() -> dict[str, Any]:
 
 
 def _answer() -> dict[str, Any]:
+    """Return the schema of the forecast of whether one guest would come back after its node's loss."""
     return _object(
         {
             **dict.fromkeys(("guest", "name", "why", "doubt", "result"), _TEXT),
@@ -188,6 +190,7 @@ def _stall() -> dict[str, Any]:
 
 
 def _stops() -> dict[str, Any]:
+    """Return the schema of how often one guest crashed, restarted and migrated."""
     counts = {key: {"type": "integer"} for key in (*STOPS, "silences")}
     by_others = _object({key: {"type": "integer"} for key in STOPS}, optional=STOPS)
     return _object(
@@ -203,6 +206,7 @@ def _stops() -> dict[str, Any]:
 
 
 def _restores() -> dict[str, Any]:
+    """Return the schema of each guest's last restore, and of the restores of whole tiers."""
     verdict, count = {"enum": [*WORST_FIRST, *UNCOUNTED, None]}, {"type": "integer"}
     guest = {"guest": _TEXT, "proven": _MOMENT, "run": {"type": ["string", "null"]}, "seconds": _MAYBE_NUMBER}
     tier = {
@@ -225,6 +229,7 @@ def _campaign() -> dict[str, Any]:
 
 
 def _update() -> dict[str, Any]:
+    """Return the schema of a watched update: its command's result, the nodes' reboots and the guests' moves."""
     whole = {"type": ["integer", "null"]}
     reboot = {"at": _MOMENT, "node": _TEXT, "role": _TEXT, "low": _NUMBER, "high": _NUMBER}
     move = {"at": _MOMENT, **dict.fromkeys(("guest", "from", "to"), _TEXT), "seconds": whole}
@@ -249,6 +254,7 @@ def _time() -> dict[str, Any]:
 
 
 def _forecast() -> dict[str, Any]:
+    """Return the schema of one fault's forecast, with what was then seen of each guest."""
     result = {"enum": list(get_args(Result))}
     bounds = {"type": ["array", "null"], "items": _MAYBE_NUMBER, "minItems": 2, "maxItems": 2}
     guest = {

@@ -371,11 +371,14 @@ def _applicable_requirements(
             continue
         if requirement.optional and not any(_has_test(path, applicable) for path in requirement.tests):
             continue
-        not_in_that_version = [path for path in requirement.added if not _has_test(path, listed)]
-        asked.append(
-            replace(requirement, tests=tuple(path for path in requirement.tests if path not in not_in_that_version))
-        )
+        asked.append(_without_later_tests(requirement, listed))
     return asked
+
+
+def _without_later_tests(requirement: Requirement, listed: Sequence[str]) -> Requirement:
+    """Return the requirement without the tests that a later version added, and that the run therefore doesn't list."""
+    later = [path for path in requirement.added if not _has_test(path, listed)]
+    return replace(requirement, tests=tuple(path for path in requirement.tests if path not in later))
 
 
 @lru_cache(maxsize=1 << 16)
@@ -443,10 +446,14 @@ class _RequirementInRun:
             return self._not_accepted(objections, ruled_out)
         if ruled_out and not self._requirement.allows_limits:
             return self._answered(NOT_PROVEN, in_words(ruled_out))
+        advice = [finding for finding in findings if not finding.counts]
+        return self._without_objection(tests, ruled_out + advice)
+
+    def _without_objection(self, tests: Sequence[Judged], warnings: Sequence[Finding]) -> Answered:
+        """Return "warning" if a guest was late in one of the tests or there are ``warnings``, and else "accepted"."""
         for test in tests:
             if _is_only_late(test, self._requirement):
                 return self._answered(WARNING, f"its own checks passed, but a guest was late: {test.reason}")
-        warnings = ruled_out + [finding for finding in findings if not finding.counts]
         if warnings:
             return self._answered(WARNING, in_words(warnings))
         accepted = sum(test.verdict == "accepted" for test in tests)

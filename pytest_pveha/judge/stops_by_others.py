@@ -17,7 +17,6 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
     our_changes = facts.changed_guests.get(sid)
     may_be_our_move = bool(our_changes and not _was_left_alone(test, our_changes, moment))
     moves = [*history.moves(test, sid, history.ASKED_FOR), *history.tasks(test, sid, ChangeKind.MOVED)]
-    # ``author.by`` says who began the task; ``STAYS`` are people and the guest itself
     for author, task in history.causes(test, sid, ChangeKind.STOPPED | ChangeKind.ASKED_OFF):
         is_backup_or_move = task_type(task.type).busy  # it may last long, and a crash may happen meanwhile
         if not task.id or is_backup_or_move:
@@ -25,8 +24,8 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
         # A run never stops production by force. HA changes the guest's state first, and an aborted migration stops
         # the process on its target.
         is_forced_by_others = task.type in HARD_STOPS and author.by != "node" and not touches(moment, moves)
-        # otherwise it must be a task of people or of the guest itself, outside our own moves
-        if not is_forced_by_others and (author.by not in STAYS or may_be_our_move):
+        is_asked_by_others = author.by in STAYS and not may_be_our_move  # by people, or by the guest itself
+        if not is_forced_by_others and not is_asked_by_others:
             continue
         if our_changes and task.type == POWER_OFF:  # our move may have made it power off
             continue

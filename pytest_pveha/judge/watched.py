@@ -44,10 +44,13 @@ def _require_answers(test: TestFacts, name: str, begin: int, heal: int | None) -
         return
     good.sort(key=lambda streak: streak.first)
     # the first gap counts from the fault, or from the end of answers that stopped before it
-    answered_until = min(begin, good[0].last_end) if good[0].first <= begin else begin
+    answered_until = begin
+    if good[0].first <= begin:
+        answered_until = min(begin, good[0].last_end)
     for streak in good:
         gap = max(min(streak.first, heal) - answered_until, streak.worst_gap)
-        if gap > BLIND and streak.last_end > begin and answered_until < heal:
+        is_during_fault = streak.last_end > begin and answered_until < heal
+        if gap > BLIND and is_during_fault:
             raise Inconclusive(f"{name} was not asked for {seconds_up(gap):.1f} s while the fault was in force")
         answered_until = max(answered_until, streak.last_end)
     last_gap = heal - answered_until

@@ -44,10 +44,7 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     """
     del subject
     begin, until = _require_watched_period(test)
-    spells = [spell for spell in spells_of(test, "ceph/serving", value="no", until=until) if spell.end[1] >= begin]
-    if params.get("before_repair"):
-        last_fault = max((fault for fault in test.faults if not fault.trial), key=lambda fault: fault.before or 0)
-        spells = [spell for spell in spells if spell.begin[1] <= (last_fault.heal_at or until)]
+    spells = _inactive_spells(test, begin, until, before_repair=bool(params.get("before_repair")))
     # Ceph has named the inactive groups, so each can be timed by itself
     if any(seen.new != NOT_LISTED for seen in test.told(INACTIVE_GROUPS)):
         return _longest_of_one_group(test, spells, begin, until)
@@ -56,6 +53,19 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     worst = max(spells, key=lambda spell: _length_since(begin, spell.possibly))
     least = max(0, _length_since(begin, worst.surely))
     return between(least, max(least, _length_since(begin, worst.possibly)))
+
+
+def _inactive_spells(test: TestFacts, begin: int, until: int, *, before_repair: bool) -> list[ValuePeriod]:
+    """Return the periods since ``begin`` in which Ceph had inactive placement groups.
+
+    With ``before_repair``, only those count that had begun when the last fault was healed.
+    """
+    spells = [spell for spell in spells_of(test, "ceph/serving", value="no", until=until) if spell.end[1] >= begin]
+    if not before_repair:
+        return spells
+    last_fault = max((fault for fault in test.faults if not fault.trial), key=lambda fault: fault.before or 0)
+    repaired_at = last_fault.heal_at or until
+    return [spell for spell in spells if spell.begin[1] <= repaired_at]
 
 
 def _length_since(moment: int, span: Span) -> int:
@@ -68,17 +78,21 @@ def _longest_of_one_group(test: TestFacts, outages: list[ValuePeriod], begin: in
 
     Each observation lists the groups that were inactive then. If it lists none, any group may have been.
     """
+    unlisted = spells_of(test, INACTIVE_GROUPS, NOT_LISTED, until)
+    sure, possible = list(unlisted), list(unlisted)
+    for lists in _lists_of_each_group(test):  # a group was inactive while one of its lists was current
+        sure += spells_among(test, INACTIVE_GROUPS, lists, until)
+        possible += spells_among(test, INACTIVE_GROUPS, lists | {NOT_LISTED}, until)
+    return _longest_overlap(sure, possible, outages, begin)
+
+
+def _lists_of_each_group(test: TestFacts) -> set[frozenset[str]]:
+    """Return for each inactive placement group the observed lists that name it. Groups in the same lists share one."""
     lists_with_group: dict[str, set[str]] = defaultdict(set)
     for listed in {seen.new for seen in test.told(INACTIVE_GROUPS)} - {NOT_LISTED}:
         for group in listed.split():
             lists_with_group[group].add(listed)
-
-    unlisted = spells_of(test, INACTIVE_GROUPS, NOT_LISTED, until)
-    sure, possible = list(unlisted), list(unlisted)
-    for lists in {frozenset(lists) for lists in lists_with_group.values()}:  # groups in the same lists are timed once
-        sure += spells_among(test, INACTIVE_GROUPS, lists, until)
-        possible += spells_among(test, INACTIVE_GROUPS, lists | {NOT_LISTED}, until)
-    return _longest_overlap(sure, possible, outages, begin)
+    return {frozenset(lists) for lists in lists_with_group.values()}
 
 
 @Definition(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -125,14 +125,9 @@ def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool
     for probe, streaks in probes.items():
         answers = known(streaks)
         _require_baseline(test, probe, answers[0], period)
-        counted = []
-        for outage in outages_by_probe.get(probe, ()):
-            if _counts_against_site(test, subject, probe, outage, period) and include(outage):
-                counted.append(outage)
+        counted = _counted_outages(test, subject, probe, outages_by_probe.get(probe, ()), period, include)
         if not counted and is_secondary(test, probe, probes):
             continue  # the gaps of a secondary probe without an outage don't widen the bounds
-        if counted and test.told(f"reboots/{subject}") and not test.update:
-            raise Inconclusive("the guest rebooted from inside meanwhile, so nobody knows which outage was its own")
 
         probe_downtime = sum(outage.low for outage in counted)
         is_still_down = any(outage.end_high is None for outage in counted)
@@ -154,6 +149,19 @@ def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool
     if not possibly_down:  # an outage shorter than the gap between two answers would not have been seen
         return Measured(0, 0, seconds_up(worst_gap), "s")
     return outage_between(certainly_down, covered_time(possibly_down))
+
+
+def _counted_outages(
+    test: TestFacts, sid: str, probe: str, seen: Sequence[Outage], period: _Period, include: Callable[[Outage], bool]
+) -> list[Outage]:
+    """Return those of the probe's outages that count against the site, and that ``include`` selects.
+
+    Raises Inconclusive if there are some, and the guest has also rebooted from inside, except during an update.
+    """
+    counted = [outage for outage in seen if _counts_against_site(test, sid, probe, outage, period) and include(outage)]
+    if counted and test.told(f"reboots/{sid}") and not test.update:
+        raise Inconclusive("the guest rebooted from inside meanwhile, so nobody knows which outage was its own")
+    return counted
 
 
 def _counted_period(test: TestFacts) -> _Period:

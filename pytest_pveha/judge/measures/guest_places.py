@@ -74,12 +74,15 @@ def judge_time_after_return(test: TestFacts, subject: str, params: Params) -> Me
     """Return the seconds from the node's return to the membership to the guest's first lasting good answer."""
     victim = _node(params)
     left = _departure(test, victim)
-    back = next((change for change in _changes(test, f"membership/{victim}", "online") if change.low >= left.low), None)
+    returns = _changes(test, f"membership/{victim}", "online")
+    back = next((change for change in returns if change.low >= left.low), None)
     if back is None:
         raise Inconclusive(f"{victim} was not seen to come back")
     recovered = durations.recovery(test, subject)
     low = max(0, recovered.low - back.high)
-    return at_least(low) if recovered.high is None else outage_between(low, max(0, recovered.high - back.low))
+    if recovered.high is None:
+        return at_least(low)
+    return outage_between(low, max(0, recovered.high - back.low))
 
 
 @Definition(

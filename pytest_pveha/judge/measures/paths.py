@@ -20,27 +20,32 @@ NAMED = 3
 
 
 def judge_fence_path_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds that the slowest path took: the least by the asking node's clock, the greatest by ours.
+    """Return the seconds that the slowest path from a node to another node's BMC took.
 
+    The lower bound is by the asking node's clock, and the upper one by ours.
     For a path without an answer this is the time waited. A path that was refused at once has no time: it counts as
     broken.
     """
     del subject
     asked, why_unasked = _asked_and_unasked(test, params)
-    timed = [path for path in asked if path.answer == "yes" or (path.answer == "no" and _seconds_by_peer(path) > 0)]
+    timed = [path for path in asked if _has_a_time(path)]
     if not timed:
         raise Inconclusive(_why(why_unasked + [_with_answer(path) for path in asked]))
     low = max(_seconds_by_peer(path) for path in timed)
     unanswered = [path for path in timed if path.answer == "no"]
     if unanswered:
-        return Measured(
-            None, low, None, "s", censored=True, about=_why([_with_answer(max(unanswered, key=_seconds_by_peer))])
-        )
+        longest_wait = max(unanswered, key=_seconds_by_peer)
+        return Measured(None, low, None, "s", censored=True, about=_why([_with_answer(longest_wait)]))
     doubts = why_unasked + [_with_answer(path) for path in asked if path.answer == "cant_tell"]
     if doubts:
         return Measured(None, low, None, "s", about=_why(doubts))
-    high = max(path.seconds[1] for path in timed)
+    high = max(path.seconds[1] for path in timed)  # by our clock
     return Measured(low, low, high, "s", about=_name(max(timed, key=_seconds_by_peer)))
+
+
+def _has_a_time(path: PathLine) -> bool:
+    """Return whether the BMC answered, or the asking node waited for it in vain."""
+    return path.answer == "yes" or (path.answer == "no" and _seconds_by_peer(path) > 0)
 
 
 @Definition(

@@ -102,7 +102,8 @@ def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> li
         if end_high < begin or start_low >= end:
             continue
         # the process's age narrows the bounds of its start
-        age_low, age_high = max((span for span in starts_by_age if _touch(span, spell.begin)), default=spell.begin)
+        fitting_starts = [span for span in starts_by_age if _touch(span, spell.begin)]
+        age_low, age_high = max(fitting_starts, default=spell.begin)
         start = max(start_low, age_low), min(start_high, age_high)
         death = death_if_seen(test, node)
         if death is not None and end_low <= death.high <= end_high:

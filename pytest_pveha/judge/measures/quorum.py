@@ -192,7 +192,7 @@ def judge_rejoins(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
     del subject
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
-    # a node that was last seen without quorum before this fault returned from an earlier, short cut
+    # a change that may lie before this fault doesn't count: the node returned from an earlier, short cut
     regained = Counter(seen.what for seen in test.seen if seen.low >= begin and (seen.old, seen.new) == ("no", "yes"))
     most = max(regained[seen_name("quorate", node=node)] for node in nodes)
     return counted(most, most)

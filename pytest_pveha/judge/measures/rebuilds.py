@@ -145,7 +145,8 @@ def judge_rebuild_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     rebuild = rebuild_of(test)
     if rebuild.end is None:
         raise Inconclusive("the end of the rebuild was not seen")
-    took = between(max(0, rebuild.end[0] - rebuild.begin[1]), rebuild.end[1] - rebuild.begin[0])
+    (begin_low, begin_high), (end_low, end_high) = rebuild.begin, rebuild.end
+    took = between(max(0, end_low - begin_high), end_high - begin_low)
     return replace(took, about=f"about {gib(integer(params.get('bytes')) or 0)}")
 
 
@@ -306,7 +307,8 @@ class Writes:
 
     def percentile(self, percent: int) -> Measured:
         """Return the milliseconds within which that share of the writes returned, by the nearest rank."""
-        rank = -(-(self.took.total() + self.hung) * percent // 100)  # rounded up
+        all_writes = self.took.total() + self.hung
+        rank = (all_writes * percent + 99) // 100  # rounded up
         # a write that still hangs took at least a second, and has no upper bound
         lower_bounds, upper_bounds = [(SECOND, self.hung)], []
         for step, count in self.took.items():
@@ -340,8 +342,9 @@ def writes_in(test: TestFacts, phase: str) -> Writes:
         raise NothingToMeasure(test.load.why_not if test.load else "the test started no load")
     rebuild = rebuild_of(test)
     load_began = min((window.since for window in test.load_windows), default=0)
-    broken, marked_out = rebuild.broken, rebuild.begin[0]
-    phases = {BEFORE: (load_began, broken), DEGRADED: (broken, marked_out), REBUILDING: (marked_out, rebuild.surely[1])}
+    broken = rebuild.broken
+    (marked_out, _), (_, rebuilt_until) = rebuild.begin, rebuild.surely
+    phases = {BEFORE: (load_began, broken), DEGRADED: (broken, marked_out), REBUILDING: (marked_out, rebuilt_until)}
     if phase not in phases:
         raise Inconclusive(f"this version does not know {phase!r}")
     begin, end = phases[phase]

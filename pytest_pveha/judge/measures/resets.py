@@ -184,8 +184,9 @@ def _last_feed(test: TestFacts, node: str, begin: int, died: int) -> Span | None
         if not was_fed_again:
             warnings.append(warning)
     log_lines = warnings or logged("expired")
-    least_delay, most_delay = WARNS_AFTER if warnings else EXPIRES_AFTER
-    return min(((line.low - most_delay, line.high - least_delay) for line in log_lines), default=None)
+    least_delay, most_delay = WARNS_AFTER if warnings else EXPIRES_AFTER  # from the last feed to such a line
+    feeds = [(line.low - most_delay, line.high - least_delay) for line in log_lines]
+    return min(feeds, default=None)
 
 
 def nodes_to_die(params: Mapping[str, Any]) -> list[str]:

@@ -48,10 +48,18 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
         times.append(between(max(0, wait.low - asked_high), longest))
         remarks.append(f"{mark} after {seconds_up(longest):.1f} s")
 
-    size, restored_by = real(fault.params.get("size")), _last_wait_for(test, marks[0]).high
-    if size and restored_by is not None and restored_by > asked_low:
-        remarks.append(f"{size / MIB / ((restored_by - asked_low) / SECOND):.0f} MiB/s")
+    copied_by = _last_wait_for(test, marks[0]).high  # the first mark ends the copying
+    if throughput := _throughput(real(fault.params.get("size")), asked_low, copied_by):
+        remarks.append(throughput)
     return replace(times[-1], about="; ".join(remarks))
+
+
+def _throughput(size: float | None, begin: int, end: int | None) -> str:
+    """Return the speed at which ``size`` bytes were copied between two moments (mono ns); empty if it is unknown."""
+    if not size or end is None or end <= begin:
+        return ""
+    seconds = (end - begin) / SECOND
+    return f"{size / MIB / seconds:.0f} MiB/s"
 
 
 @Definition(
@@ -131,6 +139,7 @@ def tier_restore(test: TestFacts, params: Mapping[str, Any]) -> TierRestore:
     Raises:
         Inconclusive: one of them wasn't measured.
     """
+    # guest → the conditions that its restore waited for, such as "the copy runs"
     marks = {claim.subject: strings(claim.params.get("marks")) for claim in test.claims if "marks" in claim.params}
     sids = strings(params.get("guests"))
     if not sids:

@@ -182,7 +182,10 @@ def ring_latency(ways: Iterable[Way]) -> Measure:
 
 
 def _echoes_of_ways(test: TestFacts, params: Mapping[str, Any]) -> list[Echo]:
-    """Return what was measured on each way that the claim names. Raises Inconclusive if one wasn't measured."""
+    """Return the pings' results for each of the claim's ways, which are pairs of a source and a target node.
+
+    Raises Inconclusive if a way wasn't measured.
+    """
     given = params.get("ways")
     pairs = given if isinstance(given, list) else []
     ways = [(text(way[0]), text(way[1])) for way in pairs if len(strings(way)) == 2]

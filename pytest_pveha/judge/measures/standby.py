@@ -96,10 +96,8 @@ def _until_next(test: TestFacts, sid: str, params: Mapping[str, Any]) -> Measure
     until_delay_begins = judge_restore_time(test, sid, {"marks": params.get("delay_from")})
     if until_delay_begins.high is None:
         return until_delay_begins
-    low, high = (
-        max(until_it_works.low, until_delay_begins.low + delay),
-        max(until_it_works.high, until_delay_begins.high + delay),
-    )
+    low = max(until_it_works.low, until_delay_begins.low + delay)
+    high = max(until_it_works.high, until_delay_begins.high + delay)
     return Measured((low + high) / 2, low, high, "s")
 
 

@@ -172,7 +172,8 @@ def judge_storage_stall(test: TestFacts, subject: str, params: Params) -> Measur
     worst = max(stalls, key=lambda stall: stall.high)
     if math.isinf(worst.high):
         return Measured(None, low, None, "s", about=worst.about)
-    value = round((low + worst.high) / 2, 2) if worst.high - low < 5 else None
+    has_narrow_bounds = worst.high - low < 5  # the middle of wider bounds would only be a guess
+    value = round((low + worst.high) / 2, 2) if has_narrow_bounds else None
     return Measured(value, low, worst.high, "s", about=worst.about)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from itertools import chain
 from typing import Any
 
 from pytest_pveha.errors import Inconclusive
@@ -25,7 +26,7 @@ def judge_unmet(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
         raise Inconclusive(f"nothing was expected about {subject}")
     unmet = [row for row in expectations if row.outcome == "not_met"]
     undecided = [row for row in expectations if row.outcome not in ("met", "not_met", "not_there")]
-    findings = [finding for row in unmet + undecided for finding in recorded.of_expectation(row)]
+    findings = chain.from_iterable(map(recorded.of_expectation, unmet + undecided))
     return replace(counted(len(unmet), len(unmet) + len(undecided)), findings=tuple(findings))
 
 

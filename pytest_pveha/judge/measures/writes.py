@@ -143,7 +143,10 @@ def _within_rpo(test: TestFacts, subject: str) -> bool:
 
 
 def _span_of_lost_writes(test: TestFacts, subject: str) -> float | None:
-    """Return the most seconds for which a life that lost writes can have written; None if its start is unknown."""
+    """Return the most seconds for which a boot of the canary that lost writes can have written.
+
+    Returns None if the start of such a boot is unknown. A check's ``of`` names the boot whose writes it looked for.
+    """
     started: dict[str, int] = {}
     for start in _events(test, subject, "start", LedgerStart):
         started.setdefault(start.incarnation, start.asked)
@@ -154,7 +157,7 @@ def _span_of_lost_writes(test: TestFacts, subject: str) -> float | None:
 
 
 def _wrote_until(test: TestFacts, subject: str, check: LedgerCheck) -> int:
-    """Return by when the checked life had stopped writing. On an isolated node, that may be after the fault."""
+    """Return by when the checked boot ("life") stopped writing. On an isolated node, that may be after the fault."""
     fault, life = test.fault(), _life_named(test, subject, check.of)
     if fault is None or fault.bounds is None or life is None or check.last_ack is None:
         return check.answered
@@ -315,7 +318,7 @@ def _finished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Meas
 
 
 def _unfinished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Measured]:
-    """Yield the gap that wasn't over at the last reading of each life, if that reading came after ``begin``."""
+    """Yield the gap in writing that was still open at each boot's last reading, if that came after ``begin``."""
     lives = lives_of(test, subject)
     for life, next_life in zip_longest(lives, lives[1:]):
         if life.readings[-1].answered <= begin:
@@ -358,9 +361,9 @@ def _loses_ceph_with_its_node(test: TestFacts, subject: str) -> bool:
 
 
 def _end_of_life(test: TestFacts, subject: str, life: Life, later: Life) -> int | None:
-    """Return by when (mono ns) that life was over: with its process or its node, or when the ``later`` one wrote.
+    """Return by when (mono ns) one boot ("life") of the guest was over; None if that is unknown.
 
-    None if that is unknown.
+    It ended with its process or its node, or at the latest when the ``later`` boot wrote.
     """
     if later.first_ack is None or not later.seen:
         return None
@@ -382,10 +385,10 @@ def _longest_finished_gap(reading: WritesReading, drift: tuple[int, int], life: 
 
     A reading counts gaps under a second by their length, and lists the longer ones with their times.
     """
-    # ``gaps`` has their lengths in steps
-    gap = max((steps * STEP for steps in reading.gaps if steps * STEP < SECOND), default=0)
+    short_gaps = [steps * STEP for steps in reading.gaps if steps * STEP < SECOND]  # ``gaps`` counts in steps
+    gap = max(short_gaps, default=0)
     for start, stop in reading.long:
-        if life.seen and life.ours(stop)[1] >= begin:
+        if life.seen and life.ours(stop)[1] >= begin:  # by our clock, the gap may have ended after ``begin``
             gap = max(gap, stop - start)
     least_drift, most_drift = drift
     if least_drift > SECOND:  # the guest was frozen for so long, which its own clock didn't count
@@ -452,7 +455,7 @@ def _clock_offset(readings: list[WritesReading]) -> tuple[int, int]:
 
 
 def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how many pairs of the guest's lives overlapped: the earlier still wrote after the later had begun."""
+    """Return how many pairs of the guest's boots ("lives") overlapped: one still wrote after the next had begun."""
     del params
     lives = [life for life in lives_of(test, subject) if life.first_ack is not None]
     if not lives:

@@ -79,10 +79,14 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Finding]:
     """
     if not scene.reach_is_known(test):
         raise NoSubject
-    hung = {name for fault in test.faults if not fault.trial for name in fault.hung}
+    hung: set[str] = set()  # the nodes and guests that a fault was meant to hold up
+    for fault in test.faults:
+        if not fault.trial:
+            hung.update(fault.hung)
     for sid, home in scene.bystanders(test).items():
         for finding in _harm_to(test, sid, home, hung):
             if finding is not None:
+                # without the list of tasks, somebody's own work on the guest may explain it
                 yield _unsure(finding) if test.tasks is None else finding
 
 

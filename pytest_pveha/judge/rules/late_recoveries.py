@@ -49,9 +49,10 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         longest = max(outages, key=lambda outage: outage.surely_down)
         least = seconds_down(longest.surely_down)
         most = seconds_up(max(outage.period.longest for outage in outages))
-        if least > rto and (doubt := own_silences.doubt_about(test, sid)):
-            doubts.append(doubt)
-        elif least > rto and not touches(longest.period.surely, history.held_up_by_others(test, sid)):
+        was_surely_late = least > rto
+        if was_surely_late and (doubt := own_silences.doubt_about(test, sid)):
+            doubts.append(doubt)  # the silence may be the guest's own doing
+        elif was_surely_late and not touches(longest.period.surely, history.held_up_by_others(test, sid)):
             yield Breach(sid, 1, f"it didn't respond for at least {least:.0f} s, and its RTO is {rto:g} s")
         elif most > rto:
             doubts.append(f"{sid} may have been down for longer than its RTO of {rto:g} s")
@@ -73,10 +74,7 @@ def _counted_outages(test: TestFacts, sid: str, *, has_claim: bool) -> list[_Pos
     those during it.
     """
     first_fault = scene.begin_of_faults(test) or 0
-    covered_until = max((fault.healed_at or NEVER for fault in test.faults if sid in fault.left_down), default=0)
-    if has_claim:
-        heals = [fault.healed_at or 0 for fault in test.faults]
-        covered_until = max(covered_until, test.claimed_at or NEVER, *heals)
+    covered_until = _covered_until(test, sid, has_claim=has_claim)
     stop_requests = [seen.span for seen in test.told(f"service/{sid}") if Placement.of(seen.new).state in STOPPED]
 
     counted = []
@@ -85,6 +83,15 @@ def _counted_outages(test: TestFacts, sid: str, *, has_claim: bool) -> list[_Pos
         if until > first_fault and since > covered_until and not touches((since, until), stop_requests):
             counted.append(outage)
     return counted
+
+
+def _covered_until(test: TestFacts, sid: str, *, has_claim: bool) -> int:
+    """Return until when (mono ns) the consent lets the guest stay down, or the test's own claim judges its outages."""
+    may_stay_down_until = max((fault.healed_at or NEVER for fault in test.faults if sid in fault.left_down), default=0)
+    if not has_claim:
+        return may_stay_down_until
+    heals = [fault.healed_at or 0 for fault in test.faults]
+    return max(may_stay_down_until, test.claimed_at or NEVER, *heals)
 
 
 def _possible_outages(test: TestFacts, sid: str) -> Iterator[_PossibleOutage]:

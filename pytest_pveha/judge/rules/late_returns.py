@@ -33,10 +33,8 @@ def late_returns(test: TestFacts) -> Iterator[Breach]:
             missing_until, back_by = absence.end
             could_return_at = _free_to_return(test, absence)
             # the bounds (s) of how long it stayed away although it could have returned
-            least, most = (
-                seconds_down(min(missing_until, last_look) - could_return_at),
-                seconds_up(back_by - could_return_at),
-            )
+            least = seconds_down(min(missing_until, last_look) - could_return_at)
+            most = seconds_up(back_by - could_return_at)
             if least > settle:
                 yield Breach(node, 1, f"it was missing for at least {least:.0f} s, and the site may take {settle:g} s")
             elif most > settle:

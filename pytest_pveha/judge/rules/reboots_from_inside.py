@@ -19,7 +19,10 @@ from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
     watchers=("guest_processes", "vm_counters"),
 )
 def reboots_from_inside(test: TestFacts) -> Iterator[Breach]:
-    """An update and a crash look the same from outside, so this only warns."""
+    """No guest outside the faults' reach reboots from inside.
+
+    An update and a crash look the same from outside, so this only warns.
+    """
     bystanders = scene.bystanders(test) if test.scene.nodes else {}
     rebooted = {sid: count for sid in bystanders if (count := history.reboots(test, sid))}
     if not rebooted:
