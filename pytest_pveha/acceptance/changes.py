@@ -69,13 +69,14 @@ class Versions:
 
     def updates_since(self, earlier: Versions, proofs: Proofs = Proofs.ALL) -> list[str]:
         """Return the updates that make any of these proofs stale, in words. Unread versions aren't compared."""
-        then = earlier.by_part()
-        now = Versions(_known(self.pve, earlier.pve), _known(self.software, earlier.software)).by_part()
-        now = {part: version for part, version in now.items() if proofs & _reopened_by(part)}
-        known_parts = [part for part in then if "unknown" not in then[part] + now.get(part, "")]
-        return updates(
-            {part: then[part] for part in known_parts}, {part: now.get(part, then[part]) for part in known_parts}
-        )
+        present = Versions(_known(self.pve, earlier.pve), _known(self.software, earlier.software)).by_part()
+        relevant = {part: version for part, version in present.items() if proofs & _reopened_by(part)}
+        then, now = {}, {}
+        for part, old in earlier.by_part().items():
+            new = relevant.get(part, old)  # any other part counts as unchanged
+            if "unknown" not in old and "unknown" not in new:
+                then[part], now[part] = old, new
+        return updates(then, now)
 
 
 def _reopened_by(part: str) -> Proofs:

@@ -44,7 +44,7 @@ class ObjectiveChange:
 
 
 def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed]:
-    """Return each relaxation with the first run that had it, oldest first."""
+    """Return each objective that was eased, such as a longer RTO, with the first run that had it, oldest first."""
     rows = []
     # the present inventory's objectives come last, and have no run
     objectives = [*map(_objectives, runs), as_json(inventory)]
@@ -54,7 +54,8 @@ def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed
                 rows.append(Relaxed(change.name, change.old, change.new, _UNITS.get(change.key, "s"), **stamp(run)))
     # a claim with the same two limits would repeat one of these rows
     old_values, new_values = {row.old for row in rows}, {row.new for row in rows}
-    return [*rows, *(row for row in _relaxed_claims(runs) if row.old not in old_values or row.new not in new_values)]
+    of_claims = [row for row in _relaxed_claims(runs) if row.old not in old_values or row.new not in new_values]
+    return rows + of_claims
 
 
 def tightened(result: Result, objectives: Mapping[str, Any]) -> list[str]:

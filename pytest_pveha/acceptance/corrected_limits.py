@@ -49,8 +49,8 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
         return run
     limits, rtos = _met_limits(run, objectives), _raised_rtos(run, objectives)
     late = [forecast for forecast in run.forecasts.values() if forecast.in_time in (InTime.NO, InTime.MAYBE)]
-    # no missed claim and no late forecast would meet its present limit
-    if not limits and not any((forecast.latest or inf) <= rtos.get(forecast.sid, 0) for forecast in late):
+    now_in_time = [forecast for forecast in late if (forecast.latest or inf) <= rtos.get(forecast.sid, 0)]
+    if not limits and not now_in_time:  # no missed claim and no late forecast would meet its present limit
         return run
     extended = extended_by_heal(run.path)  # lines that a heal appended after the seal don't count
     sealed = extended.sealed if extended else read(run.path / "journal.jsonl")

@@ -73,6 +73,7 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
         *_exceptions(record, grouped),
         _without_proof(record.completeness),
         *_tested(record, grouped),
+        *_background(record),
     )
     names = {guest.id: guest.name for guest in record.completeness.of(Kind.GUEST) if guest.name != guest.id}
     names |= {**come_back.names(record.forecasts), **record.guests}
@@ -136,6 +137,22 @@ def _about(record: Record) -> RecordTable:
 
 def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what speaks against the site or its evidence."""
+    yield from _failures(record, grouped)
+    yield from _concessions(record)
+    yield RecordTable(
+        "Missing or unusable runs",
+        {"Run": 27, "Why": 54, "Its verdict": 19},
+        [[row.name, row.why, row.verdict or "unknown"] for row in record.unusable],
+    )
+    yield RecordTable(
+        "Incidents",
+        {"When (UTC)": 17, "What happened": 38, "RTO missed by": 20, "Analysis": 25},
+        [_incident(row) for row in sorted(record.incidents, key=lambda row: not row.is_unplanned)],
+    )
+
+
+def _failures(record: Record, grouped: bool) -> Iterator[RecordTable]:
+    """Yield the tables of present objections, unaccepted tests and earlier rejections. Column widths are percent."""
     yield RecordTable(
         "What speaks against the cluster now",
         {"Finding": 55, "Remedy": 45},
@@ -158,6 +175,10 @@ def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
             for rows in _groups(record.earlier_rejections, grouped, lambda row: (row.code, row.since))
         ],
     )
+
+
+def _concessions(record: Record) -> Iterator[RecordTable]:
+    """Yield the tables of what the inventory has eased: objectives, the levels of findings, and waived tests."""
     yield RecordTable(
         "Relaxed objectives",
         {"Objective": 51, "Old value": 15, "New value": 15, "Since": 19},
@@ -176,16 +197,6 @@ def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
             for row in record.waivers
         ],
     )
-    yield RecordTable(
-        "Missing or unusable runs",
-        {"Run": 27, "Why": 54, "Its verdict": 19},
-        [[row.name, row.why, row.verdict or "unknown"] for row in record.unusable],
-    )
-    yield RecordTable(
-        "Incidents",
-        {"When (UTC)": 17, "What happened": 38, "RTO missed by": 20, "Analysis": 25},
-        [_incident(row) for row in sorted(record.incidents, key=lambda row: not row.is_unplanned)],
-    )
 
 
 def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -200,6 +211,10 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield _passed(record, "Tests", "Test", [row for row in passed if is_test(row.id)], grouped=grouped)
     steps = [row for row in passed if not is_test(row.id)]
     yield _passed(record, "Steps around the tests", "Step", steps, grouped=True)
+
+
+def _background(record: Record) -> Iterator[RecordTable]:
+    """Yield the tables of stalled writes, warnings, later changes of the cluster, and the runs, newest first."""
     longest_first = sorted(stalls.notable(Stall.each(record.stalls)), key=lambda stall: -stall.low)
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
     yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], background=True)

@@ -104,14 +104,17 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     yield from _waivers_of_deleted_tests(site)
     if waiting := _waiting_for_a_person(status):
         yield _repair(waiting, commands)
+    # a requirement's ``way`` is the run that would prove it
     if any(needed.way == READINESS for needed in due):
         text = "Correct what the readiness checks found, and repeat them. They only read:"
         yield NextStep(text, (commands.run("-m", "readiness"),))
-    for run in _runs(status, [needed for needed in due if needed.way not in (None, READINESS)]):
+    need_tests = [needed for needed in due if needed.way not in (None, READINESS)]
+    for run in _runs(status, need_tests):
         yield _with_consent(site, run, commands)
     if status.unprovable and not due:
         yield _decision(status, commands)
-    if all(needed.way is None for needed in due):
+    no_run_is_due = all(needed.way is None for needed in due)
+    if no_run_is_due:
         yield from _retry_steps(status, commands)
 
 
@@ -172,7 +175,10 @@ def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
         if way.shutdowns:
             yield _with_wider_consent(way.node, requirements, commands)
             continue
-        run = _restores({way.restore: requirements}) if way.restore else _run(status.evidence, way, requirements, 1)
+        if way.restore:
+            run = _restores({way.restore: requirements})
+        else:
+            run = _run(status.evidence, way, requirements, times=1)
         text = f"Or remove what keeps {_names(requirements)} from being proven, and run this"
         yield _with_consent(status.evidence, replace(run, text=text), commands)
 
@@ -193,8 +199,11 @@ def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
     One run of the preset ``acceptance`` replaces several commands, even if it needs another consent.
     """
     site = status.evidence
-    in_preset = [needed for needed in due if _is_in_acceptance(site, needed.way or QUICK)]
-    in_preset = [needed for needed in in_preset if not _is_given_up(site, needed.way or QUICK)]
+    in_preset = []
+    for needed in due:
+        way = needed.way or QUICK
+        if _is_in_acceptance(site, way) and not _is_given_up(site, way):
+            in_preset.append(needed)
     prefers_preset = _wants_one_run(site) or len(list(_separate_runs(site, in_preset))) > 1
     if in_preset and prefers_preset and _job_would_start(status):
         run = _run(site, QUICK, in_preset, 1)
@@ -355,8 +364,10 @@ def _with_consent(site: Evidence, run: _AdvisedRun, commands: NextCommands) -> N
     if consent is not None and consent.approval is not None:
         text = f"{run.text}. Each run needs a signed plan, and the first command says how to get one:"
         return NextStep(text, (commands.plan(*run.options), command))
-    if consent is not None and not site.inventory.simulated and consent.opening(site.now)[0] > site.now:
-        return NextStep(f"{run.text}. Wait for the consent's window:", (command,))
+    if consent is not None and not site.inventory.simulated:
+        window_opens, _ = consent.opening(site.now)
+        if window_opens > site.now:
+            return NextStep(f"{run.text}. Wait for the consent's window:", (command,))
     return NextStep(f"{run.text}:", (command,))
 
 

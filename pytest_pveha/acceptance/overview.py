@@ -111,7 +111,7 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
     for waiver in in_force(site.inventory, site.now):
         end = datetime.combine(waiver.expires + timedelta(days=1), time()).astimezone(UTC)
         names.setdefault((end, "Its waiver expires."), []).append(words.clean(results.name(waiver.test)))
-    by_date = sorted(names, key=lambda key: key[0])
+    by_date = sorted(names, key=lambda date_and_reason: date_and_reason[0])
     return tuple(DueFaults(tuple(names[at, why]), at.isoformat(), words.clean(why)) for at, why in by_date)
 
 

@@ -155,6 +155,12 @@ def _sentence(record: Record, reasons: Sequence[VerdictReason]) -> str:
         return "The cluster may not be ready."
     if failed := [needed.name for needed in completeness.open if needed.state is State.FAILED]:
         return f"As the cluster is now, {listed(failed)} would not come back as promised."
+    return _without_failure(record)
+
+
+def _without_failure(record: Record) -> str:
+    """Return the verdict's sentence if there is no failure to name: what has passed, or what is still open."""
+    completeness = record.completeness
     if record.standby:
         return words.joined(standby.headline(record), summary.how_complete(completeness))
     if record.outcome is Outcome.ACCEPTED:
@@ -179,11 +185,7 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     yield from record.unchecked
     if record.standby:
         yield record.standby.unproven
-    names_by_reason: dict[str, list[str]] = {}
-    for requirement in record.completeness.requirements:
-        if requirement.state in (State.UNPROVABLE, State.EXCEPTED):
-            names_by_reason.setdefault(requirement.why, []).append(requirement.name)
-    yield from [f"{listed(unproven)}: {why}" for why, unproven in names_by_reason.items()][: summary.MOST_CAUSES]
+    yield from _why_unprovable(record.completeness)[: summary.MOST_CAUSES]
     if stale := [row.node for row in record.tested_nodes if row.stale]:
         yield f"The last test of {listed(stale)} no longer counts."
     if record.unseen_nodes:
@@ -198,8 +200,17 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     yield from summary.warning_notes(headlines, len(headlines))
 
 
+def _why_unprovable(progress: Completeness) -> list[str]:
+    """Return a line for each reason for which requirements are unprovable or excepted, with their names."""
+    names_by_reason: dict[str, list[str]] = {}
+    for requirement in progress.requirements:
+        if requirement.state in (State.UNPROVABLE, State.EXCEPTED):
+            names_by_reason.setdefault(requirement.why, []).append(requirement.name)
+    return [f"{listed(names)}: {why}" for why, names in names_by_reason.items()]
+
+
 def _named_history(record: Record) -> Iterator[str]:
-    """Yield a line for each kind of earlier event whose first items page one names."""
+    """Yield a line for each kind of past event that a signer should know, such as waivers. Each names two of them."""
     outages = [row for row in record.incidents if row.is_unplanned]
     named = {
         "Earlier rejections": [results.name(row.id) for row in record.earlier_rejections],
@@ -219,12 +230,13 @@ def _named_history(record: Record) -> Iterator[str]:
 def _counted_history(record: Record) -> Iterator[str]:
     """Yield a line for each kind of earlier event that page one only counts."""
     extended = [run for run in record.runs if run.lines_after_seal]
+    of_other_keys = [run for run in record.runs if record.key is not None and run.key != record.key]
     counted = {
         "Failures that the inventory lowers to warnings": len(record.lowered),
         "Runs that are missing or unusable": len(record.unusable),
         "Rejected runs among them": sum(Outcome.of(run.verdict).is_failure for run in record.unusable),
         "Rejected updates": sum(run.watched and Outcome.of(run.verdict).is_failure for run in record.runs),
-        "Runs that this key didn't sign": sum(record.key not in (None, run.key) for run in record.runs),
+        "Runs that this key didn't sign": len(of_other_keys),
         "Runs that count as far as they were sealed, without a later heal's lines": len(extended),
     }
     for title, count in counted.items():

@@ -240,8 +240,10 @@ def _cells(table: RecordTable, row: Sequence[str], size: float) -> list[Any]:
     cells = []
     for text, (column, percent) in zip(row, table.columns.items(), strict=True):
         first, *rest = text.split("\n", 2)
-        if not table.whole:  # the limit in characters grows with the width; a column above 80 % holds a list
-            first, *rest = (words.short(line, percent * (30 if percent > 80 else 6)) for line in (first, *rest))
+        if not table.whole:
+            holds_a_list = percent > 80  # only such a column is that wide
+            most_characters = percent * (30 if holds_a_list else 6)
+            first, *rest = (words.short(line, most_characters) for line in (first, *rest))
         head = _text(first, size, _colour(first), bold=True) if column == RESULT else _text(first, size)
         cells.append([head, *(_text(line, size - 1, _SOFT) for line in rest)])
     return cells

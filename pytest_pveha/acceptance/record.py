@@ -12,7 +12,7 @@ from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.changes import SiteState, differences
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
-from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.model import Requirement, Status
 from pytest_pveha.acceptance.next_runs import NextCommands
 from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import Record, stamp
@@ -21,6 +21,7 @@ from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.build import build
 from pytest_pveha.errors import EvidenceError
+from pytest_pveha.judge.classic import ClassicOutcome
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, digest
 from pytest_pveha.results.report.files import environment_of
@@ -42,7 +43,7 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
     commands = NextCommands(inventory, reports, signing_key)
     if not runs:
         raise _no_runs(site, commands)
-    used, master = _used_runs(site), status.master_loss
+    used = _used_runs(site)
     return Record(
         at=site.now.isoformat(),
         pveha=__version__,
@@ -53,10 +54,10 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
         nodes=sorted(site.nodes),
         unseen_nodes=sorted(site.nodes.difference(*(run.nodes for run in runs))),
         tested_nodes=list(_tested_nodes(status)),
-        lost_as_master=sorted(master.result.targets & site.nodes) if master and master.result else [],
+        lost_as_master=_lost_as_master(status),
         guests=model.names,
         software=site.versions.by_part(),
-        software_read=(site.now if site.present.is_live and site.present.software else runs[-1].began).isoformat(),
+        software_read=_versions_read_at(site),
         unchecked=list(site.present.unchecked),
         tickets=_tickets(used),
         titles=_titles(site),
@@ -82,10 +83,7 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
         removed_tests=[_row(site, result) for result in tests.removed],
         relaxed=relaxed(runs, inventory),
         lowered=lowered(runs, inventory),
-        waivers=[
-            rows.WaiverRow(waiver.test, waiver.reason, waiver.owner, str(waiver.expires), site.today <= waiver.expires)
-            for waiver in model.waivers
-        ],
+        waivers=list(_waivers(site)),
         never_tested=[rows.Untested(name, why) for name, why in tests.never.items()],
         unfinished_tests=sorted(tests.never.keys() & tests.selected),
         never_proven=_never_proven(site),
@@ -102,7 +100,29 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
     )
 
 
+def _lost_as_master(status: Status) -> list[str]:
+    """Return the nodes of the test that proves the loss of the CRM master; none if no test does."""
+    proof = status.master_loss
+    if not proof or not proof.result:
+        return []
+    return sorted(proof.result.targets & status.evidence.nodes)
+
+
+def _versions_read_at(site: Evidence) -> str:
+    """Return when the nodes' versions were last read: now, or else by the newest run."""
+    if site.present.is_live and site.present.software:
+        return site.now.isoformat()
+    return site.runs[-1].began.isoformat()
+
+
+def _waivers(site: Evidence) -> Iterator[rows.WaiverRow]:
+    for waiver in site.inventory.model.waivers:
+        in_force = site.today <= waiver.expires
+        yield rows.WaiverRow(waiver.test, waiver.reason, waiver.owner, str(waiver.expires), in_force)
+
+
 def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:
+    """Return the error for a site without a usable run. It names the unusable ones, and the commands for a first."""
     unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in site.gaps)
     preset = ("--preset", "acceptance")
     return EvidenceError(
@@ -166,16 +186,9 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
     judged, note = result.taken, result.note
     source = result.sources[0] if result.sources else None
     shown = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(judged.shown)
-    requirement = next(
-        (requirement for requirement in status.of(Kind.TEST) if requirement.id == judged.classic.id), None
-    )
+    requirement = next((test for test in status.of(Kind.TEST) if test.id == judged.classic.id), None)
     if requirement is not None and result.outcome is Outcome.ACCEPTED and shown is not Outcome.WARNING:
-        worst = requirement.proofs[0] if requirement.proofs else None
-        if worst and worst.result and worst.figure:
-            source = worst.result
-            judged = replace(judged, tests=(source.stored, *judged.tests), claim=worst.figure.stored)
-            if judged.worst is not judged.claim:  # a related test took longer, so the row names that one's run
-                source = next((other for other in result.sources if judged.worst in other.stored["claims"]), source)
+        judged, source = _with_worst_figure(result, requirement) or (judged, source)
         if shown is Outcome.ACCEPTED and requirement.state is not State.PROVEN:  # a pass alone may not prove it
             shown, note = Outcome.IN_PART, requirement.why
     row = vars(replace(ClassicTest.of(judged), verdict=result.outcome, shown=shown, note=note))
@@ -183,6 +196,18 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
         return rows.ClassicRow(**row, test_guests=False, checked="")
     checked = " ".join(source.content_checks[:1])
     return rows.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
+
+
+def _with_worst_figure(result: ClassicResult, requirement: Requirement) -> tuple[ClassicOutcome, Result] | None:
+    """Return the classic test with the worst figure of its proofs, and the result that has it; None without one."""
+    worst = requirement.proofs[0] if requirement.proofs else None
+    if not worst or not worst.result or not worst.figure:
+        return None
+    source = worst.result
+    judged = replace(result.taken, tests=(source.stored, *result.taken.tests), claim=worst.figure.stored)
+    if judged.worst is not judged.claim:  # a related test took longer, so the row names that one's run
+        source = next((other for other in result.sources if judged.worst in other.stored["claims"]), source)
+    return judged, source
 
 
 def _come_back(status: Status) -> rows.Forecasts | None:

@@ -97,22 +97,38 @@ def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence
     tests = {reason.restore for reason in reasons if reason.restore}
     nodes = {reason.node for reason in reasons}.intersection(job.reached)
     # what didn't pass is repeated with the same target, and a power loss on the same node
-    for result in job.record.evidence.fresh:
-        if not result.is_accepted and result.id in job.selected and without_target(result.id) in due_functions:
-            tests.add(result.id)
-            if job.selected[result.id] in losses:
-                nodes |= result.targets.intersection(job.reached)
-    # a due test runs for all its targets, except that one power loss or one restore is enough
-    for name, test in job.selected.items():
-        one_target_suffices = test in losses or without_target(name) == _ANY_RESTORE
-        is_covered = one_target_suffices and without_target(name) in map(without_target, tests)
-        if without_target(name) in due_functions and not is_covered:
-            tests.add(name)
+    for result in _unpassed_results(job, due_functions):
+        tests.add(result.id)
+        if job.selected[result.id] in losses:
+            nodes |= result.targets.intersection(job.reached)
+    tests = _with_due_targets(job, tests, due_functions, losses)
     # a reason that names neither a test nor a restore is about a node, a step or a guest's failover
     needs_a_loss = any(not reason.test and not reason.restore for reason in reasons)
     if needs_a_loss and losses and not nodes:  # any node's turn will do
         tests.add(same_id(losses[0]))
     return tests, nodes
+
+
+def _unpassed_results(job: _Job, functions: Collection[str]) -> Iterator[Result]:
+    """Yield the unaccepted results of these test functions that still count, for the targets that the job selects."""
+    for result in job.record.evidence.fresh:
+        if not result.is_accepted and result.id in job.selected and without_target(result.id) in functions:
+            yield result
+
+
+def _with_due_targets(job: _Job, chosen: set[str], functions: Collection[str], losses: Sequence[str]) -> set[str]:
+    """Return the ``chosen`` test ids, plus one for each selected target of these test functions.
+
+    For a test of a power loss (``losses``) or of a restore, one target is enough.
+    """
+    tests = set(chosen)
+    for name, test in job.selected.items():
+        function = without_target(name)
+        one_target_suffices = test in losses or function == _ANY_RESTORE
+        is_covered = one_target_suffices and function in map(without_target, tests)
+        if function in functions and not is_covered:
+            tests.add(name)
+    return tests
 
 
 def _out_of_reach(status: Status, nodes: Collection[str]) -> list[str]:
@@ -145,19 +161,24 @@ def _is_stuck(reasons: Sequence[_Reason]) -> bool:
 
 def _due_run(job: _Job, reasons: Sequence[_Reason]) -> DueRun:
     """Return the reasons as a ``DueRun``. If each needs only a restore, it selects just those restores."""
-    status = job.record
     pursued = [reason for reason in reasons if not reason.is_given_up]
     restores = {reason.restore for reason in pursued}
     # a reason that needs more than a restore has an empty one
     only_restores = all(restores)
-    waiting = [due for due in status.due if due.remedy or due.state is State.FAILED]
     return DueRun(
         reasons=list(dict.fromkeys(reason.text for reason in pursued)),
         only=sorted(job.selected[name] for name in restores) if only_restores else [],
         given_up=list(dict.fromkeys(reason.text for reason in reasons if reason.is_given_up)),
-        is_finished=not status.due,
-        waiting=[f"{due.name}: {due.explanation}" for due in sorted(waiting, key=lambda due: due.id != READY)],
+        is_finished=not job.record.due,
+        waiting=_left_to_people(job.record),
     )
+
+
+def _left_to_people(status: Status) -> list[str]:
+    """Return a sentence for each due requirement that has failed or has a remedy. The cluster's readiness is first."""
+    waiting = [due for due in status.due if due.remedy or due.state is State.FAILED]
+    waiting.sort(key=lambda due: due.id != READY)
+    return [f"{due.name}: {due.explanation}" for due in waiting]
 
 
 class _Reason(NamedTuple):
@@ -265,8 +286,7 @@ class _Job:
         if not self.status.is_complete and (unpassed := self._unpassed(run, name)):
             return f"Run {run.id} was {unpassed.outcome}."
         classic = _classic_of(self.status, name)
-        # no run can prove its classic test, and no pass of it expires
-        if classic is not None and classic.state in (State.UNPROVABLE, State.EXCEPTED) and classic.since is None:
+        if classic is not None and _needs_no_run(classic):
             return ""
         if why := self._why_renew([result for result in counted if result.run is run]):
             return why
@@ -344,8 +364,12 @@ class _Job:
                     yield _Reason(_text(guest))
             elif way.restore:
                 yield from self._restore(guest)
-            elif self.reached and way.node in ("", *self.reached) and not _was_tried(self.site, guest.id, way.node):
+            elif self._can_take_down(way.node) and not _was_tried(self.site, guest.id, way.node):
                 yield _Reason(_text(guest), node=way.node)
+
+    def _can_take_down(self, node: str) -> bool:
+        """Return whether this run can take that node down. Empty means any node."""
+        return node in self.reached if node else bool(self.reached)
 
     def _restore(self, guest: Requirement) -> Iterator[_Reason]:
         """Yield the guest's restore as a reason if it is selected, or as given up after ``TRIES`` runs in vain."""
@@ -370,6 +394,11 @@ def _classic_of(status: Status, test: str) -> Requirement | None:
 def restores_in_vain(site: Evidence, sid: str) -> int:
     """Return how many runs have tried to restore the guest since it, the cluster or the inventory last changed."""
     return sum(restore_test(sid) in _attempted(run) and _saw_guest_as_now(site, run, sid) for run in site.tries)
+
+
+def _needs_no_run(classic: Requirement) -> bool:
+    """Return whether no run can prove the classic test, and it rests on no pass that could expire."""
+    return classic.state in (State.UNPROVABLE, State.EXCEPTED) and classic.since is None
 
 
 def _was_tried(site: Evidence, sid: str, node: str) -> bool:

@@ -262,6 +262,7 @@ def _limited_by_design(site: Evidence, test: Requirement, nodes: _Nodes) -> Requ
     """Return the classic test as unprovable if the inventory or the site's present settings show that."""
     if test.id == "power-cut" and (unswitched := _without_power_cut(site, test, nodes)):
         return unswitched
+    # a policy that wasn't read rules nothing out, and an empty one is Proxmox's default
     policy = site.settings.get(Setting(Topic.SHUTDOWN_POLICY), "migrate") or "conditional"
     if test.id == "reboot" and policy != "migrate":
         findings = site.findings(shutdown_policy.name)
@@ -547,7 +548,7 @@ class _Guest:
             return self._needs_a_run(f"Its last answer no longer counts. {stale}")
         if doubt := forecast.doubt or self._earlier_doubt():
             return guest.missing(f"A test failed: {words.sentence(doubt)}", self._repetition_of(doubt))
-        # ``why`` is what would keep it down; a present outlook has no such cause, or the caller had returned
+        # ``forecast.why`` would keep it down. The caller has checked that today's outlook has no such cause.
         if forecast.why and self.present.outlook is not None:
             return self._needs_a_run("What could have kept it down in the last run is gone.")
         if forecast.why or forecast.latest is None:
@@ -591,9 +592,8 @@ class _Guest:
         """Check that the forecast rests on a timed boot, a measured failover, and recovery nodes that were tried."""
         forecast = answer.forecast
         if self._changed_since_boot:
-            return self._with_untimed_boot(
-                f"Its boot was timed before a change of its {listed(self._changed_since_boot)}."
-            )
+            changed = listed(self._changed_since_boot)
+            return self._with_untimed_boot(f"Its boot was timed before a change of its {changed}.")
         if why := self._why_untried(forecast):
             return self._guest.missing(why, self._timing_run) if self._can_be_restored else self._needs_a_run(why)
         if forecast.boot is None:
@@ -609,15 +609,19 @@ class _Guest:
         if setback := self.site.setback_since(self.sid, failover):
             return self._guest.missing(f"{setback} No run has measured a failover since.", QUICK)
         if forecast.unseen:
-            needs, nodes = listed(forecast.unseen), " and ".join(forecast.nodes)
-            why = f"No run saw its {needs} work on {nodes}, where HA would start it."
-            if not answer.run.tested_nodes:
-                return self._guest.missing(why, QUICK)
-            return self._awaiting_node_test(why, "That takes test guests, and a consent that grants their trials.")
+            return self._with_unseen_needs(answer)
         # memory is checked last, so that runs measure everything else meanwhile
         if lack := self.site.lack_of_memory(self.sid):
             return self._guest.ruled_out(lack)
         return self._proven(answer, failover)
+
+    def _with_unseen_needs(self, answer: GuestAnswer) -> Requirement:
+        """Return the guest as unproven, because no run saw its needs, such as a network, work on its recovery nodes."""
+        needs, nodes = listed(answer.forecast.unseen), " and ".join(answer.forecast.nodes)
+        why = f"No run saw its {needs} work on {nodes}, where HA would start it."
+        if not answer.run.tested_nodes:
+            return self._guest.missing(why, QUICK)
+        return self._awaiting_node_test(why, "That takes test guests, and a consent that grants their trials.")
 
     def _proven(self, answer: GuestAnswer, failover: SourceRun) -> Requirement:
         """Return the guest as proven until the oldest of its runs expires: forecast, boot time or failover."""
@@ -626,7 +630,8 @@ class _Guest:
         proven = self._guest.proven(_oldest(runs), ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
         settings = (*map(str, OF_A_FORECAST), *forecast.uses, *(f"its {name}" for name in forecast.settings))
         proofs = tuple(Proof(run, settings=settings) for run in runs)
-        return replace(proven, proofs=proofs, retry=self._timing_run if proven.since is self._boot_timed_in else QUICK)
+        boot_expires_first = proven.since is self._boot_timed_in
+        return replace(proven, proofs=proofs, retry=self._timing_run if boot_expires_first else QUICK)
 
     def _why_untried(self, forecast: Forecast) -> str:
         """Return what has changed for the guest since that forecast; empty if nothing has."""
@@ -846,10 +851,8 @@ def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> lis
         if key := _held_against(objection, by_key):
             objections_by_key.setdefault(key, []).append(objection)
     # while the cluster itself isn't ready for a failover, no guest is proven
-    if any(
-        objection.blocks and not _is_guest(objection.finding.subject)
-        for objection in objections_by_key.get(_WHOLE_SITE, ())
-    ):
+    against_site = objections_by_key.get(_WHOLE_SITE, ())
+    if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in against_site):
         for key, guest in by_key.items():
             if guest.kind is Kind.GUEST and guest.state is State.PROVEN:
                 by_key[key] = guest.missing("Its proof counts again once the cluster is ready.")
@@ -928,6 +931,12 @@ def repetition(site: Evidence, result: Result) -> ProvingRun:
         return QUICK
     if result.id == restore_test(target) and target in run.production:
         return ProvingRun(restore=target)
+    return _repetition_of_fault(site, result)
+
+
+def _repetition_of_fault(site: Evidence, result: Result) -> ProvingRun:
+    """Return the run that repeats the test's fault: the quick preset if that has the test, or else the test alone."""
+    target, run = target_of(result.id), result.run
     same_fault = ProvingRun(node=_node_to_repeat(site, result), production=_production_to_repeat(site, result))
     is_in_preset = run.is_preset or any(classic.is_in_preset(result.id) for classic in CLASSICS)
     if is_in_preset and target in ("", "other-1"):  # the quick preset has only these targets

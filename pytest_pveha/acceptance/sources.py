@@ -29,7 +29,7 @@ from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import GateCheck, RecoveryTimes, TakeoverTurn
 from pytest_pveha.logbook.later_heals import was_healed
 from pytest_pveha.results.comparison.changes import opening
-from pytest_pveha.results.history import history
+from pytest_pveha.results.history import History, history
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.history.store import HistoryStore
@@ -511,6 +511,22 @@ def read_sources(
         else:
             runs.append(run)
 
+    gaps = _gaps(folder, site, site_history, listed, unusable)
+    return runs, sorted(gaps, key=lambda gap: (gap.doubts, gap.name), reverse=True)
+
+
+def _gaps(
+    folder: Path,
+    site: DeclaredSite,
+    site_history: History,
+    listed: Sequence[ListedRun],
+    unusable: Sequence[tuple[str, str]],
+) -> list[MissingRun]:
+    """Return the site's runs that were killed, can't be used, or have lost their folder.
+
+    Args:
+        unusable: the name of each folder that can't be used, and why.
+    """
     stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
     stored_of_site = {name: entry for name, entry in stored.items() if _is_of_site(entry, site)}
     remembered = _remembered_runs(folder, site_history.entries, stored_of_site, listed)
@@ -524,7 +540,7 @@ def read_sources(
     for run_id, (place, verdict) in remembered.items():
         if run_id not in with_folder:
             gaps.append(_gap(run_id, "its folder is missing", place, verdict))
-    return runs, sorted(gaps, key=lambda gap: (gap.doubts, gap.name), reverse=True)
+    return gaps
 
 
 def _is_of_site(entry: HistoryEntry, site: DeclaredSite) -> bool:

@@ -50,7 +50,7 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
     in_drill = guest_in_drill(result, sid, tier) if result else GuestInDrill()
     if in_drill.failure:
         return guest.failed(as_sentence(in_drill.failure.text), QUICK, as_sentence(in_drill.failure.remedy))
-    if obstacle := site.obstacle(DRILL.__eq__):
+    if obstacle := site.obstacle(lambda test: test == DRILL):
         return guest.ruled_out(obstacle, retry=QUICK)
     for check in site.checks:
         if limit := present_limit(site.inventory.levels.of(check.findings), sid):
@@ -63,9 +63,9 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
         return replace(guest.proven(result.run), proofs=(Proof.of(site, result, in_drill.rto),), retry=QUICK)
     if in_drill.limit and not in_drill.mishap:
         return guest.ruled_out(in_drill.limit, retry=QUICK)
-    return guest.missing(
-        as_sentence(in_drill.mishap.text) if in_drill.mishap else "The drill didn't measure it.", QUICK
-    )
+    if in_drill.mishap:  # the next drill may not have it
+        return guest.missing(as_sentence(in_drill.mishap.text), QUICK)
+    return guest.missing("The drill didn't measure it.", QUICK)
 
 
 def _why_steps_differ(site: Evidence, drill: Result, in_drill: GuestInDrill, tier: str) -> str:

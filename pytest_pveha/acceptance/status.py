@@ -100,15 +100,20 @@ def _evidence(
             after=present.after,
             takeovers=present.takeovers,
         )
-    if inventory.lacks_guests:  # it selects guests by rules: take them from the look, or else from the last run
-        found_by_runs = [run.entry.guests for run in runs if run.entry.guests is not None]
-        if present.found is None and found_by_runs:
-            inventory = inventory.with_found(found_from_json(found_by_runs[-1]))
-        else:
-            inventory = inventory.with_found(present.found)
+    if inventory.lacks_guests:
+        inventory = _with_found_guests(inventory, runs, present)
     objectives = as_json(inventory)
     judged = [with_present_limits(run, objectives) for run in runs]
-    return Evidence(inventory, judged, gaps, present, now, *read_incidents(reports, DeclaredSite.by(inventory), runs))
+    incidents, unusable_incidents = read_incidents(reports, DeclaredSite.by(inventory), runs)
+    return Evidence(inventory, judged, gaps, present, now, incidents, unusable_incidents)
+
+
+def _with_found_guests(inventory: InventoryFile, runs: Sequence[SourceRun], present: PresentSite) -> InventoryFile:
+    """Return the inventory with the guests that its rules select: as they are now, or as the last run found them."""
+    found_by_runs = [run.entry.guests for run in runs if run.entry.guests is not None]
+    if present.found is None and found_by_runs:
+        return inventory.with_found(found_from_json(found_by_runs[-1]))
+    return inventory.with_found(present.found)
 
 
 def _identity(inventory: InventoryFile) -> list[object]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from itertools import filterfalse
 from typing import Final
 
 from pytest_pveha.acceptance.sources import Result
@@ -52,7 +51,11 @@ class GuestInDrill:
 
 
 def guest_in_drill(drill: Result, sid: str, tier: str) -> GuestInDrill:
-    """Return the guest's part of the drill's result. A finding about no single guest is a mishap for each."""
+    """Return the guest's part of a standby drill's result: its turn, its claims, and what keeps it from being proven.
+
+    A ``limit`` would recur in each drill, and a ``mishap`` may not. A finding about no single guest is a mishap for
+    each.
+    """
     order = [turn.guest for turn in drill.takeovers]
     its_findings = [finding for finding in drill.findings if finding.subject == sid]
     of_no_guest = [finding for finding in drill.findings if finding.counts and finding.subject not in order]
@@ -73,8 +76,8 @@ def guest_in_drill(drill: Result, sid: str, tier: str) -> GuestInDrill:
         rto=claims.get("takeover_time"),
         rpo=claims.get("worst_loss"),
         failure=_failure(its_findings),
-        limit=next(filter(_lasts, doubts), None),
-        mishap=mishap or next(filterfalse(_lasts, doubts), None),
+        limit=next((doubt for doubt in doubts if _lasts(doubt)), None),
+        mishap=mishap or next((doubt for doubt in doubts if not _lasts(doubt)), None),
         remarks=tuple(finding for finding in its_findings if finding not in doubts),
     )
 
@@ -126,12 +129,10 @@ def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequen
             return f"The runbook now restores {now.guest} on {now.node}, where the drill restored nothing."
         if now.guest == sid and now.crowded:
             return f"Node {now.node} now has too little memory for it beside the guests before it."
-        no_longer_before = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
-        if no_longer_before and then.command_passed:
-            return (
-                f"The runbook no longer restores {min(no_longer_before)} before {now.guest}, whose command may need it."
-            )
-        if now.guest != sid:
+        dropped = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
+        if dropped and then.command_passed:
+            return f"The runbook no longer restores {min(dropped)} before {now.guest}, whose command may need it."
+        if now.guest != sid:  # a start delay holds up only the later guests
             extra_seconds += max(0.0, now.delay - then.delay)
         extra_seconds += _longer_restore(then, now)
     if extra_seconds > margin:

@@ -249,11 +249,7 @@ class Evidence:
                 tests.end_rejections(results, f"no longer applies: {reason}")
             elif not results:
                 tests.never[name] = history.absent[name]
-            elif (
-                _is_repeated_by_a_look(name)
-                and not results[-1].is_accepted
-                and self._was_looked_at_after(results[-1].run)
-            ):
+            elif self._was_checked_again(name, results[-1]):
                 tests.end_rejections(results, "the readiness checks were repeated for this record")
             elif everywhere := history.later_trial(results[-1]):
                 tests.end_rejections(results, f"accepted for all nodes in run {everywhere.run.id}")
@@ -262,6 +258,10 @@ class Evidence:
             else:
                 self._count(results, tests)
         return tests
+
+    def _was_checked_again(self, name: str, last: Result) -> bool:
+        """Return whether that test is a readiness check that didn't pass, and was repeated outside a run since."""
+        return _is_repeated_by_a_look(name) and not last.is_accepted and self._was_looked_at_after(last.run)
 
     def _corrected(self) -> Iterator[Result]:
         """Yield the sealed rejections that corrected limits have ended."""
@@ -293,8 +293,10 @@ class Evidence:
         if later[-1].takeovers:  # a standby's drill
             still_down = _not_taken_over_since(failure, later)
             return f"No later drill has brought {_listed(still_down)} back." if still_down else ""
-        if failure.id == COME_BACK and (late := failure.harmed & _late_without_finding(later[-1])):
-            return f"No later run measured {_listed(late)} again."
+        if failure.id == COME_BACK:  # the forecast of the guests' recovery
+            still_late = failure.harmed & _late_without_finding(later[-1])
+            if still_late:
+                return f"No later run measured {_listed(still_late)} again."
         harmed = failure.harmed & self._present_targets
         # a fault has harmed production, so only results that measured production replace it
         if harmed and failure.targets and not failure.run.spared:
@@ -484,7 +486,8 @@ class Evidence:
         """Return how the guest has failed to come back after that run, as a sentence; empty if it hasn't."""
         guest = (self.present.guests or {}).get(sid)
         failed_starts = guest.failed_starts if guest else {}
-        if nodes := {node for node, at in failed_starts.items() if datetime.fromtimestamp(at, UTC) > run.finished}:
+        nodes = {node for node, at in failed_starts.items() if datetime.fromtimestamp(at, UTC) > run.finished}
+        if nodes:
             return f"It failed to start on {_listed(nodes)} after it was tested."
         for outage in self.incidents:
             if outage.is_unplanned and sid in outage.rto_missed and datetime.fromisoformat(outage.at) > run.finished:
@@ -591,11 +594,7 @@ class Evidence:
         """
         for run in reversed(self.fresh_runs):
             obstacle = None
-            for result in run.results:
-                if not is_meant(result.id):
-                    continue
-                if result.outcome is Outcome.NOT_APPLICABLE and not result.had_its_turn:
-                    continue
+            for result in _considered_results(run, is_meant):
                 if result.cause is not None and _is_obstacle(result.cause):
                     obstacle = result.cause
                 elif result.outcome is not Outcome.NOT_PROVEN:  # the test could run
@@ -801,7 +800,8 @@ class Evidence:
         for counted in self.tests.counted:
             for result in self._history.results.get(counted.id, ()):
                 key = without_target(result.id), result.targets, result.hit_master
-                if result.targets and (key not in newest or result.run.folder >= newest[key].run.folder):
+                is_newest = key not in newest or result.run.folder >= newest[key].run.folder  # folders sort by date
+                if result.targets and is_newest:
                     newest[key] = result
         passed = [result for result in newest.values() if result.is_accepted and not self.why_stale(result)]
         return sorted(passed, key=lambda result: result.run.folder, reverse=True)
@@ -988,11 +988,8 @@ class _TestHistory:
     def _take_from_former_file(self, result: Result) -> list[Result]:
         """Remove and return the results that a site's own test had before it moved to another file."""
         for name in self.results:
-            if (
-                without_file(name) == without_file(result.id)
-                and not result.run.has_test(name)
-                and not classic.named_like(name)
-            ):
+            has_left_its_file = without_file(name) == without_file(result.id) and not result.run.has_test(name)
+            if has_left_its_file and not classic.named_like(name):
                 self.absent.pop(name, None)
                 return self.results.pop(name)
         return []
@@ -1070,7 +1067,7 @@ def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:
 
 
 def lasting_answer(answer: CheckAnswer) -> CheckAnswer:
-    """Return a check's answer without what a temporary condition explains. These are the exceptions of rule 5.
+    """Return a readiness check's answer without what a temporary condition explains (the exceptions of rule 5).
 
     Rebalancing is no finding. During maintenance or a migration, a failed check that needs all nodes is unclear.
     """
@@ -1123,6 +1120,13 @@ def rules_out_a_node(finding: Finding) -> bool:
 
 def _has_answer(checks: Iterable[CheckAnswer], name: str) -> bool:
     return any(check.id == name and check.is_answered for check in checks)
+
+
+def _considered_results(run: SourceRun, is_meant: Callable[[str], bool]) -> Iterator[Result]:
+    """Yield the run's results whose ids match, except those that were ruled not applicable before their turn."""
+    for result in run.results:
+        if is_meant(result.id) and (result.outcome is not Outcome.NOT_APPLICABLE or result.had_its_turn):
+            yield result
 
 
 def _is_removed(results: Sequence[Result], newest: SourceRun) -> bool:

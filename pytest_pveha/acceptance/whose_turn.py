@@ -69,6 +69,7 @@ def _node_turns(status: Status) -> dict[str, int]:
     A node whose test wasn't accepted keeps its turn. One that couldn't be emptied has had it.
     """
     site, turns = status.evidence, {}
+    # the nodes whose test would also prove a classic test or a guest
     needed_nodes = {way.node for way in (*_proving_runs(status, Kind.TEST), *_proving_runs(status, Kind.GUEST))}
     runs_and_killed = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
     for node in status.of(Kind.NODE):
