@@ -134,7 +134,8 @@ class _Pair(NamedTuple):
 def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
     """Compare the samples of one phase or measure.
 
-    It is ``worse_events`` in ``EVENTS`` worse events or one drastic one, and ``watch`` in fewer.
+    An event is one injected fault. The state is "worse" if at least ``EVENTS`` events were worse than before, or one
+    was drastically so. With fewer worse events it is "watch".
     """
     if not now:
         return Compared(of, "missing", earlier[0].unit, _median(earlier), None)

@@ -300,27 +300,28 @@ def _is_whole(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judg
 def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
     """Return the seconds that each accepted or not applicable test took, from its first line to its last.
 
-    An event gets an entry too, if the first test that judges it qualifies. Moves and trials that ran meanwhile
-    are subtracted, because a plan adds their time itself.
+    An event, which is a fault that several tests share, gets an entry too if the first of those tests qualifies. Moves
+    and trials that ran meanwhile are subtracted, because a plan adds their time itself.
     """
     accepted = {test.id for test in tests if test.verdict in ("accepted", "not applicable")} - _postponed(lines)
     start_by_test: dict[str, int] = {}
     seconds: dict[str, float] = {}
-    first_judge: dict[str, str] = {}
+    first_test_of_event: dict[str, str] = {}
     moves_and_trials: set[str] = set()
     for line in lines:
         if line.test is None:
             continue
+        begin = start_by_test.setdefault(line.test, line.mono)
         if line.kind == EventLine.KIND:
-            first_judge.setdefault(EventLine.from_json(line.data).event, line.test)
-        if line.kind == TestOpen.KIND:
+            first_test_of_event.setdefault(EventLine.from_json(line.data).event, line.test)
+        elif line.kind == TestOpen.KIND:
             opened = TestOpen.from_json(line.data)
             if opened.moves or opened.trial:
                 moves_and_trials.add(line.test)
-        begin = start_by_test.setdefault(line.test, line.mono)
-        judging_test = first_judge.get(line.test, line.test)
-        if line.kind == TestClose.KIND and line.test in moves_and_trials:  # take its time out of the begun tests
-            start_by_test = {test: moment + line.mono - begin for test, moment in start_by_test.items()}
-        elif line.kind == TestClose.KIND and judging_test in accepted:
-            seconds[plain(line.test)] = (line.mono - begin) / SECOND
+        elif line.kind == TestClose.KIND:
+            took = line.mono - begin
+            if line.test in moves_and_trials:  # subtract its time, by letting each begun test start that much later
+                start_by_test = {test: start + took for test, start in start_by_test.items()}
+            elif first_test_of_event.get(line.test, line.test) in accepted:
+                seconds[plain(line.test)] = took / SECOND
     return seconds

@@ -37,6 +37,7 @@ def stamp(folder: Path) -> str:
 
 
 def _files(folder: str, prefix: str) -> Iterator[tuple[str, int, int, int, int]]:
+    """Yield the relative path, mode, size, mtime and ctime of each file below the folder. Links aren't followed."""
     with os.scandir(folder) as files:
         for file in files:
             about = file.stat(follow_symlinks=False)

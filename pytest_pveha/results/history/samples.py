@@ -83,22 +83,27 @@ def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str,
     seen_events: set[str] = set()
     for test in facts.tests.values():
         all_samples += _reboots(test)
-        event = test.event or test.id
+        event = test.event or test.id  # tests that share a fault have one event, which is sampled once
         if event in seen_events or not test.faults or _PRACTICE in test.id:
             continue
         seen_events.add(event)
-        try:
-            begin = begin_of(test)
-        except Inconclusive:
-            continue
-        for phase, subject, low, high in _phases(test, begin):
-            low, high = max(0.0, low), max(0.0, high)
-            all_samples.append(Sample(phase, subject, event, _kind(test), (low + high) / 2, low, high))
-        all_samples += _echoes(test, event)
+        all_samples += _of_event(test, event)
     all_samples += _migrations(lines)
     if any(test.update for test in facts.tests.values()):  # an update happens once, so each guest and node is an event
         all_samples = [replace(sample, event=sample.subject, fault=UPDATE) for sample in all_samples]
     return [Sample(*sample.to_json()) for sample in all_samples]  # rounded, as the store has them
+
+
+def _of_event(test: TestFacts, event: str) -> Iterator[Sample]:
+    """Yield a sample for each phase of the test's recovery, and those of its pings; none if no fault took effect."""
+    try:
+        begin = begin_of(test)
+    except Inconclusive:
+        return
+    for phase, subject, low, high in _phases(test, begin):
+        low, high = max(0.0, low), max(0.0, high)
+        yield Sample(phase, subject, event, _kind(test), (low + high) / 2, low, high)
+    yield from _echoes(test, event)
 
 
 def _reboots(test: TestFacts) -> Iterator[Sample]:
@@ -220,13 +225,12 @@ def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
     if back is None:
         return None
     heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None]
-    if (off := _change(test.told(f"chassis/{node}"), "off", begin)) is not None:
-        on = _change(test.told(f"chassis/{node}"), "on", off.high)
-        if on is None or on.high > back.high:
+    off = _change(test.told(f"chassis/{node}"), "off", begin)
+    if off is not None:
+        on = _power_on(test, node, off, heals)
+        if on is None or on.latest > back.high:
             return None
-        # only the heal switches the node on, and a late BMC still says "off" after that
-        earliest_on = max((at for at in heals if off.high <= at <= on.high), default=on.low)
-        return _between(_Moment(earliest_on, on.high), _Moment(back.low, back.high))
+        return _between(on, _Moment(back.low, back.high))
     # it rejoined right after a cut was healed, so it may have booted long before
     if any(back.low - _REJOINS * SECOND < at <= back.high for at in heals):
         return None
@@ -235,6 +239,16 @@ def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
     except Inconclusive:
         return None
     return _between(_Moment(death.low, death.high), _Moment(back.low, back.high))
+
+
+def _power_on(test: TestFacts, node: str, off: Seen, heals: Sequence[int]) -> _Moment | None:
+    """Return when the node got power again after its BMC had said ``off``; None if that wasn't seen."""
+    on = _change(test.told(f"chassis/{node}"), "on", off.high)
+    if on is None:
+        return None
+    # only the heal switches the node on, and a late BMC still says "off" after that
+    earliest = max((at for at in heals if off.high <= at <= on.high), default=on.low)
+    return _Moment(earliest, on.high)
 
 
 def _change(seen: Iterable[Seen], new: str, since: int) -> Seen | None:

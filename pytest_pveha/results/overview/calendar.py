@@ -58,6 +58,7 @@ def _folded(line: str) -> bytes:
 
 
 def _parts(line: str) -> Iterator[bytes]:
+    """Yield the line in parts that fit iCalendar's limit of bytes per line, without splitting a character."""
     part = b""
     for character in line:
         encoded = character.encode("utf-8", "replace")

@@ -170,10 +170,15 @@ def _limits(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
         yield f"The loss of {listed(untested, _MOST_NAMED)} isn't proven by a test."
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
         yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first ping or agent response."
-    copies = {guest.sid: guest.name for guest in proven if guest.boot.by != Timed.RESTART}
-    if unseen := [copies[guest.sid] for guest in site.forecasts if guest.start_unseen and guest.sid in copies]:
+    if unseen := _never_seen_starting(site, proven):
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
     yield "An application may need longer to start."
+
+
+def _never_seen_starting(site: KnownSite, proven: Sequence[_Proven]) -> list[str]:
+    """Return the names of the proven guests whose boot was timed on a copy, and whose own start was never seen."""
+    timed_by_copy = {guest.sid: guest.name for guest in proven if guest.boot.by != Timed.RESTART}
+    return [timed_by_copy[guest.sid] for guest in site.forecasts if guest.start_unseen and guest.sid in timed_by_copy]
 
 
 def _without_ha(site: KnownSite) -> Iterator[str]:
@@ -252,11 +257,10 @@ def _failure(site: KnownSite) -> Answer:
     if guests := [guest for guest in site.of(Kind.GUEST) if guest.state is State.FAILED]:
         if too_slow := _too_slow(site, guests):
             return too_slow
-        lead = (
-            f"If a node fails, {listed([guest.name for guest in guests], _MOST_NAMED)} would not come back as promised."
-        )
-        why = guests[0].why if len(guests) == 1 else f"{guests[0].name}: {guests[0].why}"
-        return Answer(lead, words.short(why, 2 * _LONGEST_DETAILS) if guests[0].why else "")
+        first, names = guests[0], listed([guest.name for guest in guests], _MOST_NAMED)
+        lead = f"If a node fails, {names} would not come back as promised."
+        why = first.why if len(guests) == 1 else f"{first.name}: {first.why}"
+        return Answer(lead, words.short(why, 2 * _LONGEST_DETAILS) if first.why else "")
     if reasons := causes(site.failed_tests, site.names):
         return Answer(reasons[0].sentence, limits=_NO_PROMISE)
     failed = next(need for need in site.needs if need.state is State.FAILED)

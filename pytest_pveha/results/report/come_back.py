@@ -75,6 +75,7 @@ def rows(
     for need in unlisted_needs.values():  # those that are left have no forecast
         table.append(ComeBackRow(need.id, f"{results.word(need.state)}\n{need.why}".rstrip(), seen="nothing"))
     table = [row._replace(rto=limit(limits[row.guest])) if row.guest in limits else row for row in table]
+    # the first line of a result is its word, such as "proven"
     return sorted(table, key=lambda row: _RESULTS.index(row.result.partition("\n")[0]))
 
 
@@ -113,8 +114,9 @@ def _row(guest: Forecast, result_word: str) -> ComeBackRow:
     if not guest.ha:
         why = "It isn't under HA, so it stays down with its node."
         return ComeBackRow(guest.sid, f"{results.NO_RESULT}\n{why}", nodes="none")
-    by_earlier_runs = result_word == results.PROVEN != word(guest)  # proven, but not by this forecast alone
-    result = "\n".join([result_word, *(["Earlier runs have proven the rest."] if by_earlier_runs else _reasons(guest))])
+    needs_earlier_runs = result_word == results.PROVEN and word(guest) != results.PROVEN
+    reasons = ["Earlier runs have proven the rest."] if needs_earlier_runs else _reasons(guest)
+    result = "\n".join([result_word, *reasons])
     nodes = " or ".join(guest.nodes) or "none"
     if not guest.expected:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)

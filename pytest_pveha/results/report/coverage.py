@@ -37,16 +37,13 @@ def rows(coverage: CoverageMap) -> list[CoverageRow]:
     groups: dict[tuple[str, str], list[CoverageCell]] = {}
     for cell in coverage.cells:
         groups.setdefault((cell.fault, cell.role), []).append(cell)
-    return [
-        CoverageRow(
-            fault,
-            role,
-            tuple(f"{cell.subject} {age(cell)}" for cell in cells if cell.proven is not None),
-            tuple(f"{cell.subject}{_here(cell)}" for cell in cells if cell.proven is None),
-        )
-        for (fault, role), cells in groups.items()
-        if any(cell.proven or cell.here for cell in cells)
-    ]
+    tried = []
+    for (fault, role), cells in groups.items():
+        if any(cell.proven or cell.here for cell in cells):  # ``here``: this run has tried it
+            proven = tuple(f"{cell.subject} {age(cell)}" for cell in cells if cell.proven is not None)
+            never = tuple(f"{cell.subject}{_here(cell)}" for cell in cells if cell.proven is None)
+            tried.append(CoverageRow(fault, role, proven, never))
+    return tried
 
 
 def age(cell: CoverageCell) -> str:

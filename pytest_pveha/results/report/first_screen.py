@@ -20,8 +20,10 @@ def bar(claim: Claim | None) -> Markup:
     if claim is None or claim.low is None or not claim.objective:
         return Markup("")
     end = claim.high if claim.value is None else claim.value
-    reach = max(claim.objective, claim.low * 1.25 if end is None else end) * 1.02
-    return _bar(1.0 if end is None else end / reach, claim.verdict, claim.objective / reach)
+    longest = claim.low * 1.25 if end is None else end  # an open end is drawn well past its lower bound
+    reach = max(claim.objective, longest) * 1.02  # the margin keeps the objective's tick visible
+    filled = 1.0 if end is None else end / reach
+    return _bar(filled, claim.verdict, claim.objective / reach)
 
 
 def failover(timeline: LossTimeline) -> Markup:

@@ -51,15 +51,20 @@ def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
         else:
             unmeasured.append(item.id)
     if not verdict.is_steered:  # an update selects its tests itself
-        for (why, remedy), count in unselected.items():
-            yield f"{words.count(count, 'test')} {why}", remedy
-        reset = left_out.RESET_NOT_GRANTED
-        if any(reset.name in statement.left_out for statement in verdict.requirements):
-            yield "Tests that may reset the whole site didn't run", reset.remedy
+        yield from _gaps_of_selection(verdict, unselected)
     if ungranted:
         yield f"Trials that the consent doesn't grant: {', '.join(sorted(ungranted))}", left_out.NOT_GRANTED.remedy
     if unmeasured:
         yield _not_measured(unmeasured, verdict), ""
+
+
+def _gaps_of_selection(verdict: StoredVerdict, unselected: Counter[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+    """Yield each reason for which tests weren't selected, with its remedy. ``unselected`` counts them by both."""
+    for (why, remedy), count in unselected.items():
+        yield f"{words.count(count, 'test')} {why}", remedy
+    reset = left_out.RESET_NOT_GRANTED
+    if any(reset.name in statement.left_out for statement in verdict.requirements):
+        yield "Tests that may reset the whole site didn't run", reset.remedy
 
 
 def _not_measured(measures: Sequence[str], verdict: StoredVerdict) -> str:

@@ -158,20 +158,22 @@ class _Page:
         scenario_tests = [test for test in ran if is_test(test.id) and not _is_passed_check(test)]
         detailed = self._detailed(ran)
         anchors = {test.id: f"test-{number}" for number, test in enumerate(detailed, start=1)}
-        all_statements = statements(self._verdict)
         return {
             **self._about_findings(anchors),
+            **self._about_statements(anchors),
             "steps": [_listed(test, anchors) for test in ran if not is_test(test.id)],
             "scenarios": scenarios.table(scenario_tests, self._timelines, anchors, self._names) if ran else None,
             "checks": [_listed(test, anchors) for test in ran if _is_passed_check(test)],
             "tests": [details(anchors[test.id], test, self._timelines.get(test.id), self._names) for test in detailed],
             "without_details": len(ran) - len(detailed),
             "untested": self._untested(tests, ran),
-            "statements": [
-                self._statement(row, anchors) for row in all_statements if row.tested or row.word != results.OPEN
-            ],
-            "further": further(all_statements),
         }
+
+    def _about_statements(self, anchors: Mapping[str, str]) -> dict[str, Any]:
+        """Return a row for each statement about the site, and one sentence for the open ones that weren't tested."""
+        all_statements = statements(self._verdict)
+        shown = [row for row in all_statements if row.tested or row.word != results.OPEN]
+        return {"statements": [self._statement(row, anchors) for row in shown], "further": further(all_statements)}
 
     def _about_findings(self, anchors: dict[str, str]) -> dict[str, Any]:
         """Return the findings with links to their tests, and the tests whose details are open at first."""

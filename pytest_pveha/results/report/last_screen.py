@@ -55,7 +55,10 @@ def fitted(parts: Sequence[Part]) -> Screen:
             room -= height
     screen = Screen([], [])
     for number, part in enumerate(parts):
-        (screen.shown if number in kept else screen.left_out).extend(part.lines)
+        if number in kept:
+            screen.shown.extend(part.lines)
+        else:
+            screen.left_out.extend(part.lines)
     return screen
 
 

@@ -46,12 +46,16 @@ def fitted(page: Callable[[Cut], list[str]], width: int, following: Sequence[str
     The shortest version may still be too long, because it names every guest that goes down.
     """
     versions = [page(cut) for cut in Cut if cut is not Cut.NOTHING]
-    heights = [_rows((row for line in lines for row in wrapped(line, width)), width) for lines in versions]
+    heights = [_wrapped_height(lines, width) for lines in versions]
     for room in (ROWS - _rows(following, width), ROWS):  # first with the following lines, then without
         for lines, height in zip(versions, heights, strict=True):
             if height <= room:
                 return lines
     return versions[-1]
+
+
+def _wrapped_height(lines: Iterable[str], width: int) -> int:
+    return sum(_rows(wrapped(line, width), width) for line in lines)
 
 
 def _rows(lines: Iterable[str], width: int) -> int:

@@ -14,23 +14,20 @@ _LOOKS = {"no": ("✗", "rejected"), "cant_tell": ("?", "inconclusive"), "yes": 
 
 
 def matrix(paths: Sequence[PathLine]) -> dict[str, Any] | None:
-    """Return the table's rows and cells, with the problems in words; None if no path was asked."""
+    """Return the table of which node reaches which other node's BMC, and the problems; None if none was asked."""
     if not paths:
         return None
     asked = {(path.peer, path.bmc): path for path in paths}
     names = list(dict.fromkeys([path.peer for path in paths] + [path.bmc for path in paths]))
-    rows = [
-        {
-            "peer": words.clean(peer),
-            "cells": [_cell(asked.get((peer, bmc))) if peer != bmc else None for bmc in names],
-        }
-        for peer in names
-    ]
-    troubles = [
-        {"path": words.clean(f"{path.peer} → {path.bmc}"), "text": words.clean("; ".join(_troubles(path)))}
-        for path in asked.values()
-        if _troubles(path)
-    ]
+    rows = []
+    for peer in names:
+        cells = [None if bmc == peer else _cell(asked.get((peer, bmc))) for bmc in names]
+        rows.append({"peer": words.clean(peer), "cells": cells})
+    troubles = []
+    for path in asked.values():
+        if problems := _troubles(path):
+            name = words.clean(f"{path.peer} → {path.bmc}")
+            troubles.append({"path": name, "text": words.clean("; ".join(problems))})
     return {"bmcs": [words.clean(name) for name in names], "rows": rows, "troubles": troubles}
 
 

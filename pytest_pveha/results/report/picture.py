@@ -122,16 +122,26 @@ def draw(lanes: Sequence[Lane], marks: Sequence[Mark]) -> Picture:
     boxes, limits = [], []
     for number, lane in enumerate(lanes):
         y = top + _ROW * number
-        baseline = y + (_BAR + FONT_SIZE) / 2 - 1.5
-        labels.append(Label(0.0, baseline, words.short(lane.name, _NAME)))
-        for bar in lane.bars:
-            left, right = axis.x(bar.begin), axis.x(axis.reach if bar.end is None else bar.end)
-            boxes.append(Box(left, y, right - left, _BAR, bar.look))
-            if fitting := [text for text in bar.labels if _width(text) + 2 * _GAP < right - left]:
-                labels.append(Label(left + _GAP + 1, baseline, fitting[0]))
+        its_boxes, its_labels = _draw_lane(lane, y, axis)
+        boxes += its_boxes
+        labels += its_labels
         if lane.rto in rtos:
             limits.append(Rule(axis.x(lane.rto or 0.0), y - 3, y + _BAR + 3, "limit"))
     return Picture(bottom + _AXIS, tuple(rules), tuple(boxes), tuple(limits), tuple(labels))
+
+
+def _draw_lane(lane: Lane, y: float, axis: _Axis) -> tuple[list[Box], list[Label]]:
+    """Return the lane's bars at height ``y``, and its labels: its name, and in each bar the first text that fits."""
+    baseline = y + (_BAR + FONT_SIZE) / 2 - 1.5  # centres the text in the bar
+    boxes, labels = [], [Label(0.0, baseline, words.short(lane.name, _NAME))]
+    for bar in lane.bars:
+        end = axis.reach if bar.end is None else bar.end
+        left, right = axis.x(bar.begin), axis.x(end)
+        boxes.append(Box(left, y, right - left, _BAR, bar.look))
+        fitting = [text for text in bar.labels if _width(text) + 2 * _GAP < right - left]
+        if fitting:
+            labels.append(Label(left + _GAP + 1, baseline, fitting[0]))
+    return boxes, labels
 
 
 def _reach(lanes: Sequence[Lane], marks: Sequence[Mark]) -> float:
@@ -141,7 +151,7 @@ def _reach(lanes: Sequence[Lane], marks: Sequence[Mark]) -> float:
         moments += [bar.end or bar.begin for bar in lane.bars]
     last = max(moments)
     rtos = [lane.rto for lane in lanes if lane.rto and lane.rto <= last * _FARTHEST_RTO]
-    return max([last * 1.15, *(rto * 1.03 for rto in rtos)])
+    return max([last * 1.15, *(rto * 1.03 for rto in rtos)])  # the factors leave room on the right
 
 
 class _Axis(NamedTuple):
@@ -163,8 +173,8 @@ def _flags(marks: Sequence[Mark], axis: _Axis) -> list[tuple[Mark, Label]]:
         x = axis.x(mark.at)
         free = (label for label in _places(mark.label, x, len(marks)) if not _collides(label, x, placed, axis))
         lowest = max((label.y for _, label in placed), default=0.0)
-        beside = next(_places(mark.label, x, 1))
-        placed.append((mark, next(free, beside._replace(y=lowest + _TIER))))
+        in_new_tier = next(_places(mark.label, x, 1))._replace(y=lowest + _TIER)
+        placed.append((mark, next(free, in_new_tier)))
     return placed
 
 

@@ -35,7 +35,8 @@ def gap_lines(heading: str, gaps: Sequence[Gap], *, details: bool = False) -> It
     for gap in gaps:
         by_reason.setdefault((gap.why, gap.remedy if details else ""), []).append(gap)
     for alike in by_reason.values():
-        first, names = alike[0], listed([gap.name for gap in alike], len(alike) if details else 2 * NAMED)
+        most_names = len(alike) if details else 2 * NAMED
+        first, names = alike[0], listed([gap.name for gap in alike], most_names)
         yield f"{heading}: {names}. {first.why}".rstrip()
         if any(gap.remedy != first.remedy for gap in alike):
             yield f"  what to do, such as for {first.name}: {first.remedy}"
@@ -199,6 +200,7 @@ class PlanPage:
             yield "Nothing that we can foresee keeps the record from being complete."
 
     def _faults(self, cut: Cut) -> Iterator[str]:
+        """Yield the faults as a timetable or in one line, and the number of test guests, as far as ``cut`` allows."""
         running, test_guests = self._running, self.document.test_guests
         if running and cut < Cut.TIMETABLE:
             yield from _timetable(running, self._seconds, {})
@@ -305,19 +307,22 @@ def _timetable(tests: Sequence[PlanEntry], seconds: Mapping[str, float], barred:
         begin += sum(seconds.get(test.event_id, 0.0) for test in alike)
         times = f" ({len(alike)} times)" if len(alike) > 1 else ""
         what = f"{', '.join(breaks) or UNSAID} on {_places(alike)}{times}"
-        yield f"{hours:>2}:{minutes:02}  {what}{f': {reached}' if reached else ''}"
+        line = f"{hours:>2}:{minutes:02}  {what}"
+        yield f"{line}: {reached}" if reached else line
 
 
 def _faults_in_short(tests: Sequence[PlanEntry], cut: Cut) -> str:
     """Return each kind of fault once, with its targets or how often it comes."""
     of_kind: dict[str, list[PlanEntry]] = {}
     for test in _events(tests):
-        for kind in (test.families if cut >= Cut.ADVICE else test.breaks) or ["unnamed faults"]:
+        kinds = test.families if cut >= Cut.ADVICE else test.breaks  # families are fewer, and save room
+        for kind in kinds or ["unnamed faults"]:
             of_kind.setdefault(kind, []).append(test)
     if len(of_kind) > 2 * NAMED or cut >= Cut.LISTS:
         often = (f"{kind} ({len(alike)})" if len(alike) > 1 else kind for kind, alike in of_kind.items())
         return f"faults: {', '.join(often)}"
-    return f"faults: {'; '.join(f'{kind} on {_places(alike)}' for kind, alike in of_kind.items())}"
+    with_targets = (f"{kind} on {_places(alike)}" for kind, alike in of_kind.items())
+    return f"faults: {'; '.join(with_targets)}"
 
 
 def _events(tests: Sequence[PlanEntry]) -> list[PlanEntry]:
@@ -491,13 +496,7 @@ def _harm_of_test(document: RunPlan, test: PlanEntry) -> Iterator[str]:
     """Yield what the test can do to the site: its shell commands, the guests that may go down, further faults."""
     for kind, fault in (test.shell_faults or {}).items():
         yield f"{kind} runs {fault.inject!r} as root, and undoes it with {fault.undo!r}"
-    if test.spares_guests or (test.spares_guests is None and test.only_restores):
-        yield "no guest goes down"
-    else:
-        for target in test.targets:
-            where = f"if it is {target.name}, " if len(test.target_names) > 1 else ""
-            guests = ", ".join(map(_guest, document.guests_down(test, target)))
-            yield f"{where}may go down: {guests or 'no guest'}"
+    yield from _guests_that_go_down(document, test)
     if test.second_node:
         yield "so may the guests of any second node"
     if (test.in_a_row or 1) > 1:
@@ -508,6 +507,18 @@ def _harm_of_test(document: RunPlan, test: PlanEntry) -> Iterator[str]:
         yield f"where that is consented to, also: {', '.join(test.may)}"
     if test.combined:
         yield "a second fault comes while the first is not over (combined)"
+
+
+def _guests_that_go_down(document: RunPlan, test: PlanEntry) -> Iterator[str]:
+    """Yield a line for each possible target of the test, with the guests that may then go down."""
+    spares_guests = test.only_restores if test.spares_guests is None else test.spares_guests
+    if spares_guests:
+        yield "no guest goes down"
+        return
+    for target in test.targets:
+        where = f"if it is {target.name}, " if len(test.target_names) > 1 else ""
+        guests = ", ".join(map(_guest, document.guests_down(test, target)))
+        yield f"{where}may go down: {guests or 'no guest'}"
 
 
 def _consent_for_test(test: PlanEntry, refused: Sequence[str] | None) -> list[str]:
@@ -521,6 +532,7 @@ def _consent_for_test(test: PlanEntry, refused: Sequence[str] | None) -> list[st
 
 
 def _guest(guest: HitGuest) -> str:
+    """Return the guest's id and name, with remarks unless it is in HA, in the inventory, and permitted."""
     name = f"{guest.id} {guest.name}".strip()
     if guest.ha and guest.listed and guest.permitted:
         return name
@@ -558,11 +570,13 @@ def _conclusion(
     if not count:
         return "NOTHING would be broken"
     barred = {name for name, decision in decisions.items() if decision.refused}
-    if unconsented := {name for name, reasons in refusals.items() if reasons}:
+    unconsented = {name for name, reasons in refusals.items() if reasons}
+    if unconsented:
         return f"REFUSED now: {len(unconsented | barred)} of {count}; nothing was touched"
     if approval:
         return "REFUSED now: the consent grants it, and the second signature is missing; nothing was touched"
-    if any(reason.blocks for reason in trouble) or (barred and len(barred) == len(decisions)):
+    all_are_barred = barred and len(barred) == len(decisions)
+    if any(reason.blocks for reason in trouble) or all_are_barred:
         return "REFUSED now: the consent grants it, and the cluster is not ready for it; nothing was touched"
     if known := _foreseen(decisions):
         return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"

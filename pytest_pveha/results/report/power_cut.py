@@ -54,6 +54,7 @@ def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> Loss
         return None
     if _RUNNING in phases:  # the choice of nodes is shown only if no start followed
         phases.pop(_PLACED, None)
+    # guests that missed their RTO come before all others
     slowest_first = sorted(row.recoveries, key=lambda claim: (claim.verdict != "rejected", -claim.at_worst))
     shown = slowest_first[:_MOST_GUESTS]
     stages = [Stage(name, _when(phases[phase])) for phase, name in _STAGES.items() if phase in phases]
@@ -120,9 +121,8 @@ def _lane_of_guest(claim: Claim, names: GuestNames, *, is_accepted: bool) -> Lan
     earliest, latest = claim.low or 0.0, claim.high
     if latest is None:
         watched = durations.length(earliest)
-        return Lane(
-            name, (Bar(0.0, earliest, "down", (f"down, and not back after {watched}", "down")),), claim.objective
-        )
+        still_down = Bar(0.0, earliest, "down", (f"down, and not back after {watched}", "down"))
+        return Lane(name, (still_down,), claim.objective)
     until = None if is_accepted else latest + _SEEN_RESPONDING
     bars = (
         Bar(0.0, earliest, "down", (f"down, and back after {claim.figure}", f"down: {claim.figure}", claim.figure)),

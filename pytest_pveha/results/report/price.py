@@ -83,7 +83,8 @@ def price_lines(price: Price, cut: Cut = Cut.NOTHING, width: int = COLUMNS) -> I
     if any(map(_is_touched, guests)):
         yield from _table(guests, cut, width)
     # add a row for the total if it is less than the sum of the guests' worst cases
-    if any(in_all < summed for in_all, summed in zip(total.counts, sum(guests, Cost()).counts, strict=True)):
+    worst_cases = sum(guests, Cost())
+    if any(in_all < summed for in_all, summed in zip(total.counts, worst_cases.counts, strict=True)):
         yield f"{_cells_of([total])}in all; not each gets its worst"
     if total.crashes:
         yield f"{DAMAGE} {_ESTIMATED}"
@@ -130,17 +131,22 @@ def _table(guests: Sequence[GuestPrice], cut: Cut, width: int) -> Iterator[str]:
     for (*_, without_ha), group in sorted(groups.items(), reverse=True):
         if not _is_touched(group[0]) and cut >= Cut.SOME_NAMES:
             continue
-        cells, label = _cells_of(group), f"without{_JOINED}HA: " if without_ha else ""
-        room = max(width, len(cells) + _NARROWEST)
-        rows = textwrap.wrap(
-            label + _named(group, cut),
-            room,
-            initial_indent=cells,
-            subsequent_indent=" " * (len("crashes  ") if cut >= Cut.NAMES else len(cells)),
-            break_long_words=False,
-            break_on_hyphens=False,
-        )
-        yield from (row.replace(_JOINED, " ") for row in rows)
+        label = f"without{_JOINED}HA: " if without_ha else ""
+        yield from _wrapped_row(_cells_of(group), label + _named(group, cut), cut, width)
+
+
+def _wrapped_row(cells: str, guests: str, cut: Cut, width: int) -> list[str]:
+    """Return a row of the table, with its list of guests wrapped to the width. ``_JOINED`` is a blank that holds."""
+    indent = len("crashes  ") if cut >= Cut.NAMES else len(cells)  # a crowded screen indents only by the first column
+    lines = textwrap.wrap(
+        guests,
+        max(width, len(cells) + _NARROWEST),
+        initial_indent=cells,
+        subsequent_indent=" " * indent,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    return [line.replace(_JOINED, " ") for line in lines]
 
 
 def _named(guests: Sequence[GuestPrice], cut: Cut) -> str:
@@ -250,14 +256,26 @@ def staging_lines(document: RunPlan) -> Iterator[str]:
     yield f"test guests, created first and removed at the end: {guests}"
     for trial in document.trials:
         yield from trial.lines
-    for emptied in {turn.node: turn for turn in document.emptied}.values():
-        node, moves, stops = emptied.node, emptied.moves, emptied.stops
-        if live := ", ".join(f"{sid} to {to}" for sid, to in sorted(moves.items()) if sid not in stops):
-            yield f"for the tests of {node}, these migrate live: {live}"
-        containers = {sid: to for sid, to in moves.items() if sid in stops and sid not in emptied.restarts}
-        if restarted := ", ".join(f"{sid} on {to}" for sid, to in sorted(containers.items())):
-            yield f"for the tests of {node}, these containers restart: {restarted}"
-        if timed := ", ".join(f"{sid} on {moves[sid]}" for sid in emptied.restarts):
-            yield f"for the tests of {node}, these VMs restart while HA ignores them, and come back live: {timed}"
-        if kept := ", ".join(emptied.kept):
-            yield f"for the tests of {node}, HA ignores these stopped guests, which can't leave it: {kept}"
+    last_turns = {turn.node: turn for turn in document.emptied}  # a node may be emptied several times
+    for emptied in last_turns.values():
+        yield from _how_guests_leave(emptied)
+
+
+def _how_guests_leave(emptied: EmptiedNode) -> Iterator[str]:
+    """Yield a line for each way in which guests leave a node before its tests, and one for those that can't."""
+    live, containers = [], []
+    for sid, target in sorted(emptied.moves.items()):
+        if sid not in emptied.stops:
+            live.append(f"{sid} to {target}")
+        elif sid not in emptied.restarts:
+            containers.append(f"{sid} on {target}")
+    restarted_vms = [f"{sid} on {emptied.moves[sid]}" for sid in emptied.restarts]
+    guests_by_fate = {
+        "these migrate live": live,
+        "these containers restart": containers,
+        "these VMs restart while HA ignores them, and come back live": restarted_vms,
+        "HA ignores these stopped guests, which can't leave it": list(emptied.kept),
+    }
+    for fate, guests in guests_by_fate.items():
+        if guests:
+            yield f"for the tests of {emptied.node}, {fate}: {', '.join(guests)}"

@@ -42,25 +42,22 @@ def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str
         )
         for phase, writes in rebuild.phases
     ]
-    claims_with_remarks = [
-        (claims[name, subject], remark) for name, subject, remark in rebuild.remarks if (name, subject) in claims
-    ]
-    # claims in seconds are the rebuild's times; the others are about the load
-    unmeasured = [remark for claim, remark in claims_with_remarks if claim.unit != "s" and claim.low is None]
+    times, unmeasured = [], []
+    for measure, subject, remark in rebuild.remarks:
+        claim = claims.get((measure, subject))
+        if claim is None:
+            continue
+        if claim.unit == "s":  # these are the rebuild's times; the other claims are about the load
+            name = f"{words.measure(measure).capitalize()} of {subject}"
+            times.append({"name": name, "figure": claim.figure, "remark": words.clean(remark)})
+        elif claim.low is None:
+            unmeasured.append(remark)
     return {
         "load": "" if rebuild.load.why_not else _described(rebuild.load),
         "unmeasured": [words.clean(why) for why in dict.fromkeys(unmeasured)],
         "chart": _chart(anchor, rebuild, phases),
         "phases": phases,
-        "times": [
-            {
-                "name": f"{words.measure(claim.measure).capitalize()} of {claim.subject}",
-                "figure": claim.figure,
-                "remark": words.clean(remark),
-            }
-            for claim, remark in claims_with_remarks
-            if claim.unit == "s"
-        ],
+        "times": times,
     }
 
 
@@ -84,10 +81,13 @@ def _chart(anchor: str, rebuild: RebuildTimeline, phases: list[_PhaseRow]) -> Ma
     """Return the chart of throughput and latency over time, with the rebuild shaded; None with too few points."""
     if len(rebuild.windows) < 2:
         return None
-    slowest = tuple((at, ms.value or ms.low) for at, writes in rebuild.windows for ms in [writes.percentile(99)])
+    latencies = []
+    for at, writes in rebuild.windows:
+        p99 = writes.percentile(99)
+        latencies.append((at, p99.value or p99.low))
     curves = (
         svg.Curve("Throughput, MiB/s", tuple((at, writes.throughput) for at, writes in rebuild.windows)),
-        svg.Curve("99th-percentile latency, ms", slowest, logarithmic=True),
+        svg.Curve("99th-percentile latency, ms", tuple(latencies), logarithmic=True),
     )
     described = "; ".join(f"{row.name}: {row.throughput}, 99th percentile {row.p99}" for row in phases)
     band = svg.Segment(*rebuild.rebuilding, "rebuild") if rebuild.rebuilding else None

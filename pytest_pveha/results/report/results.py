@@ -164,10 +164,9 @@ def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
 
     The row's own result counts if that state is unknown, or if the row has failed or is unclear.
     """
+    # a production guest that may be late has a result of its own, and takes nothing from this test
     is_only_late = (row.verdict, row.shown, row.note) == (Outcome.ACCEPTED, Outcome.IN_PART, caveats.MAYBE_LATE)
-    row_word = (
-        PROVEN if is_only_late else word(row.shown)
-    )  # a production guest that may be late has a result of its own
+    row_word = PROVEN if is_only_late else word(row.shown)
     requirement = progress.classic(row.id) if progress else None
     if requirement is None or row_word in (FAILED, UNCLEAR):
         return row_word
@@ -176,23 +175,28 @@ def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
 
 def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
     """Return the result of a classic test. Its note says why, if no figure does or the acceptance changes the word."""
-    result_word, claim = word_of_classic(row, progress), row.claim
+    result_word, claim, note = word_of_classic(row, progress), row.claim, _own_note(row)
+    if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
+        claim = None  # a figure that was met must not adorn a failure
+    requirement = progress.classic(row.id) if progress else None
+    if requirement:
+        is_overruled = result_word not in (word_of_classic(row, None), EXCEPTED)
+        failed_without_figure = result_word == FAILED and claim is None
+        if is_overruled and result_word == PROVEN and row.verdict is not Outcome.ACCEPTED:
+            note = BY_EARLIER_RUN
+        elif is_overruled or failed_without_figure:
+            note = words.short(requirement.why, _LONGEST_WHY)
+    return _result(row.name, result_word, claim, row.felt, note)
+
+
+def _own_note(row: ClassicTest) -> str:
+    """Return the note on a classic test by its own result: a caveat, why it is stale or waived, or its warning."""
     note = row.note if row.verdict in (Outcome.ACCEPTED, Outcome.STALE, Outcome.WAIVED) else ""
     if row.verdict is Outcome.WAIVED:
         note = f"It is waived: {words.sentence(note)}"
     if row.shown is Outcome.WARNING:
-        note = words.joined(_warning([claim]) if claim else ONLY_A_WARNING, note)
-    requirement = progress.classic(row.id) if progress else None
-    # the acceptance has changed the row's own word
-    if requirement and result_word not in (word_of_classic(row, None), EXCEPTED):
-        note = words.short(requirement.why, _LONGEST_WHY)
-        if result_word == PROVEN and row.verdict is not Outcome.ACCEPTED:
-            note = BY_EARLIER_RUN
-    if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
-        claim = None  # a figure that was met must not adorn a failure
-    if requirement and result_word == FAILED and claim is None:
-        note = words.short(requirement.why, _LONGEST_WHY)
-    return _result(row.name, result_word, claim, row.felt, note)
+        note = words.joined(_warning([row.claim]) if row.claim else ONLY_A_WARNING, note)
+    return note
 
 
 def _result(title: str, result_word: str, claim: Claim | None, felt: Claim | None, note: str) -> ResultRow:
@@ -214,6 +218,7 @@ def _figure(claim: Claim) -> str:
 
 
 def _measurement(claim: Claim) -> str:
+    """Return the claim's measured value in a few words, such as "no outage seen"."""
     if claim.measure == "downtime" and claim.value == 0:
         return "no outage seen"
     if claim.measure == "recovery_time" and claim.low is not None and claim.high is None:

@@ -57,7 +57,7 @@ class Harm:
 def facts(
     tests: Sequence[str], classics: int, needs: Sequence[AcceptanceCriterion], forecasts: Sequence[Forecast]
 ) -> Iterator[Fact]:
-    """Yield the lines about tests, nodes and guests that have something to say.
+    """Yield page one's lines about how many tests, nodes and guests are covered, leaving out the empty ones.
 
     Args:
         tests: the word of each test. Steps don't count.
@@ -143,10 +143,9 @@ def _longest_outage(harm: Harm) -> Iterator[str]:
         yield f"The longest measured outage was that of {longest.guest}: {downtime.length([longest])}."
         if _was_only_shut_down(longest.guest, harm.stops):
             yield "That was a clean shutdown, and no failover."
-    if untimed := sorted(
-        {outage.guest for outage in outages if outage.high is None and outage.observed != "migration"}
-    ):
-        yield f"We couldn't time the whole outage of {listed(untimed)}."
+    untimed = {outage.guest for outage in outages if outage.high is None and outage.observed != "migration"}
+    if untimed:
+        yield f"We couldn't time the whole outage of {listed(sorted(untimed))}."
         if certain:
             yield "It may have been longer."
 

@@ -46,7 +46,7 @@ def statement(row: JudgedStatement, known: Mapping[str, JudgedTest]) -> Statemen
     tests = tuple(known[test.id] for test in row.tests if test.id in known)
     if row.verdict == WARNING and {test.verdict for test in row.tests} == {NOT_APPLICABLE}:
         return Statement(text, results.OPEN, reason, "The cluster's design rules out its tests.", tests)
-    if row.verdict != NOT_PROVEN:
+    if row.verdict != NOT_PROVEN:  # a warning counts as proven, unless it says that a proof is lacking
         is_only_advice = row.verdict == WARNING and not any(map(_warns_of_no_proof, tests))
         word = results.PROVEN if is_only_advice else results.word(row.verdict)
         return Statement(text, word, reason, "", tests, tested=row.verdict != NOT_APPLICABLE)

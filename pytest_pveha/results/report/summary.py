@@ -125,17 +125,21 @@ class Summary:
         """Yield pairs of cause and remedy for page one. A cause is empty if the main sentence already states it."""
         # tests that proved nothing beside a failure were mostly cancelled by it
         main_causes = [cause for cause in self.causes if cause.verdict != "not proven"] or self.causes
-        pairs = []
-        for cause in main_causes[:MOST_CAUSES]:
-            cause_text = "" if cause.sentence in self.sentence else cause.label + cause.sentence
-            is_replaced = self._can_be_continued and cause.remedy.lower().endswith("run again.")
-            if cause_text or not is_replaced:
-                pairs.append((cause_text, "" if is_replaced else cause.remedy))
-        yield from dict.fromkeys(pairs)
+        yield from dict.fromkeys(self._with_remedies(main_causes[:MOST_CAUSES]))
         if more := main_causes[MOST_CAUSES:]:
             yield "", f"Read the {words.count(len(more), 'other cause')} on the following pages."
         if not main_causes and self.change is not None and self.change.is_regression:
             yield "", "Find out what has made the figures above worse, before they miss your limits."
+
+    def _with_remedies(self, reasons: Sequence[VerdictReason]) -> Iterator[tuple[str, str]]:
+        """Yield each cause's text and remedy. The advice to run again is dropped if a step continues the run."""
+        for cause in reasons:
+            text = "" if cause.sentence in self.sentence else cause.label + cause.sentence
+            is_replaced_by_step = self._can_be_continued and cause.remedy.lower().endswith("run again.")
+            if not is_replaced_by_step:
+                yield text, cause.remedy
+            elif text:
+                yield text, ""
 
 
 def summarise(run: StoredRun) -> Summary:
@@ -236,7 +240,7 @@ def classics_passed(
         return "Nothing failed, but none of the classic tests ran."
     proven = sum(results.word_of_classic(row, progress) == results.PROVEN for row in applying)
     kind = "applicable classic test" if any(row.verdict is Outcome.NOT_APPLICABLE for row in rows) else "classic test"
-    which = f"the {_NUMBERS[len(applying)]} {kind}s" if applying[1:] else f"the only {kind}"
+    which = f"the {_NUMBERS[len(applying)]} {kind}s" if len(applying) > 1 else f"the only {kind}"
     if any(row.verdict is Outcome.WAIVED for row in rows):
         which += " without a waiver"
     return _passed(which, proven, len(applying), nodes, test_guests=test_guests)
@@ -324,7 +328,7 @@ def _measured_test_guests(verdict: StoredVerdict) -> bool:
 
 
 def _not_accepted(verdict: StoredVerdict, reasons: Sequence[VerdictReason]) -> str:
-    """Return the sentence that explains any other verdict."""
+    """Return the sentence that explains a run that wasn't accepted: why it broke nothing, or its first cause."""
     tests = [test for test in verdict.counted_tests if is_test(test.id)]
     is_update = verdict.is_watched or verdict.is_steered
     measured_nothing = not any(test.claims for test in tests)
@@ -398,10 +402,11 @@ def _steps(run: StoredRun, *, signable: bool) -> tuple[NextStep, ...]:
     ``signable`` means that the run is accepted, and had a classic test.
     """
     environment, progress = run.environment, run.completeness
-    if environment.record and progress is not None and progress.steps:
-        return progress.steps
-    if environment.record and progress is not None and progress.is_complete and not environment.next:
-        return (NextStep(f"Sign the acceptance record. {when_to_repeat(progress)}", ()),)
+    if environment.record and progress is not None:
+        if progress.steps:
+            return progress.steps
+        if progress.is_complete and not environment.next:
+            return (NextStep(f"Sign the acceptance record. {when_to_repeat(progress)}", ()),)
     if environment.next is None and signable:  # earlier versions stored no steps
         command = f"pveha acceptance {shell_word(environment.inventory or 'INVENTORY')}"
         return (NextStep("See what the cluster's acceptance still needs:", (command,)),)
@@ -451,6 +456,7 @@ def warning_notes(main: Sequence[str], count: int) -> Iterator[str]:
 
 
 def _facts(verdict: StoredVerdict, environment: Environment) -> dict[str, str]:
+    """Return label → value for page one's facts about the run, without the empty ones."""
     # the report is written before the seal, so it can't vouch for it
     signature = f"expected from {environment.signer}" if environment.signer else "none"
     if environment.rendered_again:

@@ -195,26 +195,32 @@ def curves(ident: str, title: str, description: str, rows: Sequence[Curve], band
 
 def _curve(scale: _Scale, row: Curve, top: float) -> Markup:
     """Draw one curve in the panel that begins at ``top``, with its label and round grid levels."""
-    values = [value for _, value in row.points if value > 0] or [1.0]
-    power = math.ceil(math.log10(max(values)))
-    if row.logarithmic:
-        lowest_power = min(math.floor(math.log10(min(values))), power - 1)
-        levels = [10.0**exponent for exponent in range(lowest_power, power + 1)]
-    else:
-        axis_top = next(10.0**power * part for part in (0.2, 0.4, 0.6, 1.0, 2.0) if 10.0**power * part >= max(values))
-        levels = [0.0, axis_top / 2, axis_top]
+    levels = _grid_levels(row)
 
     def y(value: float) -> float:
         low, high = levels[0], levels[-1]
         share = math.log(max(value, low) / low, high / low) if row.logarithmic else value / high
         return top + _PANEL * (1 - share)
 
-    parts = [_text("label", 0.0, top - 16, row.label + " (logarithmic)" * row.logarithmic, anchor="start")]
+    label = f"{row.label} (logarithmic)" if row.logarithmic else row.label
+    parts = [_text("label", 0.0, top - 16, label, anchor="start")]
     for level in levels:
         parts.append(_line("grid", _AXIS, y(level), WIDTH - 24, y(level)))
         parts.append(_text("tick", _AXIS - 8, y(level) + 4, f"{level:g}", anchor="end"))
     points = " ".join(f"{_n(scale.x(at))},{_n(y(value))}" for at, value in row.points)
     return Markup("").join([*parts, Markup('<polyline {} points="{}"/>').format(_look("curve"), points)])
+
+
+def _grid_levels(row: Curve) -> list[float]:
+    """Return round values that enclose the curve, lowest first: powers of ten, or else zero, a middle and a top."""
+    values = [value for _, value in row.points if value > 0] or [1.0]
+    power = math.ceil(math.log10(max(values)))
+    if row.logarithmic:
+        lowest_power = min(math.floor(math.log10(min(values))), power - 1)
+        return [10.0**exponent for exponent in range(lowest_power, power + 1)]
+    round_tops = [10.0**power * part for part in (0.2, 0.4, 0.6, 1.0, 2.0)]
+    axis_top = next(top for top in round_tops if top >= max(values))
+    return [0.0, axis_top / 2, axis_top]
 
 
 def margin(
@@ -251,7 +257,7 @@ class _Scale:
 
     def ticks(self) -> list[float]:
         """Return three to eight round numbers of seconds, for the axis."""
-        rough = (self.high - self.low) / 6
+        rough = (self.high - self.low) / 6  # the step that would give six ticks; it is rounded up below
         magnitude = 10.0 ** math.floor(math.log10(rough))
         small = (magnitude * factor for factor in (1, 2, 5, 10))
         days = (86400.0 * factor for factor in (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000))
@@ -268,9 +274,11 @@ class _Scale:
     def labels(self, y: float = 0.0) -> Markup:
         """Draw the ticks' labels, in the largest unit that divides them all. They belong above everything else."""
         ticks = self.ticks()
-        size, unit = next(
-            (size, unit) for size, unit in ((3600, "h"), (60, "min"), (1, "s")) if size == 1 or _all_of(ticks, size)
-        )
+        size, unit = 1, "s"
+        if _all_of(ticks, 3600):
+            size, unit = 3600, "h"
+        elif _all_of(ticks, 60):
+            size, unit = 60, "min"
         return Markup("").join(
             _text("tick", self.x(tick), y + 18, f"{tick / size:g} {unit}" if tick else "0", anchor="middle")
             for tick in ticks
@@ -317,18 +325,22 @@ def _lane(ident: str, scale: _Scale, row: Lane, y: float) -> Markup:
             parts.append(_rect("good", low, high, y + 12, 6, hint))
         elif segment.answer == "bad":
             parts.append(_rect("bad", low, high, y + 5, 20, hint))
-            parts.append(
-                Markup('<rect fill="url(#{}-hatch)" x="{}" y="{}" width="{}" height="20"/>').format(
-                    ident, _n(low), _n(y + 5), _n(max(high - low, 1.5))
-                )
-            )
-            if high - low > len(length) * _CHAR + 16:
-                middle, half = (low + high) / 2, len(length) * _CHAR / 2 + 5
-                parts.append(_rect("plate", middle - half, middle + half, y + 7, 16))
-                parts.append(_text("inside", middle, y + 19.5, length, anchor="middle"))
+            parts += _outage_overlay(ident, low, high, y, length)
         else:
             parts.append(_rect("unknown", low, high, y + 9, 12, hint))
     return Markup("").join(parts)
+
+
+def _outage_overlay(ident: str, left: float, right: float, y: float, length: str) -> list[Markup]:
+    """Draw the hatching of an outage's bar, and write its ``length`` on a plate in the middle if that fits."""
+    hatching = Markup('<rect fill="url(#{}-hatch)" x="{}" y="{}" width="{}" height="20"/>')
+    parts = [hatching.format(ident, _n(left), _n(y + 5), _n(max(right - left, 1.5)))]
+    text_width = len(length) * _CHAR
+    if right - left > text_width + 16:
+        middle, half = (left + right) / 2, text_width / 2 + 5
+        parts.append(_rect("plate", middle - half, middle + half, y + 7, 16))
+        parts.append(_text("inside", middle, y + 19.5, length, anchor="middle"))
+    return parts
 
 
 def _flags(scale: _Scale, marks: Iterable[Mark]) -> tuple[list[tuple[Mark, float]], int]:
@@ -337,8 +349,13 @@ def _flags(scale: _Scale, marks: Iterable[Mark]) -> tuple[list[tuple[Mark, float
     placed: list[tuple[Mark, int]] = []
     for mark in sorted(marks, key=lambda mark: (mark.at, mark.number)):
         x = scale.x(mark.at)
-        tier = next((n for n, end in enumerate(last_x_by_tier) if x - end >= 19), len(last_x_by_tier))
-        last_x_by_tier[tier : tier + 1] = [x]  # appends if the tier is new
+        free_tiers = [tier for tier, last_x in enumerate(last_x_by_tier) if x - last_x >= 19]  # a flag is 16 wide
+        if free_tiers:
+            tier = free_tiers[0]
+            last_x_by_tier[tier] = x
+        else:
+            tier = len(last_x_by_tier)
+            last_x_by_tier.append(x)
         placed.append((mark, tier))
     return [(mark, 18.0 * tier) for mark, tier in placed], len(last_x_by_tier)
 

@@ -298,9 +298,8 @@ class ClassicTest:
         worst = result.worst
         with_worst = [test for test in result.tests if any(claim is worst for claim in test["claims"])]
         with_phases = [test for test in (*with_worst, *result.tests) if test.get("phases")]
-        timed = min(
-            with_phases, key=lambda test: test["verdict"] != result.verdict, default={}
-        )  # one with the verdict wins
+        # the first of them that has the classic test's own verdict, or else the first at all
+        timed = min(with_phases, key=lambda test: test["verdict"] != result.verdict, default={})
         claims = Claim.each(timed.get("claims", ()))
         return ClassicTest(
             id=result.classic.id,

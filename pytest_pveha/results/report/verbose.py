@@ -23,6 +23,7 @@ def detail_lines(verdict: StoredVerdict) -> list[str]:
 
 
 def _details(verdict: StoredVerdict) -> Iterator[str]:
+    """Yield the lines of the verbose report: the time spent, the gate, each test, and what is proven or left out."""
     if verdict.time:
         yield _time_spent(verdict.time)
     if verdict.campaign:
@@ -61,6 +62,7 @@ def _gate(verdict: StoredVerdict) -> Iterator[str]:
 
 
 def _test(test: JudgedTest) -> Iterator[str]:
+    """Yield a test's result and title, and below them its caveat, reason, warnings, figures and repairs."""
     role = target_of(test.id)
     yield _row(results.word_of_test(test), f"{test.title} [{role}]" if role else test.title)
     if lacking := results.caveat(test):
@@ -125,6 +127,7 @@ def _statements(verdict: StoredVerdict) -> Iterator[str]:
 
 
 def _coverage(verdict: StoredVerdict) -> Iterator[str]:
+    """Yield the faults that were tried so far, and the runs that don't count, under one heading."""
     lines = coverage.lines(verdict.coverage)
     if lines or verdict.coverage.uncounted:
         yield f"faults that this run and earlier ones have tried{_simulated(verdict)}:"

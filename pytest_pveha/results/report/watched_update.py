@@ -93,6 +93,7 @@ def _reboot(row: Reboot) -> str:
 
 
 def _move(row: Move) -> str:
+    """Return one move of a guest during the update, as a clause."""
     guest, source, target = row.guest, row.from_, row.to
     took = "" if row.seconds is None else f" in {durations.length(row.seconds)}"
     if row.how == "failed migration":

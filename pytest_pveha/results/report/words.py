@@ -116,7 +116,8 @@ def named(text: str, names: Mapping[str, str] | None, *, with_ids: bool = True) 
             return found[0]
         return f"{known} ({sid})" if with_ids and sid not in known else known
 
-    return re.sub(f"`[^`]*`|“[^”]*”|([Tt]est guest )?(?P<sid>{GUEST.pattern})", name, text)
+    quoted = "`[^`]*`|“[^”]*”"  # it matches without a ``sid``, and so stays as it is
+    return re.sub(f"{quoted}|([Tt]est guest )?(?P<sid>{GUEST.pattern})", name, text)
 
 
 def subject(claim: Claim, names: Mapping[str, str]) -> str:
