@@ -378,6 +378,10 @@ class Fault(ABC):
     def took_effect(self, observer: Observer) -> Answer:
         """Check that the target is broken, by another path than ``inject`` used."""
 
+    def is_under_way(self, observer: Observer) -> bool:
+        """Return whether the fault has only begun, so that the site still looks as before. Uses the latest poll."""
+        return False
+
     def awaits_confirmation(self, observer: Observer) -> bool:
         """Return whether the victim looks broken, and only a slow device, such as its BMC, has yet to confirm it."""
         return False

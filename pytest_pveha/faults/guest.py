@@ -21,13 +21,14 @@ from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.failover.mobility import unequal_processors
-from pytest_pveha.observe.ha import HaRefusals
+from pytest_pveha.observe.ha import LASTING, PASSING, HaRefusals
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import migrations
 from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.observe.state.attribution import is_retired, was_migrated_by_people
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.packages import IP, SYSTEMD_RUN
+from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_CHANGING, SITE_UNREADABLE, WRONG_TARGET, refusal
 
 HA_TAKES = 60.0
@@ -93,6 +94,16 @@ class GuestKilled(Fault):
         if self.pid in _node(observer, self.node).pids():
             return no(f"process {self.pid} of {self.sid} still runs on {self.node}")
         return yes(f"process {self.pid} of {self.sid} is gone on {self.node}")
+
+    def is_under_way(self, observer: Observer) -> bool:
+        """Whether the probes have yet to notice the kill."""
+        killed_at = observer.incident.broken_at
+        if observer.site.clock.now().mono - killed_at >= LASTING * SECOND:
+            return False
+        good_since = [
+            observer.guest_answers.good_since(guest) for guest in observer.site.guests if guest.sid == self.sid
+        ]
+        return any(moment is not None and moment < killed_at for moment in good_since)
 
     def heal(self, observer: Observer) -> None:
         _ask_to_run(observer, self.sid)
@@ -190,6 +201,10 @@ class GuestMoved(Fault):
         if row.state in ("migrate", "relocate", "request_stop") or row.node == self.target:
             return yes(f"HA calls {self.sid} {row.state} on {row.node}")
         return no(f"HA calls {self.sid} {row.state} on {row.node}")
+
+    def is_under_way(self, observer: Observer) -> bool:
+        """Whether HA still moves the guest. A move that has failed is over too."""
+        return Placement.of(observer.last(f"service/{self.sid}")).state in PASSING
 
     def heal(self, observer: Observer) -> None:
         """Restore the guest's failback, and ask HA to move it home, or to start it if it isn't started.

@@ -13,6 +13,7 @@ from pytest_pveha.handles.shell import ShellLine, all_of, piped, quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_UNREADABLE, refusal
 
 ASKING = 30.0
@@ -93,6 +94,11 @@ class Maintenance(Fault):
             return view.unseen()
         state = view.manager.nodes.get(self.node)
         return yes(f"HA calls {self.node} {state}") if state == "maintenance" else no(f"HA calls {self.node} {state}")
+
+    def is_under_way(self, observer: Observer) -> bool:
+        """Whether a guest has yet to leave the node."""
+        placements = [Placement.of(observer.last(f"service/{sid}")) for sid in observer.site.guests.sids]
+        return any(node == self.node and state in ("started", "migrate", "relocate") for state, node in placements)
 
     def heal(self, observer: Observer) -> None:
         # asked even if HA shows no maintenance: the first request may still be queued, and this one comes after it

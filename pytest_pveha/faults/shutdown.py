@@ -83,6 +83,12 @@ class CleanReboot(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         return _going_down(observer, self.node, self.boot_id)
 
+    def is_under_way(self, observer: Observer) -> bool:
+        """Whether the node has yet to go down."""
+        if not _is_member(observer, self.node) or observer.last(f"boot_id/{self.node}") not in (None, self.boot_id):
+            return False
+        return observer.boot_id(observer.site.nodes[self.node]) == self.boot_id
+
     def heal(self, observer: Observer) -> None:
         """Do nothing: a shutdown can't be cancelled."""
 
@@ -141,6 +147,9 @@ class CleanPowerOff(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         return _going_down(observer, self.node, self.boot_id)
 
+    def is_under_way(self, observer: Observer) -> bool:
+        return _is_member(observer, self.node)
+
     def heal(self, observer: Observer) -> None:
         # changes nothing while the chassis is still on; the session repeats it until the node is back
         PowerCut(self.node).heal(observer)
@@ -180,6 +189,10 @@ def _ready(observer: Observer, name: str) -> None:
         ) from error
     if state_of_systemd == system.STOPPING:
         raise refusal(SITE_CHANGING, f"{name} is going down already; wait until it is back")
+
+
+def _is_member(observer: Observer, name: str) -> bool:
+    return observer.last(f"membership/{name}") == "online"
 
 
 def _going_down(observer: Observer, name: str, boot_id: str) -> Answer:

@@ -104,12 +104,19 @@ def _mistakes(tests: list[SuiteTest]) -> Iterator[str]:
         if name in seen:
             continue
         seen.add(name)
-        try:
-            _ = test.needs, test.declared
-        except pytest.UsageError as error:
-            yield str(error)
-        for typo in test.typos:
+        if test.wrong_mark:
+            yield test.wrong_mark
+        for typo in (*test.typos, *test.mistakes.likely):
             yield f"{name}: {typo}"
+
+
+def mistakes_of_own_tests(tests: list[SuiteTest]) -> Iterator[str]:
+    """Yield a sentence for each mistake in the code of the site's own test functions."""
+    for name, test in {without_target(test.id): test for test in tests}.items():
+        for typo in test.typos:
+            yield f"your test {name} will be refused: {typo}"
+        for doubt in test.mistakes.likely:
+            yield f"your test {name} may go wrong: {doubt}"
 
 
 def _take_places(items: list[pytest.Item], old: list[SuiteTest], new: list[SuiteTest]) -> None:
@@ -149,6 +156,7 @@ class SelectedTests:
         """The selected tests, before they are distributed over nights and fitted to the site."""
         self._own_tests: set[str] = set()
         self._deselected: list[SuiteTest] = []
+        self._wrongly_marked: dict[str, SuiteTest] = {}
         self._left_out: dict[_Heading, list[dict[str, Any]]] = defaultdict(list)
         self._unsuited: dict[str, set[str]] = {}
         """A test's id without its target → the guests that were found to lack what it needs."""
@@ -332,17 +340,15 @@ class SelectedTests:
     ) -> Generator[None, object, object]:
         """Mark the suite tests before ``-m`` and ``-k`` select. Then narrow, order and pin those that are left."""
         _ = self._left_by_earlier_run  # raises now if --pveha-continue names a wrong folder
-        tests = suite_tests(items)
-        try:
-            self._mark_and_filter(config, items)
-        except pytest.UsageError as error:
-            raise pytest.UsageError(*dict.fromkeys([*error.args, *_mistakes(tests)])) from None
+        self._mark_and_filter(config, items)
         with pytest.MonkeyPatch.context() as patch:
             if acceptance.is_chosen(config) and config.option.markexpr == "destructive":  # it needs readiness tests too
                 patch.setattr(config.option, "markexpr", "destructive or readiness")
                 unneeded = {test.item for test in acceptance.asked_elsewhere(suite_tests(items))}
                 items[:] = [item for item in items if item not in unneeded]
             result = yield
+        if any(test.wrong_mark for test in suite_tests(items)):  # an error now, and not in the middle of a run
+            raise pytest.UsageError(*_mistakes(suite_tests(items)))
         self._keep_node(items)
         self._take_suitable_guests(items)
         self._keep_preset(items)
@@ -375,13 +381,11 @@ class SelectedTests:
             _add_missing_mark(test)
         reasons = {}
         for test in tests:
-            if test.not_applicable:
+            if not test.wrong_mark and test.not_applicable:
                 code = why.RULED_OUT if test.ruled_out else why.NOT_APPLICABLE
                 reasons[test] = code(why=test.not_applicable)
         self._leave_out(items, "not applicable", reasons)
         self._leave_out(items, "waived", {test: test.waived for test in suite_tests(items) if test.waived})
-        for test in suite_tests(items):
-            _ = test.declared  # a wrong mark is an error now, and not in the middle of a run
         plans_or_runs = only_plans(config) or not config.option.collectonly
         if plans_or_runs and any(test.item.get_closest_marker("flaky") for test in tests):
             raise pytest.UsageError(f"{ONE_BY_ONE}; take away the mark flaky (it would break the site again)")
@@ -752,7 +756,12 @@ class SelectedTests:
 
     def pytest_deselected(self, items: list[pytest.Item]) -> None:
         """Note the suite tests that the command line leaves out."""
-        self._deselected += suite_tests(items)
+        self._deselected += self._readable(suite_tests(items))
+
+    def _readable(self, unselected: list[SuiteTest]) -> list[SuiteTest]:
+        """Return the tests without those whose marks are wrong. These refuse no run, but it reports them as lacking."""
+        self._wrongly_marked.update((test.id, test) for test in unselected if test.wrong_mark)
+        return [test for test in unselected if not test.wrong_mark]
 
     # --- what was selected -------------------------------------------------------------------------------------
 
@@ -784,9 +793,6 @@ class SelectedTests:
 
     def own_tests_left_out(self, selected: list[SuiteTest]) -> Iterator[str]:
         """Yield a sentence for each of the site's own tests that won't run, although no option has deselected it."""
-        for name, test in {without_target(test.id): test for test in selected}.items():
-            for typo in test.typos:
-                yield f"your test {name} will be refused: {typo}"
         missing = self._own_tests - {without_target(test.id) for test in selected}
         for rows in self._left_out.values():
             for row in rows:
@@ -828,15 +834,16 @@ class SelectedTests:
         rows = self._left_out
         selected_ids = {plain(test.id) for test in selected}
         ids_with_a_row = selected_ids | {row["id"] for row in chain(*rows.values())}
-        all_tests = suite_tests(list(every_test(session)))
+        all_tests = self._readable(suite_tests(list(every_test(session))))
         tests_by_id = {test.id: test for test in [*self._deselected, *all_tests]}
-        self._refuse_waivers(session, self._inventory, selected_ids | tests_by_id.keys())
+        self._refuse_waivers(session, self._inventory, {*selected_ids, *tests_by_id, *self._wrongly_marked})
         omitted = [
             test for test in tests_by_id.values() if test.id not in ids_with_a_row and test.not_applicable is None
         ]
         # the gate asks what the readiness tests ask, so a destructive run may do without them
         makes_run_partial = [test for test in omitted if not test.only_looks or test.is_unmarked or not destructive]
         not_selected = [test.row(self._why_omitted(test)) for test in makes_run_partial]
+        not_selected += [test.row(why.DESELECTED()) for test in self._wrongly_marked.values()]
         not_selected += rows["not collected"] + rows["not selected"]
         not_selected += self._targets_left_out(selected, self._inventory)
         ids_with_a_row |= {row["id"] for row in not_selected}

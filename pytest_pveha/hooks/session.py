@@ -25,7 +25,7 @@ from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.junit_entries import add_entries, add_summary
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
-from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
+from pytest_pveha.hooks.selected_tests import SelectedTests, mistakes_of_own_tests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal, unnamed_purpose
@@ -149,6 +149,8 @@ class RunSession:
             if runs_tests and (tests or self._why_no_guests):
                 self._refuse_after_crash(inventory)
             self._end_if_hindered(session, tests, inventory)
+        for line in mistakes_of_own_tests(tests):
+            self._progress.prose(f"warning: {line}", "yellow")
         if tests and (is_planning or runs_tests):
             for line in self._selected.own_tests_left_out(tests):
                 self._progress.prose(f"warning: {line}", "yellow")

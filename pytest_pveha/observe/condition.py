@@ -68,6 +68,8 @@ class Condition:
     """The guests whose recovery the condition awaits."""
     patient: bool = False
     """Whether the condition awaits a node's boot or shutdown, which no healing can hasten."""
+    held_before: bool = False
+    """Whether the condition awaits a return to normal, and so still holds while a move or shutdown has only begun."""
 
 
 def expectation(
@@ -196,6 +198,7 @@ def each_of(members: Iterable[T], of: Callable[[T], Condition], name: str) -> Co
         limit=_longest_limit(conditions),
         guests=guests or None,
         patient=any(condition.patient for condition in conditions),
+        held_before=any(condition.held_before for condition in conditions),
     )
 
 

@@ -47,7 +47,7 @@ def runs_on(guest: Guest, node: Node) -> Condition:
 )
 def answers(guest: Guest) -> Condition:
     """The guest has answered every probe for ten seconds."""
-    return Condition(f"{guest.sid} responds", ha.answering(Guests([guest])).ask, guests=[guest])
+    return Condition(f"{guest.sid} responds", ha.answering(Guests([guest])).ask, guests=[guest], held_before=True)
 
 
 @expectation(

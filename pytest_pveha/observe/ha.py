@@ -336,9 +336,8 @@ def online(node: Node) -> Condition:
         observer.boot_id(node)  # records the new boot
         return yes(f"{node.name} is online, LRM {lrm.state}")
 
-    return Condition(
-        f"node {node.name} is back", ask, limit=limits.after_boot([node], ha_timers.RECOVERED), patient=True
-    )
+    limit = limits.after_boot([node], ha_timers.RECOVERED)
+    return Condition(f"node {node.name} is back", ask, limit=limit, patient=True, held_before=True)
 
 
 @expectation(
@@ -476,4 +475,5 @@ def answering(guests: Guests) -> Condition:
             return cant_tell(f"{', '.join(not_probed)} could not be asked{probe_errors}")
         return yes(counted(len(awaited), "guest responds", "guests respond"))
 
-    return Condition(counted(len(guests), "guest responds again", "guests respond again"), ask, guests=guests)
+    name = counted(len(guests), "guest responds again", "guests respond again")
+    return Condition(name, ask, guests=guests, held_before=True)

@@ -10,6 +10,7 @@ from pytest_pveha.inventory.consent import price_refusal
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.stop_requests import WINDOW_END, time_for_tests
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.terms.finding import carried_by, carrying
 from pytest_pveha.terms.refusals import TEST_INCOMPLETE, TOO_LATE, refusal
 from pytest_pveha.terms.run_plan import Price
 
@@ -17,6 +18,11 @@ UNSAID = (
     "consent: the test does not say what it breaks, so nobody can have agreed to it; "
     "add breaks=(…) to its mark destructive (docs/reference/fixtures.md)"
 )
+
+
+def _wrong_mark(message: str) -> UnsafeTarget:
+    """Return the refusal of a fault that the mark lacks. Its remedy is the test's, and not a new consent."""
+    return carrying(UnsafeTarget(message), *carried_by(refusal(TEST_INCOMPLETE, message)))
 
 
 class Permission:
@@ -75,13 +81,13 @@ class Permission:
         """
         declared = self._declared
         if declared is None:
-            raise UnsafeTarget(
+            raise _wrong_mark(
                 f"the test only reads, so it may not inject a {fault.kind}; "
                 f'give it the mark destructive(breaks="{fault.kind}"), and not the mark readiness'
             )
         self._refuse_unsaid()
         if declared.breaks and fault.kind not in (*declared.breaks, *declared.may):
-            raise UnsafeTarget(
+            raise _wrong_mark(
                 f"the test says that it breaks {', '.join(declared.breaks)}, and asks for a {fault.kind}, which nobody "
                 "agreed to; add it to breaks=(…) in its mark destructive"
             )

@@ -17,7 +17,7 @@ from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.scenario.objectives import UNSET, Default, Objective, Unset
 
-_PER_SECOND = {"s": 1, "ms": 1000}
+PER_SECOND = {"s": 1, "ms": 1000}
 
 
 class Claims:
@@ -137,11 +137,11 @@ def _limit(measure: Measure, argument: str, given: object) -> Objective | float 
         return given
     if isinstance(given, int | float) and not isinstance(given, bool) and isfinite(given):
         return given
-    if measure.unit not in _PER_SECOND:
+    if measure.unit not in PER_SECOND:
         raise UsageError(f"{argument}={given!r}: {measure.measure} is no duration, so give a number")
     if not isinstance(given, str):
         raise UsageError(f'{argument}={given!r}: give a duration such as "3 min", a number or an objective')
     try:
-        return parse_duration(given) * _PER_SECOND[measure.unit]
+        return parse_duration(given) * PER_SECOND[measure.unit]
     except ValueError as error:
         raise UsageError(f"{argument}={given!r}: {error}") from None

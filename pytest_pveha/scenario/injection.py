@@ -20,11 +20,12 @@ from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe import ceph
-from pytest_pveha.observe.condition import wait_until
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.ha import guarding, led_by, quorum_whole
 from pytest_pveha.observe.logs.journals import Journals
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.progress import STALLED
+from pytest_pveha.observe.progress import STALLED, migrations
 from pytest_pveha.observe.site_facts.agent_locks import FREE_WITHIN, nodes_can_start
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs
 from pytest_pveha.observe.watchers.explained import Explained
@@ -146,6 +147,8 @@ class Injection:
         self._before_heal = before_heal
         self._note_changes_by_others = note_changes_by_others
         self._fault_count = 0
+        self._begun: list[Fault] = []
+        """The active faults that may still be under way."""
         self._corosync_ids: dict[str, int] = {}
         self.victims: set[str] = set()
         """The targets that the test's faults were allowed to take down."""
@@ -172,7 +175,29 @@ class Injection:
         pending = _PendingFault(request, fault, name, active_faults)
         inject = self._background_fault if fault.is_background else self._watched_fault
         with inject(pending):
-            yield
+            self._begun.append(fault)
+            try:
+                yield
+            finally:
+                self._begun = [other for other in self._begun if other is not fault]
+
+    def wait_for_begun_faults(self, give_up: Callable[[Condition], Answer | None]) -> bool:
+        """Wait until the moves and shutdowns that active faults have begun are over. Return whether there were any.
+
+        One that stalls isn't awaited again. The test's own expectations judge it.
+        """
+        faults, self._begun = self._begun, []
+
+        def are_over(observer: Observer) -> Answer:
+            kinds = [fault.kind for fault in faults if fault.is_under_way(observer)]
+            return no(f"still under way: {', '.join(kinds)}") if kinds else yes("nothing is under way")
+
+        if ask(are_over, self._observer).verdict == "yes":
+            return False
+        condition = Condition("the fault has its full effect", are_over, progress=migrations, limit=STALLED)
+        with suppress(NotMet, CantTell):
+            wait_until(condition, STALLED, self._observer, give_up=give_up)
+        return True
 
     @contextmanager
     def _background_fault(self, pending: _PendingFault) -> Iterator[None]:

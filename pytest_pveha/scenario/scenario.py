@@ -229,7 +229,8 @@ class Scenario:
     def expect(self, condition: Condition, *, within: str | None = None, topic: str = "") -> None:
         """Wait until the condition holds. A condition about Proxmox VE is skipped on a site without Proxmox VE.
 
-        While a fault holds guests down, any wait ends soon after their RTO is missed.
+        While a fault holds guests down, any wait ends soon after their RTO is missed. That guests respond, or that a
+        node is online, must hold again after a move or shutdown that the test has begun.
 
         Args:
             within: a fixed limit. The default is the condition's own: Proxmox's timers, the guests' RTO, or for as long
@@ -248,8 +249,11 @@ class Scenario:
             condition = replace(condition, limit=seconds, progress=None)
 
         line = ExpectLine(condition.name, seconds, topic=topic or "", code=condition.code.name)
+        give_up = self._time_limits.give_up
         try:
-            met = wait_until(condition, seconds, self._observer, give_up=self._time_limits.give_up)
+            met = wait_until(condition, seconds, self._observer, give_up=give_up)
+            if condition.held_before and self._injection.wait_for_begun_faults(give_up):
+                met = wait_until(condition, seconds, self._observer, give_up=give_up)
         except NotThere as error:
             replace(line, outcome="not_there", saw=error.last_seen).write_to(self._observer.write)
         except (NotMet, CantTell) as error:

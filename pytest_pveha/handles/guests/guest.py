@@ -68,6 +68,9 @@ class Guest:
     """Host in the inventory → the address that the guest got instead during the run. Its probes share this."""
     cluster: Cluster | None = field(default=None, compare=False, repr=False)
 
+    def __repr__(self) -> str:
+        return f"<guest {self.sid}>"
+
     @property
     def is_running(self) -> bool:
         """Return whether the guest runs now. Raises SiteError if its node doesn't respond."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Set
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -29,7 +29,7 @@ from pytest_pveha.run.selection.targets import ROLE
 from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint, footprint_of
-from pytest_pveha.scenario.mistakes.typos import typos_in
+from pytest_pveha.scenario.mistakes.typos import Mistakes, mistakes_in
 from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event
 from pytest_pveha.scenario.roles import LED, is_single, place_of
 from pytest_pveha.scenario.target_needs import Need
@@ -118,14 +118,29 @@ class SuiteTest:
         return only_reads(self.item)
 
     @cached_property
-    def typos(self) -> list[str]:
-        """The certain mistakes in a test of the site's own. They would show only after a migration or a fault."""
+    def mistakes(self) -> Mistakes:
+        """The mistakes in a test of the site's own. They would show only after a migration or a fault."""
         function = getattr(self.item, "function", None)
         may_not_count = any(map(self.item.get_closest_marker, ("skip", "skipif", "xfail")))
         if function is None or may_not_count or is_built_in(self.item.path):
-            return []
+            return Mistakes()
         fixtures = _fixture_functions(self.item)
-        return [*self._unknown_fixtures(fixtures), *typos_in(function, self._inventory, fixtures)]
+        found = mistakes_in(function, self._inventory, fixtures, None if self.wrong_mark else self._marked)
+        return found._replace(certain=[*self._unknown_fixtures(fixtures), *found.certain])
+
+    @property
+    def typos(self) -> Sequence[str]:
+        """The mistakes for which the test is refused."""
+        return self.mistakes.certain
+
+    @cached_property
+    def wrong_mark(self) -> str | None:
+        """What is wrong in the test's marks; None if we can read them. Most other properties raise that error."""
+        try:
+            _ = self.not_applicable or self.declared
+        except pytest.UsageError as error:
+            return str(error)
+        return None
 
     def _unknown_fixtures(self, found: Collection[str]) -> Iterator[str]:
         """Name each fixture that doesn't exist. pytest would do so only after the test's node was emptied."""

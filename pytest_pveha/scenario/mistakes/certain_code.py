@@ -12,6 +12,7 @@ from types import ModuleType
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.faults.verbs import Faults
+from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.scenario.mistakes.corrections import is_ours
@@ -19,6 +20,7 @@ from pytest_pveha.scenario.scenario import Scenario
 
 PLAIN_TYPES: Final = (bool, int, float, str)
 
+_FIXTURES: Final[dict[type, str]] = {Faults: "faults", Scenario: "run", Cluster: "cluster"}
 _NEVER_EMPTY: Final = ("nodes", "cluster.nodes", "residents", "minority", "room")
 _COMPREHENSIONS: Final = (ast.ListComp, ast.SetComp, ast.GeneratorExp)
 _MAY_NOT_RUN: Final = (
@@ -83,6 +85,10 @@ class CertainCode:
             yield node
         if isinstance(node, ast.Assign):
             self._assign(node.targets[0], self.meaning(node.value))
+        if isinstance(node, ast.withitem) and node.optional_vars and isinstance(node.context_expr, ast.Call):
+            called = self.meaning(node.context_expr.func)
+            if isinstance(called, Function):
+                self._assign(node.optional_vars, _result_of(called.function, entered=True))
 
     def _certain_parts(self, node: ast.AST) -> list[ast.AST]:
         """Return the children that run whenever the node does."""
@@ -133,6 +139,20 @@ class CertainCode:
         if isinstance(node, ast.Subscript) and self.literal(node.slice) is not None:
             return _member_of(self.meaning(node.value))
         return None
+
+    def method(self, call: ast.Call) -> str:
+        """Return the name of a method of ``faults``, ``run`` or ``cluster``, such as ``run.expect``; else nothing."""
+        if not isinstance(call.func, ast.Attribute) or not isinstance(self.meaning(call.func), Function):
+            return ""
+        owner = self.meaning(call.func.value)
+        if not isinstance(owner, Instance) or owner.cls not in _FIXTURES:
+            return ""
+        return f"{_FIXTURES[owner.cls]}.{call.func.attr}"
+
+    def returns(self, node: ast.expr, annotation: str) -> bool:
+        """Return whether the expression calls a function of ours whose result has that annotation."""
+        called = self.meaning(node.func) if isinstance(node, ast.Call) else None
+        return isinstance(called, Function) and called.function.__annotations__.get("return") == annotation
 
     def literal(self, node: ast.expr) -> str | int | float | None:
         """Return the value of a text or number, or of a module's constant that is one."""
@@ -225,10 +245,12 @@ def _attribute_of(owner: Known, name: str) -> Known:
     return Function(member, is_method=True)
 
 
-def _result_of(function: Callable[..., object]) -> Known:
-    """Return what the function returns, if its annotation names one class."""
+def _result_of(function: Callable[..., object], *, entered: bool = False) -> Known:
+    """Return what the function returns, or what its context manager gives, if its annotation names one class."""
     function = inspect.unwrap(function)
     name = str(function.__annotations__.get("return")).removesuffix(" | Claims")  # a Scenario has all that Claims has
+    if entered:
+        name = name.partition("AbstractContextManager[")[2].removesuffix("]")
     result = function.__globals__.get(name) or getattr(builtins, name, None)
     if isinstance(result, type) and (is_ours(result) or result in PLAIN_TYPES):
         return Instance(result)

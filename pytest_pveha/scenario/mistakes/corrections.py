@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dis
 import inspect
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, is_dataclass
@@ -15,6 +16,8 @@ from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import Pdu
+from pytest_pveha.observe.copies import RestoredCopy
+from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.terms.similar_names import closest
 
@@ -38,6 +41,14 @@ OF_GUESTS: Final[Guesses] = {
     "guest_killed(guest)": f"{_OFF} kill stop shutdown crash",
     "guest_moved(guest, node)": "migrate move relocate",
 }
+_WAITS: Final = {
+    "guest_moved": "guest_state.runs_on(guest, node)",
+    "guest_killed": "ha.answering(guest)",
+    "clean_reboot": "ha.online(node)",
+    "clean_power_off": "ha.shut_down(node)",
+    "maintenance": "upkeep.emptied(node)",
+}
+"""A verb that only begins something → the condition that it has ended."""
 _ON: Final = ("on", "poweron", "powerup", "turnon", "switchon", "start", "boot")
 _STATE: Final = ("ison", "isoff", "power", "state", "status", "powerstatus", "getpower", "getpowerstate")
 
@@ -92,6 +103,8 @@ _OWNERS: Final[dict[type, _Owner]] = {
     Ceph: _Owner("the fixture ceph", "ceph", readings=_READING_CEPH),
     Faults: _Owner("the fixture faults", "faults", OF_NODES),
     Scenario: _Owner("the fixture run", "run"),
+    Objectives: _Owner("the fixture objectives", "objectives"),
+    RestoredCopy: _Owner("a restored copy", "copy", readings={"is_running": "run.expect(copies.runs(copy))"}),
     Guests: _Owner("a list of guests", "guests"),
     Nodes: _Owner("a list of nodes", "nodes"),
     Bmc: _Owner("a BMC", "bmc", OF_NODES),
@@ -106,9 +119,11 @@ def correction(holder: type | ModuleType, name: str) -> str:
     missing = f"{owner.title} has no `{name}`"
     for call, guesses in owner.faults.items():
         if plain in guesses.split():
+            verb = call.partition("(")[0]
+            wait = f". In that block, wait with `run.expect({_WAITS[verb]})`" if verb in _WAITS else ""
             return (
                 f"{missing}. Write `with faults.{call}:` in a test with the mark destructive, so that the run checks "
-                "the consent and undoes the fault"
+                f"the consent and undoes the fault{wait}"
             )
     if owner.faults is OF_NODES and plain in _ON:
         return f"{missing}. The run switches the node on again at the end of `with faults.power_cut(node):`"
@@ -160,8 +175,14 @@ def _public_names(holder: type | ModuleType) -> Collection[str]:
     else:
         names = [name for name in dir(holder) if not hasattr(tuple, name)]
         names += holder.__annotations__ if is_dataclass(holder) else ()
+        names += _set_by_constructor(holder) if holder is Objectives else ()
         names += ["name", "bmc"] if issubclass(holder, Node) else ()
     return sorted({name for name in names if not name.startswith("_")})
+
+
+def _set_by_constructor(cls: type) -> list[str]:
+    steps = dis.get_instructions(vars(cls)["__init__"])
+    return [step.argval for step in steps if step.opname == "STORE_ATTR"]
 
 
 def _spelling(holder: type | ModuleType, name: str) -> str:

@@ -1,7 +1,7 @@
 """Find the mistakes in a test's source before the run, so that they cost no fault and no migration.
 
-We report only what is certain to raise: a name that doesn't exist, a call that doesn't fit, a wrong id or duration.
-We also report what does nothing, and so gives a wrong verdict: a condition in an ``assert``, a fault without ``with``.
+This file finds what is certain to raise: a name that doesn't exist, a call that doesn't fit, a wrong id or duration.
+It adds what ``misuse``, ``timing`` and ``unlisted_faults`` find.
 """
 
 from __future__ import annotations
@@ -9,67 +9,126 @@ from __future__ import annotations
 import ast
 import inspect
 import textwrap
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.inventory import InventoryFile, parse_duration
-from pytest_pveha.observe.condition import Condition
+from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.mistakes.certain_code import PLAIN_TYPES, CertainCode, Function, Instance, lacks
 from pytest_pveha.scenario.mistakes.corrections import correction, is_ours, parameters_of
+from pytest_pveha.scenario.mistakes.misuse import misuses, why_idle
+from pytest_pveha.scenario.mistakes.timing import Remark, mistimed
+from pytest_pveha.scenario.mistakes.unlisted_faults import unlisted
 from pytest_pveha.scenario.named_handles import id_in_inventory, not_in_inventory, require_kind
 from pytest_pveha.terms.handle_arguments import GUEST, Wanted, wanted_by
 
-_DURATIONS: Final = ("within", "at_most", "at_least", "lasting", "duration")
+_DURATIONS: Final = ("within", "at_most", "at_least", "lasting", "duration", "delay", "jitter")
 """The parameters whose texts are durations."""
 _EXAMPLES: Final = {
     "Condition": "a condition, such as `ha.fenced(victim)` or `ceph_state.clean()`",
     "Measure": "a measure, such as `recovery_time(residents)`",
+    "Served": "the fixture `served`",
+    "ReadableStorage": "the fixture `served`",
+    "RestoredCopy": "the copy of `with faults.guest_restored(guest) as copy:`",
+    "Snapshot": "`run.before`",
+    "Objective": "an objective, such as `objectives.rto`",
+    "Iterable[str]": "a list of names",
+    "int": "a whole number, such as 0",
+    "float": "a number without a unit",
+    "str": "a text in quotes",
+    "bool": "True or False",
 }
+"""An annotation → what to write for it."""
+_LITERALS: Final[dict[str, tuple[type, ...]]] = {
+    "int": (int,),
+    "float": (int, float),
+    "str": (str,),
+    "bool": (int,),
+    "None": (),
+}
+"""A plain annotation → the types of the literals that it takes."""
 
 
-def typos_in(
-    function: Callable[..., Any], inventory: InventoryFile, fixtures: Mapping[str, Callable[..., Any]]
-) -> list[str]:
-    """Return each certain mistake in the function, with its line; none if we can't read it.
+class Mistakes(NamedTuple):
+    """What is wrong in one test. Each text has its line and its correction."""
+
+    certain: Sequence[str] = ()
+    """The test is refused for these."""
+    likely: Sequence[str] = ()
+    """These only warn, because the code may not run, or may be meant."""
+
+
+def mistakes_in(
+    function: Callable[..., Any],
+    inventory: InventoryFile,
+    fixtures: Mapping[str, Callable[..., Any]],
+    marked: Declared | None = None,
+) -> Mistakes:
+    """Return the mistakes in the function; none if we can't read it.
 
     Args:
         fixtures: the functions of the fixtures that it uses, by name.
+        marked: what its mark ``destructive`` says.
     """
     function = inspect.unwrap(function)
     try:
         lines, first_line = inspect.getsourcelines(function)
         (definition,) = ast.parse(textwrap.dedent("".join(lines))).body
     except (OSError, TypeError, SyntaxError, ValueError):
-        return []
+        return Mistakes()
     if not isinstance(definition, ast.FunctionDef):
-        return []
-    code = CertainCode(definition, function, fixtures)
+        return Mistakes()
+    first_remarks: dict[str, Remark] = {}
+    for remark in _remarks(definition, CertainCode(definition, function, fixtures), inventory, marked):
+        if remark.text not in first_remarks or remark.is_certain > first_remarks[remark.text].is_certain:
+            first_remarks[remark.text] = remark
+    certain: list[str] = []
+    likely: list[str] = []
+    for remark in first_remarks.values():
+        (certain if remark.is_certain else likely).append(f"line {first_line + remark.node.lineno - 1}: {remark.text}")
+    return Mistakes(certain, likely)
+
+
+def _remarks(
+    definition: ast.FunctionDef, code: CertainCode, inventory: InventoryFile, marked: Declared | None
+) -> Iterator[Remark]:
     reader = _Proofreader(code, inventory)
-    first_lines: dict[str, int] = {}
+    always_run = set()
     for node in code.nodes():
+        always_run.add(node)
         for problem in reader.problems_with(node):
-            first_lines.setdefault(problem, first_line + node.lineno - 1)
-    for statement in ast.walk(definition):
-        if isinstance(statement, ast.stmt) and (idle := _why_idle(statement, code)):
-            first_lines.setdefault(idle, first_line + statement.lineno - 1)
-    return [f"line {line}: {problem}" for problem, line in first_lines.items()]
+            yield Remark(node, problem, is_certain=True)
+
+    for part in ast.walk(definition):
+        if not isinstance(part, ast.expr | ast.stmt):
+            continue
+        if idle := why_idle(part, code):
+            yield Remark(part, idle, is_certain=True)
+            continue
+        for problem in misuses(part, code):
+            yield Remark(part, problem, is_certain=part in always_run)
+        for call in _faults_injected_by(part, code):
+            verb = code.meaning(call.func)
+            assert isinstance(verb, Function)
+            if marked is not None and (mark := unlisted(verb.function, marked, inventory.model)):
+                yield Remark(call, mark, is_certain=call in always_run)
+
+    for remark in mistimed(definition, code):
+        yield remark._replace(is_certain=remark.is_certain and remark.node in always_run)
 
 
-def _why_idle(statement: ast.stmt, code: CertainCode) -> str | None:
-    """Return the correction of a statement that looks like a check or a fault, but is neither."""
-    if isinstance(statement, ast.Assert) and code.meaning(statement.test) == Instance(Condition):
-        condition = ast.unparse(statement.test)
-        return f"`assert {condition}` checks nothing, and is always true. Write `run.expect({condition})`"
-    if not isinstance(statement, ast.Expr) or not isinstance(statement.value, ast.Call):
-        return None
-    called, call = code.meaning(statement.value.func), ast.unparse(statement.value)
-    if isinstance(called, Function) and called.function.__annotations__.get("return") == "Broken":
-        return f"`{call}` alone breaks nothing. Write `with {call}:`"
-    return None
+def _faults_injected_by(node: ast.AST, code: CertainCode) -> Iterator[ast.Call]:
+    """Yield the calls of verbs in a ``with``, or the one that is a statement, as a short cut is."""
+    values = [node.value] if isinstance(node, ast.Expr) else []
+    if isinstance(node, ast.With):
+        values = [item.context_expr for item in node.items]
+    for value in values:
+        if isinstance(value, ast.Call) and code.method(value).startswith("faults."):
+            yield value
 
 
 def _needed_value(node: ast.expr | ast.stmt) -> ast.expr | None:
@@ -161,22 +220,39 @@ class _Proofreader:
 
     def _check_argument(self, function: Callable[..., object], parameter: str, argument: Any) -> None:
         """Raise what the function would raise for that argument, or for the tuple of a starred parameter."""
-        annotation = str(function.__annotations__.get(parameter))
+        annotation = str(function.__annotations__.get(parameter, "object"))
         if wanted := wanted_by(function).get(parameter):
             for part in argument if isinstance(argument, tuple) else [argument]:
                 self._check_handles(part, wanted)
-        elif annotation in _EXAMPLES and self._is_plain(argument):
-            raise UsageError(f"it takes {_EXAMPLES[annotation]}, and `{ast.unparse(argument)}` is none")
-        elif parameter in _DURATIONS and "str" in annotation:
+        elif isinstance(argument, ast.expr):
             value = self._code.literal(argument)
-            if isinstance(value, str) or (value is not None and "float" not in annotation):
+            is_duration = parameter in _DURATIONS and "str" in annotation
+            if is_duration and (isinstance(value, str) or (value is not None and "float" not in annotation)):
                 parse_duration(value)
+            types = annotation.split(" | ")
+            if all(self._is_no(name, argument, function) for name in types):
+                example = 'a duration, such as "5 min"' if is_duration else _EXAMPLES.get(types[0], f"a {types[0]}")
+                raise UsageError(f"`{parameter}` takes {example}, and `{ast.unparse(argument)}` is none")
+
+    def _is_no(self, annotation: str, node: ast.expr, function: Callable[..., object]) -> bool:
+        """Return whether the expression certainly lacks the type of this part of the function's annotation."""
+        value = self._code.literal(node)
+        if annotation in _LITERALS:
+            if value is None:
+                return isinstance(node, ast.List | ast.Tuple | ast.Set | ast.Dict)
+            return not isinstance(value, _LITERALS[annotation])
+        if annotation.startswith(("Iterable[", "Mapping[", "Callable[", "tuple[")):
+            return value is not None
+        cls = inspect.unwrap(function).__globals__.get(annotation)
+        return isinstance(cls, type) and is_ours(cls) and not issubclass(cls, PLAIN_TYPES) and self._is_plain(node)
 
     def _check_handles(self, node: ast.expr, wanted: Wanted) -> None:
         if isinstance(node, ast.List | ast.Tuple | ast.Set):
             for member in node.elts:
                 self._check_handles(member, wanted)
         handles, key = self._code.meaning(node), self._code.literal(node)
+        if isinstance(key, float):
+            raise UsageError(f"{key} names no {' or '.join(wanted.kinds)}")
         if isinstance(handles, Instance):
             require_kind(handles.cls, wanted)
         if isinstance(key, str | int) and not (GUEST in wanted.kinds and self._inventory.lacks_guests):

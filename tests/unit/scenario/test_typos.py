@@ -1,20 +1,24 @@
 """A mistake is found in a test's source, but only if it is certain to raise."""
 
 import inspect
+import time
 from contextlib import nullcontext
 from importlib.util import module_from_spec, spec_from_file_location
 from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.api import ceph_state, ha, recovery_time
+from pytest_pveha.api import ceph_state, ha, lost_writes, recovery_time
+from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.run.selection.suite_files import SUITES
-from pytest_pveha.scenario.mistakes.typos import typos_in
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.mistakes.typos import mistakes_in
+from pytest_pveha.scenario.mistakes.unlisted_faults import kinds_of
 
 WEB = SimpleNamespace(id="vm:101", name="web")
 SITE = SimpleNamespace(
-    lacks_guests=False, tested=[WEB], own=[], model=SimpleNamespace(nodes={"pve1": None}, guests=[WEB])
+    lacks_guests=False, tested=[WEB], own=[], model=SimpleNamespace(nodes={"pve1": None}, guests=[WEB], ceph=None)
 )
 OURS = {
     name: inspect.unwrap(fixture)
@@ -22,6 +26,10 @@ OURS = {
     if hasattr(fixture, "_fixture_function_marker")
 }
 SHOP = "vm:110"
+
+
+def typos_in(function, site, fixtures):
+    return list(mistakes_in(function, site, fixtures).certain)
 
 
 def wrong_constant(guests, faults, victim):
@@ -160,4 +168,99 @@ def test_no_copy_of_a_built_in_test_is_refused():
         ours = {name: fixture for name, fixture in OURS.items() if name not in vars(module)}
         for name, function in vars(module).items():
             if name.startswith("test_"):
-                assert typos_in(function, SITE, ours) == [], name
+                marks = [mark for mark in getattr(function, "pytestmark", ()) if mark.name == "destructive"]
+                marked = Declared.of(marks[0].kwargs) if marks else None
+                assert mistakes_in(function, SITE, ours, marked) == ([], []), name
+
+
+@pytest.fixture(autouse=True)
+def with_bmcs(monkeypatch):
+    monkeypatch.setattr("pytest_pveha.faults.means.controls", lambda inventory: {"pve1": None})
+    monkeypatch.setattr("pytest_pveha.faults.means.means_of", lambda node: "bmc")
+
+
+def mistakes_of(tmp_path, body, *breaks):
+    """Return the mistakes of a test with that body, whose lines are separated by semicolons."""
+    path = tmp_path / "draft.py"
+    arguments = "cluster, ceph, guest, guests, victim, residents, objectives, faults, run"
+    path.write_text(f"def draft({arguments}):\n" + "".join(f"    {line}\n" for line in body.split(";")))
+    spec = spec_from_file_location("draft", path)
+    module = module_from_spec(spec)
+    vars(module).update(ha=ha, ceph_state=ceph_state, recovery_time=recovery_time, lost_writes=lost_writes, time=time)
+    spec.loader.exec_module(module)
+    return mistakes_in(module.draft, SITE, OURS, Declared(breaks=breaks))
+
+
+CUT, MOVE = "with faults.power_cut(victim):; ", "with faults.guest_moved(guest, victim):; "
+CLAIM = ";run.claim(lost_writes(guests), none=True)"
+
+
+@pytest.mark.parametrize(
+    ("body", "correction"),
+    [
+        ('with faults.link_loss(victim, "corosync0"): pass', "`link` takes a whole number"),
+        ('with faults.slow_node(victim, loss="5%"): pass', "`loss` takes a number"),
+        ("with faults.slow_node(victim, delay=100): pass", "100 has no unit"),
+        ('with faults.service_stopped(victim, ["corosync"]): pass', "`unit` takes a text"),
+        ('with faults.storage_cut("vault"): pass', "the fixture `served`"),
+        ('with faults.osd_lost(0, out="no"): pass', "True or False"),
+        ('with faults.blip(victim, lasting="5 s"): pass', "without `with`"),
+        ("with faults.guest_restored(guest) as copy: assert copy.is_running", "copies.runs(copy)"),
+        ('run.expect(ceph_state.mons_in_quorum("pve1"))', "a list of names"),
+        ("guest.migrate(victim)", "guest_state.runs_on(guest, node)"),
+        ("assert recovery_time(residents) < 120", "run.claim(recovery_time(residents), at_most="),
+        ("assert lost_writes(guest) == 0", "run.claim(lost_writes(guest), at_most="),
+        ("assert not ha.fenced(victim)", "run.expect(ha.fenced(victim))"),
+        ("run.expect(ha.fenced(victim) and ha.answering(guests))", "run.expect(ha.fenced(victim))"),
+        ("ha.fenced(victim)", "run.expect(ha.fenced(victim))"),
+        ("assert run.expect(ha.fenced(victim))", "Remove the `assert`"),
+        ("run.claim(recovery_time(guests))", "needs a limit"),
+        ('run.claim(lost_writes(guests), at_most="0 s")', "no duration"),
+        ("print(objectives.RTO)", "objectives.rto"),
+        (CUT + "run.expect(ha.online(victim))", "after that"),
+        (MOVE + "assert guest.node == victim", "guest_state.runs_on(guest, victim)"),
+        (MOVE + "run.expect(ha.answering(guest));assert guest.node == victim", "back home"),
+    ],
+)
+def test_a_first_guess_is_refused_with_its_correction(tmp_path, body, correction):
+    (mistake,) = mistakes_of(tmp_path, body).certain
+    assert correction in mistake
+
+
+@pytest.mark.parametrize(
+    ("body", "correction"),
+    [
+        (CUT + "time.sleep(90)", "run.hold("),
+        (CUT + "assert victim.name not in cluster.online_nodes()", "ha.membership_lost(victim)"),
+        (CUT + 'assert victim.run("uptime").rc', "is off here"),
+        (CUT + "run.expect(ha.fenced(victim))", "claims nothing"),
+        (CUT + "pass;run.expect(ha.fenced(victim))" + CLAIM, "into its block"),
+        (CUT + "run.expect(ceph_state.all_down([0]))" + CLAIM, "ceph.osds_of(victim)"),
+        (CUT + "pass;assert ceph.is_clean", "ceph_state.clean()"),
+        ("with faults.isolation(victim): run.expect(ha.answering(residents))" + CLAIM, "ha.fenced(victim)"),
+        ("with faults.clean_reboot(victim): run.expect(ha.fenced(victim))" + CLAIM, "ha.shut_down(victim)"),
+    ],
+)
+def test_what_may_be_meant_only_warns(tmp_path, body, correction):
+    certain, (likely,) = mistakes_of(tmp_path, body)
+    assert (certain, correction in likely) == ([], True)
+
+
+def test_a_fault_that_the_mark_lacks_is_refused_only_if_it_certainly_runs(tmp_path):
+    mark = 'breaks=("osd-killed", "osd-lost")'
+    (refused,), _ = mistakes_of(tmp_path, "with faults.osd_lost(1): pass" + CLAIM, "osd-killed")
+    assert mark in refused
+    certain, (warned,) = mistakes_of(tmp_path, "if guests:; with faults.osd_lost(1): pass" + CLAIM, "osd-killed")
+    assert (certain, mark in warned) == ([], True)
+
+
+@pytest.mark.parametrize(("verb", "kind"), [("hang", "daemons-frozen"), ("mains_cut", "cord-pulled")])
+def test_a_mark_may_list_any_fault_that_the_verb_may_inject(tmp_path, verb, kind):
+    assert mistakes_of(tmp_path, f"with faults.{verb}(victim): pass" + CLAIM, kind) == ([], [])
+
+
+def test_the_faults_of_each_verb_are_known():
+    ours = [
+        verb for name, verb in vars(Faults).items() if name[0] != "_" and verb.__module__.startswith("pytest_pveha")
+    ]
+    assert [verb for verb in ours if not kinds_of(verb)] == []
