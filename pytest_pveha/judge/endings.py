@@ -12,6 +12,7 @@ from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.kinds import TestClose
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding, Premise, define
+from pytest_pveha.terms.refusals import CONTINUE
 
 
 def _unproven(name: str, headline: str, remedy: str) -> Code:
@@ -64,7 +65,7 @@ _BY_ERROR: Final[Mapping[str, Code]] = {
     ),
     "SiteDirty": _refusal("not-healed-yet", HEAL),
     "SiteBusy": _refusal("site-busy", "Wait for the other run; “pveha status” shows it"),
-    "StopAsked": _unproven("stopped", "{message}", "Run again in the next window"),
+    "StopAsked": _unproven("stopped", "{message}", CONTINUE),
     "Unrecorded": _unproven("unrecorded", "{message}", "Make room in the report folder, and run again"),
     **dict.fromkeys(
         ("UsageError", "InventoryError"),

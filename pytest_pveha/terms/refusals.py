@@ -264,11 +264,9 @@ TOKEN_EXPIRES: Final = _reason(
     "the API token may expire before the site is healed",
     "Extend the token or its user with `pveum`, or let the consent end earlier",
 )
-RUN_ENDED: Final = _reason(
-    "run-ended",
-    "the run stopped injecting faults before this test",
-    "Remove what stopped it, then run the rest with --pveha-continue",
-)
+CONTINUE: Final = "Continue with the tests that are left"
+"""What to do after a run has ended early. Only the run's next step knows the command for that."""
+RUN_ENDED: Final = _reason("run-ended", "the run stopped injecting faults before this test", CONTINUE)
 
 # --- production
 

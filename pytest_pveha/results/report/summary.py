@@ -7,11 +7,11 @@ codes, roles or ids.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.judge import endings
-from pytest_pveha.judge.verdict import NOT_RUN
+from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
 from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update, words
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.before_and_after import BeforeAndAfter, before_and_after
@@ -28,6 +28,7 @@ from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.refusals import CONTINUE
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, is_test
 
 COVERS: Final = "What does that cover?"
@@ -39,6 +40,8 @@ MOST_CAUSES: Final = 3
 
 _MOST_OPEN: Final = 6
 _UNFINISHED: Final = (NOT_RUN.name, endings.INTERRUPTED.name)
+_ONLY_GO_ON: Final = {words.sentence(remedy) for remedy in (UNFINISHED.remedy, CONTINUE)}
+"""The remedies that ask for nothing but another run."""
 _NUMBERS: Final = ("none", "one", "two", "three", "four", "five", "six")
 _LEADS: Final = {
     "dirty": "The cluster is not as it was found.",
@@ -116,11 +119,6 @@ class Summary:
         """Title and sentence, for places that have one line."""
         return f"{self.title}. {self.sentence}"
 
-    @property
-    def _can_be_continued(self) -> bool:
-        """Whether a step has the command for the remaining tests. That replaces the advice to run all again."""
-        return any("--pveha-continue" in " ".join(step.commands) for step in self.steps)
-
     def remedies(self) -> Iterator[tuple[str, str]]:
         """Yield pairs of cause and remedy for page one. A cause is empty if the main sentence already states it."""
         # tests that proved nothing beside a failure were mostly cancelled by it
@@ -135,11 +133,10 @@ class Summary:
         """Yield each cause's text and remedy. The advice to run again is dropped if a step continues the run."""
         for cause in reasons:
             text = "" if cause.sentence in self.sentence else cause.label + cause.sentence
-            is_replaced_by_step = self._can_be_continued and cause.remedy.lower().endswith("run again.")
-            if not is_replaced_by_step:
-                yield text, cause.remedy
-            elif text:
-                yield text, ""
+            is_replaced_by_step = _can_be_continued(self.steps) and cause.remedy.lower().endswith("run again.")
+            remedy = "" if is_replaced_by_step else cause.remedy
+            if text or remedy:
+                yield text, remedy
 
 
 def summarise(run: StoredRun) -> Summary:
@@ -151,6 +148,8 @@ def summarise(run: StoredRun) -> Summary:
     test_words = _words_of_tests(verdict)
     ran = [row for row in classics if row.verdict not in (Outcome.NOT_TESTED, Outcome.NOT_APPLICABLE)]
     reasons = _causes(verdict, names)
+    if _can_be_continued(run.environment.steps):
+        reasons = [replace(cause, remedy="") if cause.remedy in _ONLY_GO_ON else cause for cause in reasons]
     kind = "Watched update" if verdict.is_watched else "High availability test"
     covered = scope.facts(test_words, len(ran), scope.requirements(run), run.forecasts)
     owners_answer = _answer(run, names)
@@ -175,6 +174,11 @@ def summarise(run: StoredRun) -> Summary:
         record=run.environment.record,
         change=before_and_after(run),
     )
+
+
+def _can_be_continued(steps: Sequence[NextStep]) -> bool:
+    """Return whether a step has the command for the remaining tests. That replaces the advice to run all again."""
+    return any("--pveha-continue" in " ".join(step.commands) for step in steps)
 
 
 def _words_of_tests(verdict: StoredVerdict) -> list[str]:

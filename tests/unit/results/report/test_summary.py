@@ -29,6 +29,7 @@ from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, NextStep, State
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.levels import OF_UPDATE, Levels
+from pytest_pveha.terms.refusals import RUN_ENDED
 from tests.support import report_samples as samples
 from tests.support.report_samples import report_html
 from tests.unit.results.report.test_html import Page
@@ -487,3 +488,20 @@ def test_the_command_for_the_remaining_tests_replaces_the_advice_to_run_again() 
     assert list(page.remedies()) == [(cut_off.sentence, cut_off.remedy)]
     step = NextStep("Continue with the tests that are left:", ("pytest --pveha-continue=RUN",))
     assert list(replace(page, steps=(step,)).remedies()) == [(cut_off.sentence, "")]
+
+
+def test_a_stopped_run_names_one_next_step() -> None:
+    """The run, the test that it stopped and the later tests all leave that to the step with the command."""
+    verdict, _, environment = samples.run()
+    why = "somebody typed `pveha stop`"
+    stopped, later = endings._BY_ERROR["StopAsked"](message=why), RUN_ENDED()
+    assert stopped.remedy == later.remedy  # the terminal prints these as each test ends
+    tests = [test for test in verdict["tests"] if "::" in test["id"]]
+    for test, finding in zip(tests, (stopped, later), strict=True):
+        test |= {**samples.ended(finding), "claims": []}
+    verdict |= {"verdict": "not proven", "not_proven": [samples.unproven("run", UNFINISHED(why=why))]}
+    assert [bool(cause.remedy) for cause in summary(verdict, next=[]).causes] == [True] * 3
+
+    step = {"text": "Continue with the 2 tests that are left:", "commands": ["pytest --pveha-continue=RUN"]}
+    lines = summary_lines(StoredRun.read(verdict, {**environment, "next": [step]}))
+    assert [line for line in lines if re.search("Continue|Run again", line)] == [f"next:    {step['text']}"]
