@@ -498,9 +498,11 @@ class Cluster:
         """Return all guests of the cluster, with and without HA, by service id (``vm:101``)."""
         path = "/cluster/resources"
         reply = self._api.get(path, deadline=deadline, type="vm")
-        last = self._last_parsed.get(_parse_guests)
-        if last is not None and last[0] is not reply and last[0].value == reply.value:
-            reply = last[0]  # nodes report every ten seconds, and comparing the rows costs far less than parsing them
+        if (last := self._last_parsed.get(_parse_guests)) is not None:
+            last_reply, guests = last
+            # nodes report every ten seconds, and comparing the rows costs far less than parsing them
+            if last_reply is not reply and last_reply.value == reply.value:
+                self._last_parsed[_parse_guests] = reply, guests
         return dict(self._parsed(_parse_guests, reply, path))
 
     def guest_status(self, sid: str, node: str, deadline: Deadline | None = None) -> str:

@@ -102,7 +102,8 @@ def _slowdown_of(test: TestFacts, probe: str, begin: int, params: Mapping[str, A
         later = [stretch for stretch in stretches if stretch.since >= healed and stretch.until <= claimed + NEAR]
     enough = params.get("enough", ENOUGH)
     median_before = _median(before, f"{probe} before the fault", enough)
-    return answer_ratio(median_before, _median(later, f"{probe} after the heal", enough))
+    when = "during the fault" if params.get("during") else "after the heal"
+    return answer_ratio(median_before, _median(later, f"{probe} {when}", enough))
 
 
 def _median(stretches: Iterable[Took], whose: str, enough: int) -> Median:
