@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pytest_pveha.clock import SECOND, Deadline
+from pytest_pveha.handles.sim_client.clock import _Participant
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.handles.wire.ssh import Ssh
 from pytest_pveha.passes import awaiting_answers
@@ -25,6 +26,7 @@ LATENCY = float(os.environ.get("PVEHA_LATENCY", 0))
 COUNTED: Counter[str] = Counter()
 MOMENTS: list[int] = []
 """When each request began and ended, by the site's clock."""
+FOR_THE_CLOCK: list[float] = []
 KINDS = {
     "storage listings": r"^pvesm list ",
     "listings of the backup server": r"^pvesm list pbs",
@@ -77,6 +79,22 @@ def _count(of: type, method: str, kind: str, request: Callable[..., _Request]) -
     setattr(of, method, counted)
 
 
+def _time_apart(method: str) -> None:
+    """Add up the CPU time of our messages to the simulator's clock. A real site has no such clock."""
+    talks = getattr(_Participant, method)
+
+    def timed(self: Any, **message: Any) -> Any:
+        begin = time.thread_time()
+        try:
+            return talks(self, **message)
+        finally:
+            FOR_THE_CLOCK.append(time.thread_time() - begin)
+
+    setattr(_Participant, method, timed)
+
+
+_time_apart("send")
+_time_apart("receive")
 _count(Ssh, "_send", "SSH commands", _ssh_command)
 _count(PveApi, "_exchange", "API requests", _api_request)
 
@@ -84,6 +102,7 @@ _count(PveApi, "_exchange", "API requests", _api_request)
 def pytest_unconfigure() -> None:
     """Write the counts, the site's time from the first request to the last answer, and this process's CPU time."""
     seconds = {"site": (max(MOMENTS, default=0) - min(MOMENTS, default=0)) / SECOND, "cpu": time.process_time()}
+    seconds["cpu for the clock"] = sum(FOR_THE_CLOCK)
     Path(os.environ["PVEHA_COUNTED"]).write_text(json.dumps({**COUNTED, **seconds}))
 
 

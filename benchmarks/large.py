@@ -26,6 +26,8 @@ class PlanCost(NamedTuple):
     requests: int
     cpu: float
     """Seconds of the pytest that plans, from its start. The simulator has a process of its own."""
+    cpu_for_the_clock: float
+    """Those of these seconds in which it talks to the simulator's clock."""
 
 
 class RunCost(NamedTuple):
@@ -52,7 +54,8 @@ def of_plan(nodes: int, guests: int) -> PlanCost:
         done = subprocess.run(words, cwd=here.folder, env=environment, capture_output=True, text=True, check=False)
         assert plan.is_file(), done.stdout + done.stderr
         counted, tests = json.loads(counts.read_text()), json.loads(plan.read_text())["tests"]
-    return PlanCost(done.returncode, len(tests), counted["API requests"] + counted["SSH commands"], counted["cpu"])
+    requests = counted["API requests"] + counted["SSH commands"]
+    return PlanCost(done.returncode, len(tests), requests, counted["cpu"], counted["cpu for the clock"])
 
 
 def of_run(nodes: int, guests: int) -> RunCost:
