@@ -249,12 +249,14 @@ class SelectedTests:
         """
         inventory = self._inventory
         assert inventory is not None
-        restarting = inventory.may_restart if acceptance.is_chosen(self._config) and not typed.strip() else frozenset()
+        is_acceptance, has_typed = acceptance.is_chosen(self._config), bool(typed.strip())
+        # an acceptance times each guest's boot, by its restart if that is permitted, and otherwise by its restore
+        restarting = inventory.may_restart if is_acceptance and not has_typed else frozenset()
         if restarting and any(guest.id not in restarting and is_allowed(guest.id) for guest in guests):
-            guests = [guest for guest in guests if guest.id not in restarting]  # their restarts time their boots
+            guests = [guest for guest in guests if guest.id not in restarting]
         guests_in_turn = in_turn(guests, test, history.agenda)
         waived = {guest.id for guest in guests if waiver_of(inventory, f"{test}[{guest.id}]")}
-        if self._config.getoption("--pveha-preset") == QUICK and not typed.strip():
+        if self._config.getoption("--pveha-preset") == QUICK and not has_typed:
             for guest in guests_in_turn:
                 if guest.id not in waived and is_allowed(guest.id):
                     return [guest.id]
@@ -264,12 +266,9 @@ class SelectedTests:
             return with_typed(guests, in_budget, typed)
 
         one_per_tier = with_typed(guests, of_each_tier(guests_in_turn, is_allowed), typed)
-        if not acceptance.is_chosen(self._config):
+        if not is_acceptance:
             return one_per_tier
-        to_restore = []
-        for guest in guests:  # each copy times its guest's boot
-            if guest.id not in restarting or guest.id in one_per_tier:
-                to_restore.append(guest.id)
+        to_restore = [guest.id for guest in guests if guest.id not in restarting or guest.id in one_per_tier]
         return list(filter(is_allowed, to_restore)) or one_per_tier
 
     def _in_restore_budget(
@@ -281,7 +280,10 @@ class SelectedTests:
         if block is None or block.restore is None or block.restore.budget is None:
             return set()
         sids = [guest.id for guest in queue if not block.tiers or guest.tier in block.tiers]
-        earlier_seconds = {sid: seconds for sid in sids if (seconds := history.seconds.get(f"{test}[{sid}]"))}
+        earlier_seconds = {}
+        for sid in sids:
+            if seconds := history.seconds.get(f"{test}[{sid}]"):
+                earlier_seconds[sid] = seconds
         unwaived = [sid for sid in sids if sid not in waived]
         chosen = within_budget(
             unwaived, block.restore.budget, earlier_seconds, lambda sid: self._pace.restores.get(sid, 0.0), is_allowed
@@ -519,13 +521,11 @@ class SelectedTests:
         restores = [test for test in suite_tests(items) if test.footprint.risk is Risk.RESTORE and test.footprint.guest]
         if not restores or not self._may_connect:
             return
+        test_guests = self._pinned.staging.guests if self._pinned else ()
         with suppress(PvehaError):  # the plan or the run says what is wrong
-            without_room = restores_without_room(
-                inventory, restores, self._pinned.staging.guests if self._pinned else ()
-            )
-            if len(without_room) < len(restores) or not restore_required(
-                inventory
-            ):  # otherwise they must refuse the run
+            without_room = restores_without_room(inventory, restores, test_guests)
+            # if a restore is required and none fits, they all stay, so that they refuse the run
+            if len(without_room) < len(restores) or not restore_required(inventory):
                 self._leave_out(items, "not granted", without_room)
 
     @cached_property
@@ -622,18 +622,21 @@ class SelectedTests:
         """Sort the suite tests, the least risky first. With ``--pveha-within``, keep only those of the first night."""
         tests = suite_tests(items)
         if within := self._config.getoption("--pveha-within"):
-            fitting = self._fitting(self._able_to_run(tests), within)
-            requires_restore = self._inventory is not None and restore_required(self._inventory)
-            if repeated := to_repeat(fitting, self._history, requires_restore=requires_restore):
-                self._progress.line(f"other tests rely on what {repeated[0].id} disproved, so this run repeats it")
-            this_run, *later_nights = nights(fitting, self._history.tried, self._longest, _time(within), repeated) or [
-                []
-            ]
-            for number, night in enumerate(later_nights, start=2):
-                self._left_out["not selected"] += [test.row(why.LATER(within=within, number=number)) for test in night]
+            this_run = self._first_night(tests, within)
         else:
             this_run = in_order(tests, {} if self._only_lists else self._history.accepted)
         _take_places(items, tests, this_run)
+
+    def _first_night(self, tests: list[SuiteTest], within: str) -> list[SuiteTest]:
+        """Distribute the tests over runs of that length. Return the first run's, and record the others as left out."""
+        fitting = self._fitting(self._able_to_run(tests), within)
+        requires_restore = self._inventory is not None and restore_required(self._inventory)
+        if repeated := to_repeat(fitting, self._history, requires_restore=requires_restore):
+            self._progress.line(f"other tests rely on what {repeated[0].id} disproved, so this run repeats it")
+        all_nights = nights(fitting, self._history.tried, self._longest, _time(within), repeated)
+        for number, night in enumerate(all_nights[1:], start=2):
+            self._left_out["not selected"] += [test.row(why.LATER(within=within, number=number)) for test in night]
+        return all_nights[0] if all_nights else []
 
     def _able_to_run(self, tests: list[SuiteTest]) -> list[SuiteTest]:
         """Return the tests without those that no night can take, so that these use up none of its time.
@@ -680,7 +683,8 @@ class SelectedTests:
     def _fitting(self, tests: list[SuiteTest], within: str) -> list[SuiteTest]:
         """Return the tests that fit into a run of that length. Record and announce the others as left out."""
         limit = _time(within)
-        too_long = {test: seconds for test in tests if (seconds := self._longest(test)) > limit}
+        durations = {test: self._longest(test) for test in tests}
+        too_long = {test: seconds for test, seconds in durations.items() if seconds > limit}
         for test, seconds in too_long.items():
             self._left_out["not selected"].append(test.row(why.TOO_LONG(takes=seconds, within=within)))
         if too_long:
@@ -818,7 +822,8 @@ class SelectedTests:
             lines = ["The earlier run has no test to repeat."]
         for line in lines:
             progress.prose(line)
-        counts = {**{word: len(rows) for word, rows in rows_by_reason.items()}, "left out": len(self._deselected)}
+        counts = {word: len(rows) for word, rows in rows_by_reason.items()}
+        counts["left out"] = len(self._deselected)
         if reasons := ", ".join(f"{count} {word}" for word, count in counts.items() if count):
             progress.prose(f"no test is left to run ({reasons}): nothing was broken, and nothing is proven")
 
@@ -894,7 +899,8 @@ class SelectedTests:
         if node := self._config.getoption(NODE_OPTION):
             elsewhere = set(one_node.outside(applying, node, list(inventory.model.nodes)))
             applying = [test for test in applying if test not in elsewhere]
-        fits_acceptance = self.scope in SCOPES[:2] and acceptance.covers(self._asked, applying)
+        has_small_scope = self.scope in SCOPES[:2]  # one-per-role or covering
+        fits_acceptance = has_small_scope and acceptance.covers(self._asked, applying)
         if fits_acceptance and acceptance.is_chosen(self._config):
             return ACCEPTANCE
         if preset.covers(self._asked, applying):

@@ -35,6 +35,7 @@ class Estimate:
     """Test, or the event that several tests judge → its seconds. The first also has those for test guests."""
 
     def __str__(self) -> str:
+        """Return the estimated time as a range, with where it comes from and what it leaves out."""
         if not self.tests:
             return ""
         text = as_range(self.seconds)
@@ -42,7 +43,7 @@ class Estimate:
             text += ", from earlier runs on this cluster"
         elif self.learned:
             text += ", partly from earlier runs on this cluster"
-        if self.added >= self.seconds / 10 > 0:
+        if self.seconds > 0 and self.added >= self.seconds / 10:  # less isn't worth a remark
             text += f"; slow boots and transfers take about {length(self.added)} of that"
         if self.silent:
             text += "; tests that declare no time come on top"

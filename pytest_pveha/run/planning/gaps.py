@@ -89,13 +89,7 @@ def foreseen_gaps(
     document: RunPlan,
 ) -> dict[str, Finding]:
     """Return why the run won't prove each classic test, node or guest that it misses, by id. Raises SiteError."""
-    obstacles = {}
-    for name, decision in decisions.items():
-        if not decision.runs:
-            obstacles[name] = (decision.skipped or decision.refused)[0]
-    for row in (*asked.unprovable, *asked.not_granted):
-        obstacles[row["id"]] = Finding.from_json(row["finding"])
-
+    obstacles = _obstacles(asked, decisions)
     if known.inventory.model.standby is not None:
         return dict(_not_taken_over(observer, known.inventory, tests, obstacles))
     gaps = dict(_classic_tests(tests, obstacles))
@@ -122,6 +116,17 @@ def _not_taken_over(
     for step in takeover_steps(Takeover(observer.site), inventory.model.objectives):
         if why := step.hindrance or next(iter(refused), None):
             yield step.sid, why
+
+
+def _obstacles(asked: Plan, decisions: Mapping[str, Decision]) -> dict[str, Finding]:
+    """Return for each test that won't run its first reason, by the test's id."""
+    obstacles = {}
+    for name, decision in decisions.items():
+        if not decision.runs:
+            obstacles[name] = (decision.skipped or decision.refused)[0]
+    for row in (*asked.unprovable, *asked.not_granted):
+        obstacles[row["id"]] = Finding.from_json(row["finding"])
+    return obstacles
 
 
 def _classic_tests(tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]) -> Iterator[tuple[str, Finding]]:
@@ -194,10 +199,8 @@ def _vms(
         elif hardware := cluster.hardware(guest.id):
             changed_since_backup = changed_settings(known.hardware_in_backup(restore), boot_settings(hardware.config))
             if changed_since_backup:
-                yield (
-                    guest.id,
-                    BACKUP_OUTDATED(guest.id, settings=listed(changed_since_backup), vmid=GuestId.of(guest.id).number),
-                )
+                vmid = GuestId.of(guest.id).number
+                yield guest.id, BACKUP_OUTDATED(guest.id, settings=listed(changed_since_backup), vmid=vmid)
 
 
 def _why_not_restored(sid: str, obstacles: Mapping[str, Finding]) -> Finding:
@@ -243,14 +246,10 @@ def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, 
             yield sid, NOT_RESTARTED(sid, why="no probe, address or agent of it responds")
 
 
-def _containers(
-    observer: Observer,
-    inventory: InventoryFile,
-    staging: Staging,
-    tests: Sequence[SuiteTest],
-    obstacles: Mapping[str, Finding],
-) -> Iterator[tuple[str, Finding]]:
-    """Yield the containers whose boot neither a restore nor a restart of this run will time."""
+def _unrestored_containers(
+    inventory: InventoryFile, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
+) -> dict[str, Finding]:
+    """Return for each HA container that this run won't restore why not."""
     restores = {test.footprint.guest: test.id for test in tests if test.footprint.risk is Risk.RESTORE}
     unrestored = {}
     for guest in inventory.model.ha_guests:
@@ -260,6 +259,18 @@ def _containers(
             unrestored[guest.id] = _why_not_restored(guest.id, obstacles)
         elif restores[guest.id] in obstacles:
             unrestored[guest.id] = obstacles[restores[guest.id]]
+    return unrestored
+
+
+def _containers(
+    observer: Observer,
+    inventory: InventoryFile,
+    staging: Staging,
+    tests: Sequence[SuiteTest],
+    obstacles: Mapping[str, Finding],
+) -> Iterator[tuple[str, Finding]]:
+    """Yield the containers whose boot neither a restore nor a restart of this run will time."""
+    unrestored = _unrestored_containers(inventory, tests, obstacles)
     # a container that an evacuation stops gets its boot timed, if a network probe reaches it
     routes = {}
     for evacuation in staging.emptied:

@@ -111,8 +111,11 @@ class NextSteps:
         """Return the command that proposes a consent for the session's tests, and accepts these offers."""
         option = self._config.option
         words = ["--standing", option.pveha_plan_standing] if option.pveha_plan_standing else []
-        asks = {"--shutdowns": option.pveha_plan_shutdowns, "--site-reset": option.pveha_plan_site_reset}
-        words += ["--consent", *(word for word, is_asked in asks.items() if is_asked)]
+        words.append("--consent")
+        if option.pveha_plan_shutdowns:
+            words.append("--shutdowns")
+        if option.pveha_plan_site_reset:
+            words.append("--site-reset")
         given = given_guests(self._config)
         for offer in offers:
             given[offer.option] += offer.guests
@@ -141,7 +144,10 @@ class NextSteps:
             "-m": "" if option.markexpr == "destructive" else option.markexpr,
             "-k": option.keyword,
         }
-        words = [word for name, value in values.items() if value for word in (name, value)]
+        words = []
+        for name, value in values.items():
+            if value:
+                words += [name, value]
         if option.pveha_restore_all:
             words.append(RESTORE_ALL)
         return shlex.join(["pveha", "plan", self._file, *words, *more, *self._for_pytest()])

@@ -79,16 +79,19 @@ class Offers:
             even_if = " even if the guests without HA are shut down" if evacuation.for_memory else ""
             missing = f"{gib(sum(evacuation.no_room.values()))} for {self._described(evacuation.no_room)}"
             text = f"{node} can't be emptied{even_if}, because the other nodes lack {missing}."
-            # name the alternative: let its guests crash once
             if never_crashes(self.inventory.production):
-                guests = [guest for guest in self._guests.values() if guest.node == node]
-                crash_costs = [self.rates.of_node_fault(guest, [Effect.CRASH]) for guest in guests]
-                downtime = max((cost.downtime for cost in crash_costs), default=0)
-                text += (
-                    f" With `--production once` its power cut needs no room, but its {counted(len(guests), 'guest')} "
-                    f"would CRASH once, and be down for up to {_minutes(downtime)}."
-                )
+                text += f" {self._cost_of_one_crash(node)}"
             yield text
+
+    def _cost_of_one_crash(self, node: str) -> str:
+        """Return a sentence about the alternative to emptying the node: its guests crash once."""
+        guests = [guest for guest in self._guests.values() if guest.node == node]
+        crash_costs = [self.rates.of_node_fault(guest, [Effect.CRASH]) for guest in guests]
+        downtime = max((cost.downtime for cost in crash_costs), default=0)
+        return (
+            f"With `--production once` its power cut needs no room, but its {counted(len(guests), 'guest')} "
+            f"would CRASH once, and be down for up to {_minutes(downtime)}."
+        )
 
     def to_time_boots(self, running: Iterable[SuiteTest]) -> Restarts:
         """Offer to restart each HA VM whose boot no restore times, or whose restore takes an hour or more."""
@@ -106,19 +109,20 @@ class Offers:
             for sid, why in evacuation.not_restarted.items():
                 restarts.withheld[sid] = f"We offer no restart of {self._described([sid])}, because {why}."
             for sid in self._responding(evacuation):
-                if sid in slowly_restored:
-                    obstacle = f"Restoring {self._described([sid])} may take {_minutes(self.pace.transfer(sid))}."
-                else:
-                    obstacle = f"No restore of this run can time the boot of {self._described([sid])}."
-                downtime = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)
-                question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
-                if self.observer.site.guests[sid].shows_only_its_process:
-                    obstacle += " Without an agent or a probe, a restart times it only until its address responds."
-                offer = Offer(
-                    node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=sid in slowly_restored
-                )
-                restarts.offers.append(offer)
+                restarts.offers.append(self._restart_offer(node, sid, saves_time=sid in slowly_restored))
         return restarts
+
+    def _restart_offer(self, node: str, sid: str, *, saves_time: bool) -> Offer:
+        """Return the offer to restart the VM as it leaves the node. With ``saves_time``, it replaces a long restore."""
+        if saves_time:
+            obstacle = f"Restoring {self._described([sid])} may take {_minutes(self.pace.transfer(sid))}."
+        else:
+            obstacle = f"No restore of this run can time the boot of {self._described([sid])}."
+        downtime = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)
+        question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
+        if self.observer.site.guests[sid].shows_only_its_process:
+            obstacle += " Without an agent or a probe, a restart times it only until its address responds."
+        return Offer(node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=saves_time)
 
     def _with_restarts(self, planned: Evacuation, wanted: Collection[str]) -> Evacuation:
         """Return the evacuation as it would be if these guests were allowed to restart; an empty one if none moves."""

@@ -130,7 +130,7 @@ class Pace:
         """
         kinds = set(footprint.kinds)
         if GuestMoved.kind in kinds:
-            return 2 * self.migrations.get(footprint.guest, 0.0)
+            return 2 * self.migrations.get(footprint.guest, 0.0)  # there and back
         if "standby_drill" in footprint.targets:
             return self.restores.get(ALL_TIERS, 0.0)
         if GuestRestored.kind in kinds:
@@ -240,7 +240,8 @@ def _restores(site: Site) -> dict[str, float]:
     if site.standby is not None:
         tier_of_unsized = {sid: guest.tier for sid, guest in site.standby.guests.items()}
     extra_seconds: dict[str, float] = {}
-    for storage in sorted(site.storages.defined().values(), key=lambda storage: storage.name != preferred):
+    preferred_first = sorted(site.storages.defined().values(), key=lambda storage: storage.name != preferred)
+    for storage in preferred_first:
         if not (tier_of_unsized and storage.takes_backups):
             continue
         with suppress(SiteError):

@@ -213,34 +213,37 @@ class Pins:
 
     def give(self, tests: Sequence[SuiteTest]) -> None:
         """Set the ``pin`` of these tests, which are in the run's order."""
-        mode = self.known.inventory.production
         events: dict[str, list[SuiteTest]] = {}
-        for test in (test for test in tests if test.footprint.hits_a_node):
-            test.pin = Pin(emptied=not _crashes_once(test, mode))
-            events.setdefault(test.event or test.id, []).append(test)
+        for test in tests:
+            if test.footprint.hits_a_node:
+                test.pin = Pin(emptied=not _crashes_once(test, self.known.inventory.production))
+                events.setdefault(test.event or test.id, []).append(test)
         nodes = list(self.known.inventory.model.nodes)
-        fits_by_event = {
-            name: dict(zip(nodes, map(self.known.fits(same_event), nodes), strict=True))
-            for name, same_event in events.items()
-        }
-        # for each node, how many events it doesn't suit well
-        misfits = cache(lambda node: len([fit for fit in fits_by_event.values() if fit[node] is not Fit.GOOD]))
-        self._due = self._due_nodes((events[name][0], fit) for name, fit in fits_by_event.items())
+        fits_by_event = {name: self._fit_of_each_node(judging) for name, judging in events.items()}
+
+        @cache
+        def misfits(node: str) -> int:
+            """Return how many events the node doesn't suit well."""
+            return sum(fit[node] is not Fit.GOOD for fit in fits_by_event.values())
+
+        fits_by_first_test = {events[name][0]: fit for name, fit in fits_by_event.items()}
+        self._due = self._due_nodes(fits_by_first_test.items())
         if self.master_last:
-            losses = {
-                tests_of_event[0]: fits_by_event[name]
-                for name, tests_of_event in events.items()
-                if EVENT in tests_of_event[0].fixtures
-            }
-            self._master = self._last_node(losses)
-        for name, tests_of_event in events.items():
-            pin = self._pin(tests_of_event, fits_by_event[name].__getitem__, misfits)
-            for test in tests_of_event:
+            power_losses = {test: fit for test, fit in fits_by_first_test.items() if EVENT in test.fixtures}
+            self._master = self._last_node(power_losses)
+        for name, judging in events.items():
+            pin = self._pin(judging, fits_by_event[name].__getitem__, misfits)
+            for test in judging:
                 test.pin = pin
         if self.emptied or self.too_costly or any(test.pin.refused for test in tests):
             self._note_later_turns(
                 node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits_by_event.values())
             )
+
+    def _fit_of_each_node(self, judging: Sequence[SuiteTest]) -> dict[str, Fit]:
+        """Return how well each node suits the tests of one event."""
+        fit = self.known.fits(judging)
+        return {node: fit(node) for node in self.known.inventory.model.nodes}
 
     def within(self, limit: float, tests: Sequence[SuiteTest], downtimes: Downtimes) -> Pins:
         """Pin the tests again without the costly nodes until no guest is down for over ``limit`` seconds. Return that.
@@ -266,7 +269,8 @@ class Pins:
             if guest.node and downtimes.get(guest.id, 0) > limit:
                 # a guest that is shut down to make room counts for the node that needs the room
                 making_room_for = [planned.node for planned in self.emptied if guest.id in planned.elsewhere]
-                guests.setdefault(making_room_for[-1] if making_room_for else guest.node, []).append(guest.id)
+                costly_node = making_room_for[-1] if making_room_for else guest.node
+                guests.setdefault(costly_node, []).append(guest.id)
         return {
             node: DOWNTIME_NOT_GRANTED(node, guests=sids, downtime=max(downtimes[sid] for sid in sids), limit=limit)
             for node, sids in guests.items()

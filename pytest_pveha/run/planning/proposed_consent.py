@@ -204,6 +204,7 @@ def _targets(inventory: InventoryFile, hit: set[str], request: ConsentRequest) -
 
 
 def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> tuple[str, ...]:
+    """Return the families of faults that the consent must grant for the plan's tests, test guests and trials."""
     families = families_asked(plan, hands_over=request.hands_over or request.standing is not None)
     if inventory.model.test_guests:
         families.add(TEST_GUESTS)

@@ -28,7 +28,9 @@ _SHUTDOWNS = frozenset({CleanReboot.kind, CleanPowerOff.kind})
 def ways(
     test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn, rooms: Iterable[Sequence[str]] = ()
 ) -> list[Way]:
-    """Return each way that the test may go. There are several if the run chooses its nodes later.
+    """Return each way that the test may go: the losses that its faults cause, for one choice of nodes.
+
+    There are several if the run chooses its nodes later.
 
     Args:
         targets: what the test hits, or the nodes among which the run will choose.

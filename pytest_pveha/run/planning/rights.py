@@ -163,9 +163,9 @@ def _restores(observer: Observer, backups: Backups) -> Answer:
     refused: dict[str, list[str]] = {}
     count = 0
     for guest in protected(observer):
-        node = restore.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
+        home = rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names))
         storage = backups_with(site, guest.sid)
-        node = node_with_newest(site, storage, guest.sid, node)
+        node = node_with_newest(site, storage, guest.sid, restore.node or home)
         if not (newest_first := storage.of(guest.sid, node)):
             continue  # ask_backups() reports guests without a backup
         newest = newest_first[0]

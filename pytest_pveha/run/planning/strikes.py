@@ -49,7 +49,7 @@ class Strikes:
     """Whether a consent will be written that grants all but ``never_touch``."""
 
     def of(self, tests: Iterable[tuple[SuiteTest, PlannedTest]]) -> Iterator[Strike]:
-        """Yield the strikes of these tests, which are in the run's order and judge different events.
+        """Yield what each test may hit at most (a strike). The tests are in the run's order, one for each event.
 
         A test's roles ``other-2``, ``other-3``, … go to nodes that it hasn't had (``roles.cast``), so they join the
         strike of its earlier role.

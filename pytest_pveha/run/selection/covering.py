@@ -49,7 +49,7 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
     power_losses: list[tuple[SuiteTest, int]] = []
     other_cuts = set()
     for test in tests:
-        victim = str(test.params.get("victim", ""))
+        victim = str(test.params.get("victim", ""))  # a role, such as other-2
         if not victim.startswith("other-"):
             continue
         if _judges_event(test):

@@ -127,6 +127,7 @@ def to_repeat(tests: Sequence[SuiteTest], history: History, *, requires_restore:
     """Return the tests that have disproved, in an earlier run, something that another of these tests relies on."""
 
     def cancels_another(test: SuiteTest) -> bool:
+        """Return whether the test has failed in an earlier run, and that failure stops another of the tests."""
         findings = history.failed.get(plain(test.id))
         if not findings:
             return False
@@ -270,12 +271,15 @@ def _failed_watchdogs(history: History) -> dict[str, _Failure]:
         for test_id, targets in run.targets.items():
             for finding in run.failed.get(plain(test_id), ()):
                 if Premise.WATCHDOG in _disproved(finding, Footprint()):
+                    # if the finding names none of the test's nodes, it counts for all of them
                     named = {finding.subject, str(finding.fields.get("victim"))}.intersection(targets)
                     failures |= dict.fromkeys(named or targets, _Failure(plain(test_id), finding))
-            if plain(test_id) in run.accepted:
-                for node in failures.keys() & targets:
-                    if _is_watchdog_test(test_id) or without_target(test_id) == without_target(failures[node].test_id):
-                        del failures[node]
+            if plain(test_id) not in run.accepted:
+                continue
+            for node in failures.keys() & targets:
+                is_same_test = without_target(test_id) == without_target(failures[node].test_id)
+                if _is_watchdog_test(test_id) or is_same_test:
+                    del failures[node]
     return failures
 
 

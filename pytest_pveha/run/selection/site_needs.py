@@ -111,6 +111,7 @@ def _switches(inventory: InventoryFile, test: MarkedTest) -> str | None:
 
 @word("switch_hand")
 def _switch_operator(inventory: InventoryFile, test: MarkedTest) -> str | None:
+    """Return why nobody can take the test's switch off the network; None if the inventory names an operator."""
     simulator = inventory.model.simulator
     if simulator is not None and simulator.operator is not None:
         return None

@@ -163,16 +163,23 @@ class SuiteTest:
         if self._marked is None:
             return None
         declared = self._marked.on_site(self._inventory.model)
-        if "whole_tier" in self.params:  # the mark has the time for one guest
-            guests = sum(guest.tier == self.params["whole_tier"] for guest in self._inventory.model.ha_guests)
+        guests = self._restored_guests()
+        if guests is not None:  # the mark has the time for one guest
             return replace(declared, expected=declared.expected * guests)
-        if "standby_drill" in self.params and (standby := self._inventory.model.standby):
-            return replace(declared, expected=declared.expected * len(standby.guests))
-        if "standby_tier" in self.params and (standby := self._inventory.model.standby):
-            return replace(declared, expected=declared.expected * len(standby.of_tier(self.params["standby_tier"])))
         if self.role in LED or (place_of(self.role) and empties_nodes(self._inventory.production)):
             return declared.with_another_master()
         return declared
+
+    def _restored_guests(self) -> int | None:
+        """Return how many guests the test restores, if it is about a whole tier or a standby; else None."""
+        model = self._inventory.model
+        if "whole_tier" in self.params:
+            return len([guest for guest in model.ha_guests if guest.tier == self.params["whole_tier"]])
+        if "standby_drill" in self.params and model.standby:
+            return len(model.standby.guests)
+        if "standby_tier" in self.params and model.standby:
+            return len(model.standby.of_tier(self.params["standby_tier"]))
+        return None
 
     @cached_property
     def footprint(self) -> Footprint:
