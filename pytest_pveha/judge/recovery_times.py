@@ -229,23 +229,32 @@ def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None
     """Return when the last of the probes that need a booted guest first got a response; None if one never did."""
     (start_low, start_high), (_, ended_by) = stay.begin, stay.end
     probes = _boot_probes(test, sid)
-    if probes:
-        silences_by_probe = [guest_history.silences(test, name) for name in probes]
-    else:
-        # noted while the run moved the guest
-        silences_by_probe = [spells_of(test, f"responds/{sid}", value="no", until=NEVER)]
-
-    responses = []
-    for silences in silences_by_probe:
+    if not probes:
+        silences = spells_of(test, f"responds/{sid}", value="no", until=NEVER)  # noted while the run moved the guest
         booting = _silence_during_boot(silences, start_low, ended_by)
         if booting is None or readdressed(test, sid, booting.surely):
             return None
-        responses.append(booting.end)
-    low = max(low for low, _ in responses)
-    high = max(high for _, high in responses)
-    # a container's shell responds as soon as it runs, which says nothing about its boot
-    may_be_its_shell = not probes and GuestId.of(sid).is_container and low <= start_high
-    return None if may_be_its_shell else (low, high)
+        # a container's shell responds as soon as it runs, which says nothing about its boot
+        may_be_its_shell = GuestId.of(sid).is_container and booting.end[0] <= start_high
+        return None if may_be_its_shell else booting.end
+
+    responses = []
+    for name in probes:
+        booting = _silence_during_boot(guest_history.silences(test, name), start_low, ended_by)
+        response = booting.end if booting else _response_without_silence(test, name, stay)
+        if response is None or readdressed(test, sid, booting.surely if booting else response):
+            return None
+        responses.append(response)
+    return max(low for low, _ in responses), max(high for _, high in responses)
+
+
+def _response_without_silence(test: TestFacts, probe: str, stay: ValuePeriod) -> Span | None:
+    """Return when a guest first responded that booted while the probe looked for it on its old node."""
+    (start_low, start_high), (ran_until, _) = stay.begin, stay.end
+    for streak in test.sampled(probe):
+        if streak.answer == "good" and start_high <= streak.first and streak.first_end < ran_until:
+            return start_low, streak.first_end
+    return None
 
 
 def _silence_during_boot(silences: Sequence[ValuePeriod], started: int, ended: int) -> ValuePeriod | None:

@@ -194,6 +194,17 @@ def test_a_restarted_vm_is_timed_until_its_system_has_started(state: str, ended:
     assert boot.unfinished is not ended
 
 
+def test_a_vm_that_boots_between_two_answers_is_timed_by_the_second() -> None:
+    """A probe that still asks the old node gets no answer, and so never sees the guest silent."""
+    entries = [
+        replace(entry, data=entry.data | {"answer": "unknown"}) if entry.data.get("answer") == "bad" else entry
+        for entry in accepted_run()
+    ]
+    with_silence = measured(gather(chained(accepted_run()))).boots["vm:101"]
+    boot = measured(gather(chained(entries))).boots["vm:101"]
+    assert (boot.low, boot.high) == (0, with_silence.high)
+
+
 def test_a_restore_completes_a_restart_that_showed_only_the_agent() -> None:
     first, *rest = changed(accepted_run(), "watch", what="agent")
     copy = [*restore_of("vm:101"), seen(copy_state("vm:101"), None, BOOTED, 311, 500)]
