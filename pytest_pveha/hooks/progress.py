@@ -549,7 +549,10 @@ class ActiveFaults:
                 plan = FaultPlan.from_json(line.data)
                 trial = ", as a short trial" if plan.trial else ""
                 about = plan.about or AboutFault()
-                self._planned[plan.fault] = f"{about.proves.replace('-', ' ')} ({', '.join(about.of)}){trial}"
+                osd = (
+                    f"osd.{plan.params['osd']} on " if about.proves.startswith("osd-") and "osd" in plan.params else ""
+                )
+                self._planned[plan.fault] = f"{about.proves.replace('-', ' ')} ({osd}{', '.join(about.of)}){trial}"
             elif line.kind == FaultInject.KIND:
                 fault = FaultInject.from_json(line.data).fault
                 self._active[fault] = self._planned[fault]

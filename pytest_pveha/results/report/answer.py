@@ -264,4 +264,8 @@ def _failure(site: KnownSite) -> Answer:
     if reasons := causes(site.failed_tests, site.names):
         return Answer(reasons[0].sentence, limits=_NO_PROMISE)
     failed = next(need for need in site.needs if need.state is State.FAILED)
-    return Answer(f"{failed.label} has failed.", words.short(failed.why, 2 * _LONGEST_DETAILS), _NO_PROMISE)
+    why = words.short(failed.why, 2 * _LONGEST_DETAILS)
+    if failed.kind is Kind.OTHER and failed.id.startswith("test"):  # steps and checks have other ids
+        lead = f"The test {failed.label} failed in an earlier run, and that still counts against the acceptance."
+        return Answer(lead, why, "If that test was wrong, correct and repeat it, or waive it in the inventory.")
+    return Answer(f"{failed.label} has failed.", why, _NO_PROMISE)

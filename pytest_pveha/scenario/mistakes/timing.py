@@ -53,7 +53,7 @@ _AFTER_THE_END: Final = (
 
 def mistimed(definition: ast.FunctionDef, code: CertainCode) -> Iterator[Remark]:
     """Yield what the test checks at the wrong moment, or doesn't check at all."""
-    blocks = []
+    blocks: list[_FaultBlock] = []
     for node in ast.walk(definition):
         blocks += _blocks_in(node, code)
     for block in blocks:

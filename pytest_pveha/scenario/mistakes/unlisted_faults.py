@@ -9,6 +9,7 @@ from types import CodeType
 from typing import Any
 
 from pytest_pveha.faults.catalogue import FAULTS, Faults, by_kind
+from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.means import injected
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.inventory import Inventory
@@ -39,7 +40,7 @@ def kinds_of(verb: Callable[..., object]) -> list[str]:
             if inspect.isfunction(member) and member.__module__.startswith("pytest_pveha.faults."):
                 if inspect.unwrap(member) not in functions:
                     functions.append(inspect.unwrap(member))
-            elif inspect.isclass(member) and member in FAULTS.values():
+            elif isinstance(member, type) and issubclass(member, Fault) and member in FAULTS.values():
                 kinds.append(member.kind)
     return list(dict.fromkeys(kinds))
 

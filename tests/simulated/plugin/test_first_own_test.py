@@ -70,3 +70,29 @@ def test_wrong_marks_and_wrong_code_are_named_together(here):
     done = run(here, TYPO.replace("power-cut", "network-cut") + "def test_other(cluster):\n    cluster.quorate\n")
     assert done.returncode == 4, done.output
     assert [word for word in ("isolation", "vm:110", "cluster.is_quorate") if word not in done.output] == []
+
+
+def test_a_wrong_mark_refuses_only_the_run_that_selects_it(here):
+    (here.folder / "test_draft.py").write_text(TYPO.replace("power-cut", "network-cut"))
+    done = run(here, READING)
+    assert (done.returncode, "PARTIAL" in done.output) == (0, True), done.output
+
+
+MOVE = """
+import pytest
+from pytest_pveha.api import ha
+
+@pytest.mark.destructive(breaks=("guest-moved",))
+@pytest.mark.parametrize("guest", ["vm:101"], indirect=True)
+def test_move(guest, guests, faults, run):
+    target = guests.other_node_for(guest)
+    with faults.guest_moved(guest, target):
+        run.expect(ha.answering(guest))
+        assert guest.node == target
+"""
+
+
+def test_a_guest_responds_again_only_after_its_move(here):
+    (here.folder / "test_ours.py").write_text(MOVE)
+    done = here.type("run", str(here.inventory()), "test_ours.py")
+    assert done.returncode == 0, done.output

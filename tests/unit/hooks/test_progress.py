@@ -262,6 +262,8 @@ def test_what_is_broken_follows_the_journal() -> None:
     assert broken.now(lines) == "power cut (pve1)"
     lines.append(line("fault.close", outcome="healed"))
     assert broken.now(lines) == ""
+    lines += [line("fault.plan", params={"osd": 1}, about={"proves": "osd-lost", "of": ["pve1"]}), line("fault.inject")]
+    assert broken.now(lines) == "osd lost (osd.1 on pve1)"
 
 
 def test_readiness_tests_that_pass_share_a_line() -> None:

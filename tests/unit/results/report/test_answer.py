@@ -89,3 +89,10 @@ def test_a_rejection_begins_with_the_production_guest_that_stayed_down_and_why()
     told = answer(site(forecast("web"), failed=[test]))
     assert told.lead == "db stayed down for 15 min in the test “Power cut”. You allow 4 min."
     assert (told.basis, told.within) == ("HA did not fence pve1.", None)
+
+
+def test_a_test_that_failed_before_this_run_is_told_as_such():
+    known = site(forecast("web"))
+    draft = AcceptanceCriterion(Kind.OTHER, "test_draft[vm:101]", "Draft", State.FAILED)
+    told = answer(replace(known, needs=[*known.needs, draft]))
+    assert ("earlier run" in told.lead, "waive" in told.limits, told.within) == (True, True, None)
