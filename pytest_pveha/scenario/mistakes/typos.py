@@ -110,7 +110,8 @@ def _remarks(
             yield Remark(part, idle, is_certain=True)
             continue
         for problem in misuses(part, code):
-            yield Remark(part, problem, is_certain=part in always_run)
+            is_harmless = isinstance(part, ast.Expr)  # a value that is thrown away, in a test that may work without it
+            yield Remark(part, problem, is_certain=part in always_run and not is_harmless)
         for call in _faults_injected_by(part, code):
             verb = code.meaning(call.func)
             assert isinstance(verb, Function)

@@ -212,7 +212,6 @@ CLAIM = ";run.claim(lost_writes(guests), none=True)"
         ("assert lost_writes(guest) == 0", "run.claim(lost_writes(guest), at_most="),
         ("assert not ha.fenced(victim)", "run.expect(ha.fenced(victim))"),
         ("run.expect(ha.fenced(victim) and ha.answering(guests))", "run.expect(ha.fenced(victim))"),
-        ("ha.fenced(victim)", "run.expect(ha.fenced(victim))"),
         ("assert run.expect(ha.fenced(victim))", "Remove the `assert`"),
         ("run.claim(recovery_time(guests))", "needs a limit"),
         ('run.claim(lost_writes(guests), at_most="0 s")', "no duration"),
@@ -264,3 +263,10 @@ def test_the_faults_of_each_verb_are_known():
         verb for name, verb in vars(Faults).items() if name[0] != "_" and verb.__module__.startswith("pytest_pveha")
     ]
     assert [verb for verb in ours if not kinds_of(verb)] == []
+
+
+def test_a_condition_that_is_thrown_away_only_warns(tmp_path):
+    """Released versions ran such a test."""
+    mistakes = mistakes_of(tmp_path, "ha.fenced(victim)")
+    assert not mistakes.certain
+    assert "run.expect(ha.fenced(victim))" in mistakes.likely[0]
