@@ -195,6 +195,7 @@ class LiveClock:
         """Wait until that moment, unless a signal interrupts the main thread, or ``wake`` wakes a spawned one."""
         forget()  # the site changes meanwhile, so the answers that this thread has cached are stale
         thread = threading.current_thread()
+        # a signal sets ``_stop``, and has to wait while a ``shielded`` block is open
         interruptible = thread is self._main
         while True:
             if interruptible and self._shields == 0 and self._stop.is_set():

@@ -71,7 +71,11 @@ class Pass:
 
     @contextmanager
     def open(self) -> Iterator[None]:
-        """While open, this thread's reads are answered from this pass; inside a plan's pass, from that one instead."""
+        """While open, this thread's reads are answered from this pass; inside a plan's pass, from that one instead.
+
+        A pass is a cache of the site's answers. ``_thread.open`` is the one in use, and ``_thread.latest`` the last one
+        that this thread has used.
+        """
         if _thread.open is not None and _thread.open.includes_inner:
             yield
             return
@@ -163,6 +167,7 @@ def is_planning() -> bool:
 
 def once_per_plan(question: Hashable, ask: Callable[[], T]) -> T:
     """Call ``ask``. Cache its result like ``once_per_pass``, but only in a plan's pass, and never cache an error."""
+    # only a plan's pass includes the passes that are opened inside it
     if (current := _thread.open) is None or not current.includes_inner:
         return ask()
     try:

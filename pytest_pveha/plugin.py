@@ -151,6 +151,7 @@ def pytest_configure(config: pytest.Config) -> None:
         await_turn()  # `pveha demo` starts pytest early, and holds it back here
         if inventory is not None:
             config.pluginmanager.register(Transcript(config), "pveha-transcript")
+        # only the inventory has switched us on, so the project's configuration lacks our settings
         if not configured:
             use_defaults(config)
         activate(config, Path(inventory) if inventory is not None else None)

@@ -51,6 +51,7 @@ class CrashedRuns:
     def __init__(
         self, by: str, tell: Callable[[str], None], *, only: Path | None = None, unsigned: bool = False
     ) -> None:
+        """Prepare to seal all crashed runs, or ``only`` that folder. ``by`` names the healer, and ``tell`` prints."""
         self._by = by
         self._tell = tell
         self._only = only
@@ -117,6 +118,7 @@ class CrashedRuns:
             if not any(snapshot.as_ == "left" for _, snapshot in of_kind(by_the_run, SnapshotLine)):
                 self._tell(f"{run.folder}: making up for the checks at the end of the run")
                 observer = Observer(site, journal.write, requested=requested_of_ha(lines))
+                # the new observer must know what the run found, and what other people did meanwhile
                 recall(observer, lines)
                 _last_look(inventory, observer, lines).write_to(journal.write)
             unchecked = unchecked_tests(by_the_run, run.plan.get("tests", ()))
@@ -198,7 +200,7 @@ def _last_look(inventory: InventoryFile, observer: Observer, lines: list[Line]) 
         checks = closing.ask_again(RepeatedChecks(observer, inventory.levels, recorded=_gate(lines)), patient=True)
     left = take_with_retries(observer, settings_too=True)
     comparison = at_the_end.compare(observer, found, left, hit=closing.blamed_nodes(lines))
-    # such differences only count as unexplained, so they don't make the site dirty
+    # the site was healed before, so a guest that is elsewhere now doesn't make it dirty
     comparison = replace(comparison, unhealed=[], unexplained=[*comparison.unhealed, *comparison.unexplained])
     if not has_changed_site:
         comparison = closing.as_work_of_others(comparison)

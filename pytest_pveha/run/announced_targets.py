@@ -51,8 +51,10 @@ class AnnouncedTargets:
         self._targets = targets
         self._production_of = production_of
         self._in_a_row = footprint.in_a_row or 0
+        """How often the test may inject its faults; 0 if its marker sets no limit, and then nothing is checked."""
         self._hit_nodes: set[str] = set()
         self._stops: Counter[tuple[str, Effect]] = Counter()
+        """Production guest and effect → how often the test has stopped the guest that way."""
 
     def admit(self, fault: Fault, standing: Sequence[Reach]) -> None:
         """Count the fault, or raise PreflightRefused if the plan doesn't cover it.
@@ -67,6 +69,7 @@ class AnnouncedTargets:
             return
         effect = fault.effect
         nodes = fault.reach.nodes | fault.reach.guests.emptied
+        # a stopped service that takes its node away does so by the watchdog's reset
         if nodes and isinstance(fault, ServiceStopped):
             self._check_reset(fault)
             effect = Effect.RESET

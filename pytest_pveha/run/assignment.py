@@ -68,8 +68,10 @@ class Staging:
     def trial_seconds(self) -> float:
         """How long the trials take: all at the beginning, and some around each evacuation."""
         at_first = 0.0 if self.awaits_repair else sum(trial.seconds() for trial in self.trials)
+        # `pveha update` tries each node once after its update, and watches the first one for ``wait`` seconds
         if self.update:
             return at_first + self.wait + sum(self.proof_seconds(evacuation.node) for evacuation in self.emptied)
+        # each entry stands for one round of trials; the first rounds come before production returns
         nodes = [evacuation.node for evacuation in self.emptied if evacuation.guests]
         if not self.reuses_trials:  # they run again before each evacuation but the first
             nodes += nodes[1:]

@@ -69,6 +69,7 @@ def wait_for_backups(
         def ended(observer: Observer, begins: float = begins) -> Answer:
             if (why := stop_asked()) is not None:
                 raise StopAsked(why)
+            # the job's tasks may take ``APPEARS`` seconds to show up, so until then an empty list proves nothing
             if begins and clock.now().utc / SECOND < begins + APPEARS:
                 return no(f"it begins at {moment(begins)}")
             running = _running(observer)
@@ -83,6 +84,7 @@ def wait_for_backups(
 def _due_if_readable(observer: Observer, within: float) -> BackupJob | None:
     """Return None also if the cluster refuses to tell its jobs. Raises Unreachable if it twice gives no answer."""
     try:
+        # an Unreachable only ends this block, and the line after it is the second attempt
         with observer.tolerating("we ask for the backup jobs again", Unreachable):
             return due(observer, within)
         return due(observer, within)

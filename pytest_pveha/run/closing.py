@@ -87,24 +87,24 @@ def _audited(lines: Sequence[Line]) -> list[Finding]:
 def sort_losses(
     comparison: at_the_end.WhatDiffers, lines: Sequence[Line], levels: Levels
 ) -> tuple[at_the_end.WhatDiffers, list[Finding]]:
-    """Sort the lost services and mounts: one that only warns at the site's levels becomes ``unexplained``.
+    """Move the lost services and mounts that are only warnings on this site from ``lost`` to ``unexplained``.
 
-    Returns that comparison, and the losses that no test has reported yet.
+    Returns the new comparison, and the losses that no test has reported yet.
     """
     reported = {(finding.subject, finding.fields.get("item")): finding for finding in _audited(lines)}
     unexplained = list(comparison.unexplained)
     failing = {}
-    late = []
+    unreported = []
     for row, finding in comparison.lost.items():
-        earlier = reported.get((finding.subject, finding.fields["item"]))
-        if earlier is None:
-            late.append(finding)
-        (judged,) = levels.of([earlier or finding])
+        reported_by_test = reported.get((finding.subject, finding.fields["item"]))
+        if reported_by_test is None:
+            unreported.append(finding)
+        (judged,) = levels.of([reported_by_test or finding])
         if judged.counts:
             failing[row] = finding
         else:
             unexplained.append(row)
-    return replace(comparison, lost=failing, unexplained=unexplained), late
+    return replace(comparison, lost=failing, unexplained=unexplained), unreported
 
 
 def as_work_of_others(comparison: at_the_end.WhatDiffers) -> at_the_end.WhatDiffers:
@@ -135,7 +135,11 @@ def left_line(
     leftovers: Sequence[str],
     checks: FinalChecks,
 ) -> SnapshotLine:
-    """Return the journal's line with the site's last state, and with all differences from the state as found."""
+    """Return the journal's line with the site's last state, and with all differences from the state as found.
+
+    Unlike ``compared_line``, it also has what only the live run knows: changed addresses, and the guests whose process
+    may have ended while no test was watching.
+    """
     line = compared_line(left, comparison, leftovers, checks)
     surroundings = [*(line.surroundings or ()), *(states.addresses.changes if states.addresses else ())]
     ended_unwatched = running_guests(states.found).keys() & observer.unwatched_ends.until_now()

@@ -40,8 +40,10 @@ class ClusterHold:
         in_force: Callable[[], bool],
         tolerate: Tolerate = unrecorded,
     ) -> None:
+        """Prepare the cluster-wide lock (lease) of the run with the id ``run``. ``take`` acquires it."""
         self._tolerate = tolerate
         self._in_force = in_force
+        """Returns whether a fault is active."""
         self._inventory = inventory
         self._site = site
         self._run = run
@@ -101,6 +103,7 @@ class ClusterHold:
         age = (clock.now().mono - self._renewed_at) / SECOND
         only_reads = self._in_force() and age < RUNS_FOR / 2
         # ask again soon after a failure, or while a renewal is overdue
+        # ``RENEW`` is the usual period in seconds, ``AGAIN`` a short one, and ``RUNS_FOR`` the lifetime of the lease
         pause = RENEW if only_reads and self._was_ours else AGAIN
         if age < RENEW or clock.now().mono - self._asked_at < pause * SECOND:
             return None

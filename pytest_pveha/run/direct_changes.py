@@ -93,6 +93,7 @@ class DirectChanges:
     """The changes that the tests of a run make by themselves."""
 
     def __init__(self, observer: Observer, permission: Permission, register: Register) -> None:
+        """Prepare to check and undo the changes that a test makes through handles, without the fixture ``faults``."""
         self._observer = observer
         self._permission = permission
         self._register = register
@@ -111,6 +112,7 @@ class DirectChanges:
     def guarded(self) -> Iterator[None]:
         """Wrap each method in ``CHANGING`` with the check while the block runs, and restore it afterwards."""
         nodes = self._observer.site.nodes
+        # ``CHANGING`` lists BMCs and PDUs by their base class, so we patch the drivers that this site uses
         drivers: dict[type, set[type]] = {
             Bmc: {type(node.bmc) for node in nodes if node.bmc is not None},
             Pdu: {type(node.pdu) for node in nodes if node.pdu is not None},

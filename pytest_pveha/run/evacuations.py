@@ -89,6 +89,7 @@ class Evacuations:
         found: Mapping[str, routes.Software] | None = None,
         allowed: Allowance | None = None,
     ) -> None:
+        """Prepare to plan how each node's production guests leave it. ``own`` are the run's test guests."""
         self._inventory, self._site, self._own = inventory, site, own
         self._assume_shutdowns = assume_shutdowns
         self._at_once, self._found_software = at_once, found or {}
@@ -96,7 +97,9 @@ class Evacuations:
         updating = inventory.updating
         self._facts = MoveFacts(site, returns_updated=updating, targets_updated=updating and not at_once)
         self._found: dict[str, Evacuation] = {}
+        """Node → its evacuation, once ``of`` has planned it."""
         self._unread: dict[str, SiteError] = {}
+        """Node → the error that kept us from planning its evacuation."""
 
     def of(self, node: str) -> Evacuation:
         """Return how that node is emptied, provided that it has no ``refusals``."""
@@ -127,15 +130,16 @@ class Evacuations:
         try:
             software = self._software
             usable = software.keys() - self._inventory.never_touch
+            # ``software`` lacks a node that is offline, so its versions can't be compared
             targets = [target for target in usable if node not in software or self._may_take(node, target)]
-            reserved = {target: self._for_test_guests(node, target) for target in targets}
+            bytes_for_test_guests = {target: self._for_test_guests(node, target) for target in targets}
             preferred = self._preferred_targets(node, targets)
             if self._inventory.updating:
                 # production may stay away from an updated node for days, so no guest of a target makes room
                 guests_of_node = {sid for sid, home in self._facts.state.running.items() if home == node}
                 allowed = replace(allowed, for_memory=allowed.for_memory & guests_of_node)
             test_guests = {guest.sid for guest in self._own}
-            return evacuation(self._facts, node, reserved, test_guests, services, preferred, allowed)
+            return evacuation(self._facts, node, bytes_for_test_guests, test_guests, services, preferred, allowed)
         except SiteError as error:
             self._unread[node] = error
             return Evacuation(node)
@@ -158,6 +162,8 @@ class Evacuations:
 
     def _may_take(self, node: str, target: str) -> bool:
         """Return whether the versions let the node's guests go to the target now, and return.
+
+        That is checked only if the guests leave at once, because the versions may still change before a later move.
 
         An update checks only the way there, because it updates the node before they return.
         """
@@ -216,6 +222,7 @@ class Evacuations:
             return asked_for.union(consent.clean_stops)
         if not self._inventory.simulated:
             return asked_for
+        # a simulated site without a consent always allows restarts, and shutdowns only if they are assumed
         if self._assume_shutdowns:
             return emptied.clean_stops
         return asked_for | (emptied.clean_stops - emptied.shutdowns.keys())

@@ -33,6 +33,7 @@ class RunFolder(ResultFiles):
         super().__init__(inventory, reports(config), given_key(config), typed)
         self._config = config
         self._withdrawn: list[tuple[str | None, object]] = []
+        """Name and plugin of each reporter that ``withdraw`` has unregistered."""
         try:
             self._temporary = Path(tempfile.mkdtemp(prefix="pveha-"))
         except OSError as error:
@@ -43,6 +44,7 @@ class RunFolder(ResultFiles):
         config.add_cleanup(lambda: shutil.rmtree(self._temporary, ignore_errors=True))
         config.add_cleanup(self.unsealed.let_go)
         self._reports: dict[str, Path] = {}
+        """A report's file name in the run folder → where its plugin writes it."""
         for name, option in (("pytest.html", "htmlpath"), ("junit.xml", "xmlpath")):
             path = self._report_path_for(option, self._temporary / name)
             if path is not None:
@@ -128,7 +130,7 @@ class RunFolder(ResultFiles):
         return self.comparison is not None and bool(self.comparison["regression"])
 
     def _gather(self, folder: Path) -> None:
-        """Copy the remaining reports into the folder."""
+        """Copy the reports that other plugins have written elsewhere into the run folder, with pytest-html's style."""
         for name, path in self._reports.items():
             if path.is_file() and path != folder / name:
                 shutil.copyfile(path, folder / name)

@@ -67,6 +67,7 @@ def find_guests(written: Inventory, site: Site) -> Found:
         found[sid] = replace(found[sid], agent=responds)
     # HA also names the guests that our token may not see, and the checks then say what it lacks
     found |= {sid: FoundGuest(UNDER_HA) for sid in wanted.keys() - rows.keys() if wanted[sid] == "started"}
+    # a listed guest that is missing is retired only if our token could have seen it
     for entry in written.guests:
         if entry.id not in found and _may(site, "VM.Audit", f"/vms/{GuestId.of(entry.id).number}"):
             found[entry.id] = FoundGuest(RETIRED, entry.name or "")

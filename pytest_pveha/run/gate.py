@@ -53,7 +53,7 @@ class Gate:
 
 
 def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
-    """Return the interlock's settings from inventory and gate. They let any guest go down with its node."""
+    """Return the settings for the safety check before a fault. They let any guest go down with its node."""
     device, consent = inventory.model.quorum_device, inventory.model.consent
     gate = gate or Gate()
     return Terms(

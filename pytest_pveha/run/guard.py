@@ -77,6 +77,7 @@ class Guard:
     """Decides for one run whether a fault may be injected now."""
 
     def __init__(self, inventory: InventoryFile, observer: Observer, permission: Permission, history: History) -> None:
+        """Prepare the checks that each fault must pass: the consent, the plan, production's safety, the interlock."""
         self._forecaster = Forecaster(observer.site, measured(history))
         self._inventory = inventory
         self._observer = observer
@@ -92,8 +93,11 @@ class Guard:
         self.emptied = ""
         """The node that production has left for the present test."""
         self._crashed: set[str] = set()
+        """The production guests that a fault of this run was allowed to crash. None may crash twice."""
         self._announced: AnnouncedTargets | None = None
+        """Holds the present test's faults to what the plan has announced."""
         self._finishing = ""
+        """The node that ``pveha update`` is rebooting with new packages; empty at any other time."""
 
     @contextlib.contextmanager
     def finishing(self, node: str) -> Iterator[None]:
@@ -136,6 +140,7 @@ class Guard:
             self._await_storages()
         quiet = Condition("no backup or migration is under way", partial(_nobody_works, self.terms))
         with contextlib.suppress(NotMet, CantTell):  # the interlock says why
+            # wait only briefly while another fault is active
             wait_until(quiet, PASSES if active_faults else ENDS, self._observer, every=5.0)
         with one_pass(self._observer.site.clock):  # a new one: nothing that was read before counts
             survey = interlock(self._survey, reach, active_faults)
@@ -152,6 +157,7 @@ class Guard:
             SiteError: we couldn't read which guests run on a node.
         """
         inventory, reach, site = self._inventory, fault.reach, self._observer.site
+        # a run that doesn't empty nodes may crash any guest, so none is protected
         if not empties_nodes(inventory.production):
             return
         if isinstance(fault, GuestMoved) and fault.alive and GuestId.of(fault.sid).is_vm:

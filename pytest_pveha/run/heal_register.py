@@ -28,6 +28,7 @@ class HealRegister:
         dead_men: DeadMen,
         stop_asked: Callable[[], str | None],
     ) -> None:
+        """Prepare the entries by which ``pveha heal`` finds this run: in ``runs`` on this machine, and on the nodes."""
         self._inventory = inventory
         self._runs = runs
         self._journal = journal
@@ -35,8 +36,11 @@ class HealRegister:
         self.stop_asked = stop_asked
         """Why the run is to end now; None while it may go on."""
         self._found: Snapshot | None = None
+        """The state to which a healer must bring the site."""
         self._supervisor: supervisor.Supervisor | None = None
+        """The process that heals if this run dies; None until the first change or fault."""
         self._is_on_nodes = False
+        """Whether the nodes have a record of this run."""
         self.changes: Sized = ()
         """The run's open changes. While there are any, it stays on the register."""
 
@@ -82,6 +86,7 @@ class HealRegister:
         """
         cleared = self._dead_men.clear(keep_changes=bool(self.changes))
         self._is_on_nodes = False
+        # the journal must show each undo timer that has fired on a node
         for fault, fired in cleared.items():
             record_fired(self._journal.write, fault, fired)
         if self.changes:

@@ -42,7 +42,10 @@ def node_losses(inventory: InventoryFile) -> dict[str, Reach]:
 
 
 def interlock_check(inventory: InventoryFile) -> Check:
-    """Return the check. Asking it raises PreflightRefused if the site's lasting state makes a node's loss unsafe."""
+    """Return a readiness check that asks whether the safety check (interlock) would allow each node's loss.
+
+    Asking it raises PreflightRefused if the site's lasting state makes such a loss unsafe.
+    """
     consent = inventory.model.consent
     consented = inventory.simulated or (consent is not None and consent.destructive)
     terms = replace(site_terms(inventory), permitted=inventory.permitted, never_touch=inventory.never_touch)

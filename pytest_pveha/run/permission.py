@@ -103,11 +103,12 @@ class Permission:
             UnsafeTarget: it does not.
         """
         self._refuse(family, target)
+        # on a real site, the marker must name what the test breaks
         if not declared.breaks and not self._inventory.simulated:
             raise UnsafeTarget(f"{self._inventory.path}: {UNSAID}")
 
     def allow_reach(self, reach: Reach) -> None:
-        """Return only if the fault can reset no more nodes than its victim, or the test says that it may.
+        """Return only if the fault can reset no other node than its victim, or the test or a simulated site allows it.
 
         Raises:
             PreflightRefused: it can, and the test does not say so.

@@ -132,7 +132,7 @@ def declared_scene(inventory: InventoryFile) -> PlanScene:
 
 
 def live_scene(site: Site) -> PlanScene:
-    """Read the scene from the live site.
+    """Read what a plan needs of the live site (the scene): its nodes, its running guests and its CRM master.
 
     Raises:
         SiteError: it does not answer, or only in part.
@@ -188,6 +188,7 @@ def plan(inventory: InventoryFile, scene: PlanScene, scope: str, subjects: Seque
         scope=scope,
         tests=tests,
         down={name: _down(inventory, scene, name, listed) for name in sorted(hit)},
+        # tests that share an event count once
         expected_seconds=sum({test.event_id: test.expected_seconds for test in tests}.values()),
         unplaced=tuple(sorted(guest.id for guest in scene.guests if guest.node is None)),
     )
@@ -203,12 +204,12 @@ def _with_guests_in_tests(planned: RunPlan) -> RunPlan:
 
     If that would make more than ``REPEATED`` entries, only the tests of emptied nodes get them, to keep the plan small.
     """
-    count = 0
+    entries = 0
     for test in planned.tests:
-        count += sum(len(planned.down[name]) for name in test.target_names)
+        entries += sum(len(planned.down[name]) for name in test.target_names)
     tests = list(planned.tests)
     for place, test in enumerate(tests):
-        if count <= REPEATED or test.emptied:
+        if entries <= REPEATED or test.emptied:
             targets = tuple(Target(target.name, planned.guests_down(test, target)) for target in test.targets)
             tests[place] = replace(test, targets=targets)
     return replace(planned, tests=tuple(tests))
@@ -245,6 +246,7 @@ def _choose_targets(
     )
     targets = _targets(inventory, scene, master, subject, hits)
     if len(targets) == 1:
+        # a watchdog counts as tried only if the consent lets this test run
         tries = footprint.tries_watchdog and all(grants(inventory, fault=family) for family in footprint.families)
         chooser.note(subject.of_all_roles, footprint.families, targets, tries_watchdog=tries)
     return targets
@@ -316,7 +318,10 @@ def candidates(inventory: InventoryFile, scene: PlanScene, subject: PlannedTest)
 def _targets(
     inventory: InventoryFile, scene: PlanScene, master: str | None, subject: PlannedTest, hits: Hits
 ) -> list[str]:
-    """Return the test's targets, or all candidates if they aren't known yet. ``master`` is None if it is unknown."""
+    """Return the test's targets, or all candidates if they aren't known yet. ``master`` is None if it is unknown.
+
+    A test with a role gets the nodes that would play it, under each CRM master that the run may choose for it.
+    """
     if subject.pinned and not subject.footprint.storage:
         return [subject.pinned]
     if subject.role is None:
@@ -332,7 +337,10 @@ def _targets(
 
 
 def _named_targets(inventory: InventoryFile, scene: PlanScene, footprint: Footprint) -> list[str]:
-    """Return the nodes, guests or storage that the parameters of a test without a role name; else all nodes."""
+    """Return the nodes, guests or storage that the parameters of a test without a role name; else all nodes.
+
+    For a power feed, these are the nodes that have no other feed.
+    """
     model = inventory.model
     if node := footprint.node or footprint.targets.get("victim"):
         return [node]

@@ -119,6 +119,7 @@ class PresentSite:
         return self.after is None or self.after >= folder
 
     def to_json(self) -> dict[str, Any]:
+        """Return this look at the site for storing. ``unchecked`` and ``renewals`` aren't kept."""
         return {
             "nodes": sorted(self.nodes),
             "runs": [asdict(run) for run in self.runs],

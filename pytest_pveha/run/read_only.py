@@ -43,7 +43,7 @@ class _SharedConnection:
                 inventory, clock = _reachable(inventory, stack, begin=begin)
                 self._connection = _Connection(clock, clients(inventory, clock), Pass(clock, includes_inner=True))
                 self._stack.push(stack.pop_all())
-        elif inventory.simulated:
+        elif inventory.simulated:  # each visit brings its own inventory, which lacks the simulator's addresses
             if (embedded := attach(inventory)) is None:
                 raise SiteError("the simulated site has ended")
             inventory = embedded.inventory

@@ -75,7 +75,10 @@ def other_checks(inventory: InventoryFile, observer: Observer, *, interlock: boo
 
 
 def interlock_objections(inventory: InventoryFile, observer: Observer) -> tuple[Finding, ...] | None:
-    """Return the safety check's lasting objections to a node's loss: empty if it has none, None if it can't tell."""
+    """Return the safety check's lasting objections to a node's loss: empty if it has none, None if it can't tell.
+
+    A standby and a waived check have none. A refusal that isn't about the site itself counts as "can't tell".
+    """
     check = interlock_check(inventory)
     if inventory.model.standby is not None or _waived(inventory, _INTERLOCK, check):
         return ()

@@ -189,12 +189,12 @@ class ResultFiles:
         """Return the comparison with the baseline; None if there is none, or this run measured nothing."""
         if self._baseline is None:
             return None
-        this = entry(run.folder.name, lines, verdict.to_json())
-        if not this.samples:
+        this_run = entry(run.folder.name, lines, verdict.to_json())
+        if not this_run.samples:
             return None
-        earlier = [other for other in run.asked.history.entries if other.watched == this.watched]
-        comparison = compared(run.folder, this, self._baseline, earlier)
-        return comparison.to_json() | {"trend": trend(run.folder.parent, earlier, this)}
+        comparable_runs = [other for other in run.asked.history.entries if other.watched == this_run.watched]
+        comparison = compared(run.folder, this_run, self._baseline, comparable_runs)
+        return comparison.to_json() | {"trend": trend(run.folder.parent, comparable_runs, this_run)}
 
     def seal(self, run: Run) -> list[str]:
         """Seal the folder, and return lines for the terminal that say how.

@@ -101,6 +101,7 @@ class Run:
         self.expected = 0.0
         """Seconds that the present test is estimated to take, with its event."""
         self.declared = inventory
+        """The inventory. ``open`` adds the guests that its rules select."""
         self.tell = tell
         self._reports = reports
         self._terminal = terminal
@@ -118,7 +119,9 @@ class Run:
         self.events: dict[str, Happening] = {}
         """The events of this run by id."""
         self.cast = NodeChooser()
+        """Remembers which nodes have played which roles, so that they take turns."""
         self.steering = Steering()
+        """Hooks that do nothing, unless ``pveha update`` replaces them."""
         self._end_reason = ""
         """Why no further destructive test may begin."""
         self._culprit = ""
@@ -750,6 +753,7 @@ class Run:
         verdict = self.journal.judged()
         if self._is_listed:
             self._list_on_cluster(verdict.verdict, digest(self.folder / "journal.jsonl"))
+        # the log of changes names each BMC's model and firmware
         if exit_reason == "finished" and self._change_log is not None:
             self._change_log.ask_other_bmcs()
         return verdict

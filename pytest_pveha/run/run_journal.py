@@ -54,8 +54,10 @@ class RunJournal:
         """Why no more lines are written; empty while they are."""
         self._lines: list[Line] = []
         self._of_the_run: list[Line] = []
+        """The lines on which the verdict of every test depends."""
         self._by_test: defaultdict[str | None, list[Line]] = defaultdict(list)
         self._early: list[tuple[str, dict[str, Any]]] | None = []
+        """Kind and data of the lines that wait for the journal's opening line; None once that is written."""
 
     def open(self, opening: RunOpen) -> None:
         """Write the line that opens the run, and then what was written before it."""

@@ -39,6 +39,7 @@ class SiteChecks:
         """Return the check that everything was proven again in time, and after each update."""
         asked = self._run.asked
         agenda = asked.history.agenda
+        # the agenda has what the acceptance record lacks; a whole run that comes in time is itself the repetition
         state = organisation.Repetition(
             agenda.lacking, agenda.why_lacking, agenda.unchecked, is_under_way=asked.whole and not agenda.is_late
         )

@@ -47,6 +47,7 @@ class SiteStates:
         self.baseline: Baseline | None = None
         """The checks that must pass again after each test; None before the first destructive test."""
         self.addresses: Addresses | None = None
+        """The running guests' addresses, for noticing changes; None before the first destructive test."""
         register.found(found)
 
     def replace_found(self, found: Snapshot) -> None:

@@ -14,7 +14,9 @@ from pytest_pveha.staging.trials.frames import NetworkTrial
 
 
 def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Return the ids of the tests that have finished, but whose following check never happened.
+    """Return the tests that finished before a crash, but don't count, because a later check never happened.
+
+    That check is the test's teardown, another test of the same event, or the network trial after its fault.
 
     Args:
         lines: those that the run has written itself.
@@ -35,7 +37,7 @@ def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]])
 
 
 def _awaiting_teardown(lines: Sequence[Line]) -> set[str]:
-    """Return the last finished test if the site wrote it and nothing followed, because its teardown may have failed."""
+    """Return the last finished test if it is the user's own and nothing followed: its teardown may have failed."""
     for line in reversed(lines):
         if line.kind in (TestOpen.KIND, ChangeLine.KIND, SnapshotLine.KIND):
             break

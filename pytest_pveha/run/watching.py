@@ -35,6 +35,7 @@ class Watching:
         self._hurried = False
         """Whether SIGTERM or SIGHUP came, so that nobody waits for us."""
         self._interruptible = True
+        """Whether a signal may still end a wait; False once the run is being closed."""
 
     @contextmanager
     def signals(self) -> Iterator[None]:
@@ -108,6 +109,7 @@ class Watching:
 
         while goes_on():
             if (why := run.stop_asked()) is not None:
+                # without a command, `pveha stop` is a normal way to say that the update is over
                 if command is None and not run.unrecorded:
                     break
                 raise StopAsked(why)

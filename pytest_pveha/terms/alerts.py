@@ -55,6 +55,7 @@ def topics_in(name: str, text: str) -> list[str]:
     """Return the ``TOPICS`` whose keywords are in an alert's text, and the marks that apply, such as ``UPKEEP``."""
     name_words, text_words = ({word.lower() for word in _WORD.findall(part)} for part in (name, text))
     applies = {topic: bool(text_words.intersection(keywords)) for topic, keywords in TOPICS.items()}
+    # UPKEEP: about space, load or chores, and no failure. WHOLE: about the cluster, and not about one node
     applies[UPKEEP] = bool(name_words & _UPKEEP) and not name_words & _FAILURES
     applies[WHOLE] = bool(name_words & _WHOLE) and not name_words & _ONE
     applies[ONE_STORAGE] = _STORAGE.search(text) is not None

@@ -50,6 +50,7 @@ def likely_pause(ages: Sequence[float], regular: float, protected: Sequence[floa
     """
     longest = 0.0
     for newer, older, oldest in zip(ages, ages[1:], ages[2:], strict=False):
+        # pruning may have removed a protected backup's neighbours, so its gaps show no schedule
         if newer >= WEEK or older in protected or oldest in protected:
             continue
         gap, gap_before = older - newer, oldest - older

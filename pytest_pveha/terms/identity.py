@@ -23,6 +23,9 @@ def keeps_identity(version: str) -> bool:
 def one_way(versions: Mapping[str, str], home: str, node: str) -> bool:
     """Return whether guests can't migrate between two nodes and back, because one way leads to an older release.
 
+    That is so if their releases (such as 9.1) differ, or if only one of them keeps the guests' identities: it then
+    refuses a migration to the other.
+
     Args:
         versions: each node's pve-manager, if it is known.
     """

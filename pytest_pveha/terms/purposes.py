@@ -44,4 +44,5 @@ def includes_scope(granted: str, wanted: str, *, cuts_off_several: bool) -> bool
     """
     if granted in (wanted, "all"):
         return True
+    # ``one-per-role`` is the smallest scope, so the others include it, with that one exception
     return wanted == "one-per-role" and not (granted == "covering" and cuts_off_several)

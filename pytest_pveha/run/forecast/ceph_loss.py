@@ -45,7 +45,7 @@ class HostLoss:
 
 
 def host_losses(state: ClusterState) -> dict[str, HostLoss]:
-    """Return the loss of each host with an OSD or a mon; nothing if the nodes don't run Ceph."""
+    """Predict for each host with an OSD or a mon what its loss does to Ceph; nothing if the nodes don't run Ceph."""
     site = state.site
     if not site.has_ceph and not any(storage.type in CEPH_TYPES for storage in state.storages.values()):
         return {}
@@ -53,6 +53,7 @@ def host_losses(state: ClusterState) -> dict[str, HostLoss]:
         daemons, status = site.ceph.daemons(state.online), site.ceph.status()
         pools = site.ceph.pools(state.online)
     except SiteError as error:
+        # "no Ceph here" is an answer; any other error becomes a caveat (``unknown`` is an ordered set of sentences)
         if not (isinstance(error, ProtocolError) and has_none(error)):
             state.unknown["Ceph couldn't be read, so we can't tell what the loss of a host does to it."] = None
         return {}
@@ -68,6 +69,7 @@ def host_losses(state: ClusterState) -> dict[str, HostLoss]:
         osds = daemons.osds.get(host, ())
         effect = _by_sizes(pools, online_hosts, host) if maps is None else _by_maps(maps, osds)
         mons_left = len(set(status.quorum).difference(daemons.mons.get(host, ())))
+        # the pairs of hosts that reach each other only through this one
         cuts = tuple(routes.cut_by([host]))
         losses[host] = HostLoss(len(osds), mons_left, status.mons, effect.blocked, effect.lost, effect.rebuilds, cuts)
     return losses

@@ -48,6 +48,7 @@ class TimedOutcome:
     @property
     def misses_rto(self) -> bool | None:
         """True if the guest certainly misses its RTO, False if it certainly meets it, else None."""
+        # ``starts`` and ``responds`` are (earliest, latest) seconds; ``responds`` is None without a measured boot
         if self.rto is None or self.fate in ("may-stay-down", "no-memory"):
             return None
         if self.starts is None:  # HA doesn't restart it
@@ -73,12 +74,12 @@ def outcomes(
     Args:
         lives_on: the most seconds for which the nodes stay members after the fault.
     """
-    halts = ""
+    why_ha_halts = ""
     if state.manager.disarmed:
-        halts = "HA is disarmed"
+        why_ha_halts = "HA is disarmed"
     elif not keeps_quorum(state, lost):
-        halts = "quorum is lost"
-    failover = state.failover(model.LostParts(frozenset(lost), halts=halts))
+        why_ha_halts = "quorum is lost"
+    failover = state.failover(model.LostParts(frozenset(lost), halts=why_ha_halts))
     restarts = _Restarts(state, lost, measured, lives_on)
     found = {sid: restarts.next(guest) for sid, guest in failover.items()}
     return [found[sid] for sid in state.running if sid in found]
@@ -125,7 +126,10 @@ class _Restarts:
 
 
 def with_data_loss(state: ClusterState, outcome: TimedOutcome) -> TimedOutcome:
-    """Add how old the replica can be from which the guest starts. A job that fails leaves an older one."""
+    """Return the outcome with ``loses``: the most seconds of writes that the guest's replica may lack.
+
+    The outcome stays as it is if HA doesn't start the guest from a replica, or if the schedule can't be read.
+    """
     jobs = state.replicas(outcome.sid, state.running[outcome.sid]) if outcome.starts else None
     jobs = [job for job in jobs or () if job.target in outcome.nodes and job.last_sync]
     if not jobs:

@@ -101,7 +101,10 @@ def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, f
 
 
 def _hosts(state: ClusterState, sid: str, home: str) -> list[str]:
-    """Return the nodes that the guest's HA rules and replication allow. Trials try no others."""
+    """Return ``home`` and the nodes that the guest's HA rules and replication allow. Trials try no others.
+
+    Returns none if the replication jobs couldn't be read.
+    """
     if state.jobs is None:
         return []
     allowed = set(state.ha.candidates.get(sid, state.site.nodes.names))

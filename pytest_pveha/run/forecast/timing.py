@@ -37,7 +37,7 @@ class MeasuredTimes:
 
 
 def fenced(*, master: bool | None, noticed: float, lives_on: float = 0.0) -> Span:
-    """Return when HA has fenced the node.
+    """Return the earliest and the latest second after the fault at which HA has fenced the node.
 
     Args:
         master: whether the CRM master is among the lost nodes; None if it was lost before and has no successor yet.
@@ -47,6 +47,7 @@ def fenced(*, master: bool | None, noticed: float, lives_on: float = 0.0) -> Spa
     # each constant is (earliest, latest); if ``master`` is None, the span covers both
     low = (ha_timers.MASTER_FENCED if master else ha_timers.FENCED)[0]
     high = (ha_timers.FENCED if master is False else ha_timers.MASTER_FENCED)[1]
+    # a slow corosync postpones the latest moment beyond the usual one
     return low, lives_on + max(high, noticed + ha_timers.FENCE_DELAY + 2 * ha_timers.ROUND)
 
 
@@ -65,7 +66,7 @@ def queued(ahead: Sequence[float], workers: int) -> float:
 def started(
     fence: Span, *, idle: bool, task: float, ahead: Sequence[float], workers: int, measured: MeasuredTimes
 ) -> Span:
-    """Return when the guest's process runs.
+    """Return the earliest and the latest second at which the guest's process runs, given those of the ``fence``.
 
     Args:
         idle: whether the LRM of its new node may be idle.
@@ -75,9 +76,11 @@ def started(
     """
     earliest_fence, latest_fence = fence
     shortest_round, longest_round = ha_timers.STARTED
+    # ``STARTED`` includes the time that an idle LRM needs to wake up
     if not idle:
         longest_round -= ha_timers.IDLE
     tasks = task + queued(ahead, workers)
+    # a slower start that an earlier run has measured wins; ``_up`` rounds up
     return earliest_fence + shortest_round, _up(latest_fence + max(longest_round + tasks, measured.start))
 
 

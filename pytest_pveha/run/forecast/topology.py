@@ -65,7 +65,10 @@ class Topology:
 
 
 def topology(state: ClusterState, links: Mapping[int, Mapping[str, str]], ceph_hosts: Collection[str]) -> Topology:
-    """Return the cluster's parts. Reads the configuration of each running guest."""
+    """Return the cluster's nodes, guests, corosync links and storages. Reads each running guest's configuration.
+
+    ``links`` has each node's address by the number of the link.
+    """
     manager, names = state.manager, sorted(state.membership.online)
     nodes = tuple(
         NodePart(

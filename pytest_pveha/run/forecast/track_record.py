@@ -44,13 +44,16 @@ def track_record(history: History) -> TrackRecord:
 
 
 def measured(history: History) -> MeasuredTimes:
-    """Return the times of the newest recoveries after a fence. A start in a migration or reboot is no such boot."""
+    """Return each guest's recent boot times after a fence, and HA's slowest recent start, from earlier runs.
+
+    A boot counts only if its event had a fence, so boots after a migration or a clean reboot don't.
+    """
     boots: dict[str, list[Sample]] = {}
     starts: list[float] = []
     for entry in _runs(history):
-        fenced = {sample.event for sample in entry.samples if sample.of == FENCING}
+        events_with_fence = {sample.event for sample in entry.samples if sample.of == FENCING}
         for sample in entry.samples:
-            if sample.of == GUEST_START and sample.event in fenced:
+            if sample.of == GUEST_START and sample.event in events_with_fence:
                 boots.setdefault(sample.subject, []).append(sample)
             elif sample.of == START_BY_HA:
                 starts.append(sample.high)

@@ -105,23 +105,24 @@ def _node(
     if node not in state.online:
         return FailureRow("node", node, title, (f"{node} is offline already.",))
     guests = [node_loss.with_data_loss(state, guest) for guest in node_loss.outcomes(state, [node], measured)]
-    said, stopped = [], []
+    lines, stopped = [], []
     quorate = node_loss.keeps_quorum(state, [node])
     if not quorate:
         others = [name for name in state.online if name != node]
         votes = state.votes
-        said.append(f"The cluster loses quorum: it needs {votes.needed} votes and keeps {votes.left([node])}.")
-        said += _resets(state, others)
+        lines.append(f"The cluster loses quorum: it needs {votes.needed} votes and keeps {votes.left([node])}.")
+        lines += _resets(state, others)
         stopped = _stopped_by_resets(state, others)
     elif ceph is not None and (hung := _on_ceph(state, ceph)):
         guests = [guest for guest in guests if guest.sid not in hung or guest.fate == "not-ha"]
         stopped = _stopped(state, hung.difference(guest.sid for guest in guests), "Ceph stops")
-        said.append(f"Ceph stops serving the disks of {listed([state.names[sid] for sid in sorted(hung)])}.")
+        lines.append(f"Ceph stops serving the disks of {listed([state.names[sid] for sid in sorted(hung)])}.")
     guests = [replace(guest, rto=rto.get(guest.sid)) for guest in (*guests, *stopped)]
-    said += sentences(guests)
+    lines += sentences(guests)
+    # a node is a single point of failure if quorum goes with it, HA manages nothing, or a guest stays down
     unprotected = bool(guests) and not state.manager.services
     single_point = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
-    return FailureRow("node", node, title, tuple(said or ["No guest runs there."]), single_point, tuple(guests))
+    return FailureRow("node", node, title, tuple(lines or ["No guest runs there."]), single_point, tuple(guests))
 
 
 def _stopped_by_resets(state: ClusterState, without_quorum: Sequence[str]) -> list[TimedOutcome]:
@@ -149,13 +150,13 @@ def _resets(state: ClusterState, nodes: Sequence[str]) -> Iterator[str]:
 
 def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Iterator[FailureRow]:
     """Yield a row for the failure of each corosync link."""
-    reached = None
+    reaches_peer_by_link = None
     if len(links) > 1:
-        without = "Only SSH shows whether each corosync link is up; the forecast assumes that it is."
-        reached = state.over_ssh(corosync.links, without)
+        caveat = "Only SSH shows whether each corosync link is up; the forecast assumes that it is."
+        reaches_peer_by_link = state.over_ssh(corosync.links, caveat)
     offline = len(state.membership.online) - len(state.online)
     # a link is down if it misses more peers than are offline
-    down = {link for link, peers in (reached or {}).items() if list(peers.values()).count(False) > offline}
+    down = {link for link, peers in (reaches_peer_by_link or {}).items() if list(peers.values()).count(False) > offline}
     for link in links:
         yield _link(state, link, [other for other in links if other != link], down)
 

@@ -38,6 +38,7 @@ def lacked(asked: TargetSurvey, own: Sequence[OwnGuest], need: Need, target: str
     }
     if met_by_test_guests.get(need) or any(guest.sid == target for guest in own):
         return None
+    # here the target is a storage, which will hold a test guest's disk
     if own and need in (needs.disks, needs.disks_of_one_node) and homes_on(asked.site, own, target):
         return None
     return need.lacked_by(asked, target)

@@ -35,6 +35,7 @@ def approved(block: str, approver: str, ticket: str) -> str:
 
 
 def _who_and_when(consent: ProposedConsent) -> Iterator[str]:
+    """Yield the consent's YAML lines for the cluster, the approver, the purpose and the time window."""
     yield "  destructive: true"
     yield f"  cluster: {_text(consent.cluster)}"
     yield f"  node_digest: {consent.node_digest}"

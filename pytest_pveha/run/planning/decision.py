@@ -107,6 +107,7 @@ class DecisionFacts:
         Args:
             targets: what it hits, or the nodes among which the run will choose.
         """
+        # what earlier results have against the test; a reason without a subject holds for the whole site
         stops = self.stops(test, earlier)
         stops_everywhere = tuple(why for why in stops if not why.subject)
         if refused := self.gate.shut or stops_everywhere:
@@ -157,8 +158,8 @@ class DecisionFacts:
             return Fit.UNGRANTED
         if self.unsafe(test, node):
             return Fit.UNSAFE
-        without_guests = "lost" in test.fixtures and self.lacks(ha_guests, node)
-        return Fit.PARTLY if any(lacking) or without_guests else Fit.GOOD
+        has_no_guests_to_lose = "lost" in test.fixtures and self.lacks(ha_guests, node)
+        return Fit.PARTLY if any(lacking) or has_no_guests_to_lose else Fit.GOOD
 
     def unsafe(self, test: SuiteTest, node: str) -> tuple[Finding, ...]:
         """Return why the test's faults would be refused on that node; nothing if they may be injected."""
@@ -177,7 +178,10 @@ class DecisionFacts:
         return ()
 
     def skips(self, test: SuiteTest, target: str) -> Finding | None:
-        """Return why the test skips itself on that target; else None. An unsafe target refuses it instead."""
+        """Return why the test skips itself on that target; else None. An unsafe target refuses it instead.
+
+        A role such as ``other-2`` also skips on a node that the consent doesn't grant, if another node suits the test.
+        """
         barred = test.barred_from(target) if test.role else None
         unsuited = barred or self._lack(test, target)
         if place_of(test.role) > 1:  # earlier roles of the test have taken the better nodes
@@ -216,7 +220,11 @@ class DecisionFacts:
         return decisions
 
     def stops(self, test: SuiteTest, earlier: Sequence[EarlierResult]) -> tuple[Finding, ...]:
-        """Return why earlier results stop the test. A reason about a guest or node stops it only there."""
+        """Return why earlier results stop the test. A reason about a guest or node stops it only there.
+
+        Such results are a failed test whose premise this one relies on, a failed or untried watchdog, and a missing
+        restore where the site requires one.
+        """
         results = [*earlier, *still_failed(earlier, self.history)]
         found = [] if self.keep_going else hazards(test, results, self.sharing)
         if self._guards_watchdogs(test):
@@ -259,7 +267,10 @@ class DecisionFacts:
         return _each_once(why for why in stops if why.subject in leaving - self.inventory.own_ids)
 
     def _against(self, way: Way, stops: Sequence[Finding], *, asks_interlock: bool) -> list[Finding]:
-        """Return what the gate, earlier results and the interlock have against the faults of that way."""
+        """Return what the readiness checks, earlier results and the interlock have against these faults.
+
+        A ``way`` has what each of the test's faults takes away, for one choice of nodes.
+        """
         findings: list[Finding] = []
         for reach in way:
             names = touched(reach, self.scene)
@@ -273,6 +284,7 @@ class DecisionFacts:
         prediction = prediction_for(test)
         if prediction is None:
             return ()
+        # on an emptied node the test hits no production, so only predictions for the whole site count
         hit: set[str] = set()
         if not test.pin.emptied:
             for reach in chain(*possible):

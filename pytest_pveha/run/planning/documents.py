@@ -20,7 +20,9 @@ Key = Callable[[Path], Path | None]
 
 
 def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool = False) -> Iterator[PreflightAnswer]:
-    """Yield an answer for each requirement that the inventory names. Only its signing key blocks tests.
+    """Yield whether the evidence can be signed, and whether people have acknowledged the runbook in time.
+
+    Each is asked only if the inventory or the command line names it. Only the signing key can block tests.
 
     Args:
         today: the site's date.

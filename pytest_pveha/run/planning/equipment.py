@@ -68,15 +68,18 @@ class Equipment:
         """
         nodes = self._site.nodes.names if needs.on_every_node else (victim.name,)
         findings = list(self._programs(needs.programs, nodes))
+        # node → the device (BMC or PDU) through which the fault switches its power
         switched = needs.switched(self._site, victim)
         by_bmc = [name for name, device in switched.items() if device == "bmc"]
         if any(name in unusable for name in by_bmc):
             return findings
         for name in by_bmc:
             findings += self._read_only(name)
+        # rescuers are other nodes whose undo timers switch the power on again if we die
         needs_no_rescuers = self._site.without_dead_men and by_bmc
         if switched and not needs_no_rescuers:
             findings += self._too_few_rescuers(switched)
+            # some faults let another node cut the power, so that node must reach the victim's BMC
             if (peer := needs.peer(self._site, victim)) is not None:
                 findings += self._too_few_peers([peer.name], 1, {victim.name: "bmc"})
         return list(dict.fromkeys(findings))
@@ -151,16 +154,16 @@ class Equipment:
             yield from self._findings_of(failed, switched)
 
     def _findings_of(self, failed: Mapping[str, _Failure], switched: Switched) -> Iterator[Finding]:
-        """Yield a finding for each node that has failed to ask a device."""
+        """Yield a finding for each peer that couldn't ask a victim's BMC or PDU for the power state."""
         for peer, failure in failed.items():
-            victim, way = failure
-            if way.missing is not None:
-                yield program_missing(way.missing, self._lacking(way.missing, peer))
-            elif way.is_doubtful:
-                yield PDU_COMMAND_FAILS(victim, way.trouble, nodes=[peer])
+            victim, attempt = failure
+            if attempt.missing is not None:
+                yield program_missing(attempt.missing, self._lacking(attempt.missing, peer))
+            elif attempt.is_doubtful:
+                yield PDU_COMMAND_FAILS(victim, attempt.trouble, nodes=[peer])
             else:
-                alike = [name for name in failed if failed[name] == failure]
-                yield OUT_OF_REACH(victim, way.trouble, device=switched[victim].upper(), nodes=alike)
+                with_same_failure = [name for name in failed if failed[name] == failure]
+                yield OUT_OF_REACH(victim, attempt.trouble, device=switched[victim].upper(), nodes=with_same_failure)
 
     def _lacking(self, program: Program, peer: str) -> list[str]:
         """Return the nodes to name as lacking the program: all of them if a package has it, or else only the peer."""
@@ -192,6 +195,7 @@ class Equipment:
             return _Attempt(reply.trouble, program_named(reply.missing), is_optional=reply.missing == commands.program)
         if reply.refused:
             return self._refused.setdefault((victim, device), _Attempt(f"it refused the login: {reply.trouble}"))
+        # we pass the secret through a pipe, and a run passes a file, so this failure may be only ours
         reads_a_pipe = device == "pdu" and any(STDIN in word for word in commands.status[0])
         return _Attempt(reply.trouble, is_doubtful=reads_a_pipe and not reply.silent)
 

@@ -88,7 +88,11 @@ def foreseen_gaps(
     decisions: Mapping[str, Decision],
     document: RunPlan,
 ) -> dict[str, Finding]:
-    """Return why the run won't prove each classic test, node or guest that it misses, by id. Raises SiteError."""
+    """Predict what the run will leave unproven. Raises SiteError.
+
+    Returns the reason by the id of each classic test, node or guest. The classic tests are the six basic ones of the
+    preset ``quick``.
+    """
     obstacles = _obstacles(asked, decisions)
     if known.inventory.model.standby is not None:
         return dict(_not_taken_over(observer, known.inventory, tests, obstacles))
@@ -99,6 +103,7 @@ def foreseen_gaps(
         gaps = dict(_without_failback(cluster, document, obstacles)) | gaps
     untimed_vms = dict(_vms(cluster, known, tests, obstacles))
     gaps.update((why.subject, why) for why in foreseen_needs(cluster, known.inventory, asked.staging))
+    # only a restore or a restart times a VM's boot, unless a test crashes the VM
     if never_crashes(known.inventory.production):
         gaps.update(untimed_vms)
     else:
@@ -235,7 +240,7 @@ def _after_crashes(
 
 def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
     """Yield the VMs that may restart to time their boot, but won't, each with the reason."""
-    routes: dict[str, tuple[str, str]] = {}
+    routes: dict[str, tuple[str, str]] = {}  # guest → its node and its target
     for evacuation in staging.emptied:
         routes |= {sid: (evacuation.node, evacuation.moves[sid]) for sid in evacuation.restarts}
         for sid, why in evacuation.not_restarted.items():
@@ -280,6 +285,7 @@ def _containers(
     for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
         if not probes.by_network:
             yield sid, BOOT_UNSEEN(sid)
+    # otherwise a failover may still time their boot
     if never_crashes(inventory.production):
         for sid in sorted(unrestored.keys() - routes.keys()):
             yield sid, unrestored[sid]

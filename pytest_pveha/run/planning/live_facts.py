@@ -46,8 +46,8 @@ def with_ceph(scene: PlanScene, observer: Observer, tests: Iterable[SuiteTest]) 
         scene = replace(scene, on_ceph=guests_on_ceph(site, homes))
         scene = replace(scene, one_ceph_network=has_one_network(read_osd_map(observer)))
         if any(test.footprint.losses > 1 for test in destructive):
-            two_nodes = islice(site.nodes, 2)
-            prediction = outlook(observer, *two_nodes).told
+            any_two_nodes = islice(site.nodes, 2)
+            prediction = outlook(observer, *any_two_nodes).told
             scene = replace(scene, spares_two=prediction.serves is not False)
     return scene
 

@@ -67,7 +67,10 @@ class NextSteps:
         )
 
     def after_refusal(self, reasons: Sequence[str], now: datetime, *, unsigned: bool, hindered: bool) -> str:
-        """Say what to do if the consent refuses tests now, for these reasons."""
+        """Say what to do if the consent refuses tests now, for these reasons.
+
+        If the only reason is a window that will open later, the user needs no new consent.
+        """
         if (consent := self._inventory.model.consent) is not None:
             begin, end = consent.opening(now)
             closed = window_refusal(consent, now)
@@ -156,6 +159,7 @@ class NextSteps:
         """Return the command that starts the run which the session plans."""
         if self._purpose == UPDATE:
             return shlex.join([*self._update(), "--", "COMMAND"])
+        # if ``pveha`` has started pytest, this variable has the command that the user typed
         if typed := os.environ.get(TYPED):
             return self._for_the_rest(shlex.split(typed), "--if-due")
         given = [str(word) for word in self._config.invocation_params.args]

@@ -61,7 +61,10 @@ class Offers:
     """Whether the consent asks already for every guest that can't leave its node."""
 
     def to_empty_nodes(self) -> Iterator[Offer]:
-        """Yield the shutdowns with which further nodes can be emptied."""
+        """Yield offers to shut down guests, so that further nodes can be emptied and tested.
+
+        One kind is for guests that can't migrate, and one for guests that must make room in memory.
+        """
         for node, evacuation in self._with_all_shutdowns.items():
             if evacuation.no_room:
                 continue
@@ -164,7 +167,11 @@ class Offers:
         return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question)
 
     def _downtime(self, evacuation: Evacuation, sids: Iterable[str]) -> str:
-        """Return these guests' longest downtime in words, if their node's tests take as long as the busiest node's."""
+        """Return these guests' longest downtime in words, if their node's tests take as long as the busiest node's.
+
+        They are down during these tests and the moves. A guest of another node also waits for the trials before the
+        return.
+        """
         seconds_on = Counter[str]()
         for test in self.tests:
             if test.pin.emptied:

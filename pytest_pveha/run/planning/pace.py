@@ -109,7 +109,10 @@ class Pace:
         return self.restores[subject] + MARKED_RESTORE if subject in self.restores else 0.0
 
     def evacuation(self, moves: Sequence[str], stops: Sequence[str], routes: int = 0) -> float:
-        """Return the seconds in which these guests leave and later return. ``routes`` counts their target nodes."""
+        """Return the seconds in which these guests leave and later return. ``routes`` counts their target nodes.
+
+        ``moves`` migrate live, and ``stops`` shut down and boot. Both share the workers, in batches.
+        """
         workers = 1 if self.one_at_a_time else self.workers
         rounds = ceil(len(moves) / workers)
         transfer = migration_time([self.memory.get(sid, 0) for sid in moves], self.link, self.limit, workers)
@@ -123,7 +126,7 @@ class Pace:
         return 2 * (one_way + ROUTE * routes)
 
     def added(self, footprint: Footprint, marked: float, among: Sequence[str] = ()) -> float:
-        """Return the seconds to add to those of the test's mark. They are negative where nodes boot faster.
+        """Return how many seconds longer the test takes here than its marker says (``marked``); may be negative.
 
         Args:
             among: the nodes that the test may hit; their average counts. If none is known, the slowest node does.
@@ -149,6 +152,7 @@ class Pace:
         """Return the seconds that each node's boots, migrations and replication add to a test of ``marked`` seconds."""
         with_boot = [kind for kind in kinds if _boots(kind, marked)]
         trips = self._trips(kinds) if with_boot or Maintenance.kind in kinds else 0
+        # a test of only a power loss, or of its stand-in, waits for the node's replication jobs
         waits_for_replication = kinds in ({PowerCut.kind}, {MainsCut.kind}, {Isolation.kind})
         added = {}
         for node, boot in self.boots.items():

@@ -73,7 +73,10 @@ def without_network(test: SuiteTest, own: Sequence[OwnGuest]) -> Finding | None:
 
 
 def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
-    """Return whether the test would stop or freeze production guests, even with one node emptied."""
+    """Return whether the test would stop or freeze production guests, even with one node emptied.
+
+    An emptied node protects production only if the test hits one node, and that node is known beforehand.
+    """
     footprint = test.footprint
     if footprint.site_reset or footprint.storage_loss is StorageLoss.ALL_PATHS:
         return True
@@ -212,7 +215,7 @@ class Pins:
     """Test → the nodes that it has had in its other roles."""
 
     def give(self, tests: Sequence[SuiteTest]) -> None:
-        """Set the ``pin`` of these tests, which are in the run's order."""
+        """Choose the node of each test that hits one, and store it in its ``pin``. The tests are in the run's order."""
         events: dict[str, list[SuiteTest]] = {}
         for test in tests:
             if test.footprint.hits_a_node:
@@ -228,6 +231,7 @@ class Pins:
 
         fits_by_first_test = {events[name][0]: fit for name, fit in fits_by_event.items()}
         self._due = self._due_nodes(fits_by_first_test.items())
+        # keep one node for the loss of the CRM master, so that no node is lost twice
         if self.master_last:
             power_losses = {test: fit for test, fit in fits_by_first_test.items() if EVENT in test.fixtures}
             self._master = self._last_node(power_losses)
@@ -235,6 +239,7 @@ class Pins:
             pin = self._pin(judging, fits_by_event[name].__getitem__, misfits)
             for test in judging:
                 test.pin = pin
+        # say for the nodes that this run doesn't empty whether a later run can
         if self.emptied or self.too_costly or any(test.pin.refused for test in tests):
             self._note_later_turns(
                 node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits_by_event.values())
@@ -246,9 +251,9 @@ class Pins:
         return {node: fit(node) for node in self.known.inventory.model.nodes}
 
     def within(self, limit: float, tests: Sequence[SuiteTest], downtimes: Downtimes) -> Pins:
-        """Pin the tests again without the costly nodes until no guest is down for over ``limit`` seconds. Return that.
+        """Choose the tests' nodes again without the costly ones, until no guest is down for over ``limit`` seconds.
 
-        If no choice of nodes achieves that, the first pins stay, and the run refuses its price as a whole.
+        Returns the new choice. If none achieves that, the first one stays, and the run refuses its price as a whole.
         """
         first_pins = {test: test.pin for test in tests}
         pins = self
@@ -298,7 +303,11 @@ class Pins:
         return [node for node in fitting if not self._remaining_refusals(self._refusals(test, node), node)]
 
     def _last_node(self, losses: Mapping[SuiteTest, Mapping[str, Fit]]) -> str:
-        """Return the node for the master's loss: the present master, if it is among those whose turn it is."""
+        """Return the node to keep for the test that cuts the CRM master's power; empty if there is no such test.
+
+        That is the present master if it is among the nodes that these power losses will hit, or else the most urgent
+        node.
+        """
         master = self.known.scene.master
         for test, fit in losses.items():
             if test.footprint.risk is Risk.MASTER:
@@ -344,23 +353,25 @@ class Pins:
         if refused or fit(node) > Fit.PARTLY:  # the test won't run there, so the node hasn't had its turn
             return pin
         earlier_nodes.add(node)
+        # the run has now lost one of the most urgent nodes, so later tests needn't prefer them
         if node in self._due and test.footprint.crashes_a_node:
             self._due.clear()
         return self._note_evacuation(pin, node)
 
     def _rank(self, test: SuiteTest, node: str, fit: Fit, misfits: int) -> _Rank:
-        """Return what speaks against the node for this test. ``misfits`` counts the events that it doesn't suit."""
+        """Return the sort key of the node for this test; the lowest wins. ``misfits`` counts events it doesn't suit."""
         scene = self.known.scene
         refused = self._refusals(test, node)
         codes = {why.code for why in refused}
         if self._empties(test, node):
             cost, idleness = self._cost(node, misfits), 0
-        else:
+        else:  # production may crash, and the node with most HA guests proves most
             cost, idleness = _Cost(), -scene.busy.get(node, 0)
         return _Rank(
             unfit=max(fit, Fit.PARTLY),
             cannot_be_emptied=bool(codes - {STOPS_NOT_GRANTED.name}),
             stays_refused=bool(self._remaining_refusals(refused, node)),
+            # the node that is kept for the master's loss gets that test, and no other
             has_another_role=bool(self._master) and (node == self._master) != (test.footprint.risk is Risk.MASTER),
             had_this_test=takes_every_node(test) and node in self._nodes_of(test),
             is_not_due=node not in self._due,
@@ -373,6 +384,7 @@ class Pins:
         )
 
     def _cost(self, node: str, misfits: int) -> _Cost:
+        """Return the sort key for what it costs production to empty the node; the weightiest part is first."""
         evacuation = self.evacuations.of(node)
         return _Cost(
             shutdowns=len(evacuation.shutdowns),
@@ -421,6 +433,7 @@ class Pins:
         return self.asks_for_shutdowns or not self.evacuations.ungranted_shutdowns(node)
 
     def _candidates(self, test: SuiteTest) -> list[str]:
+        """Return the nodes that the test may hit. For a storage's test, these are the nodes with a test guest on it."""
         if test in self.chosen:
             return [self.chosen[test]]
         if test.footprint.node:

@@ -53,7 +53,7 @@ def suits_scene(test: SuiteTest, scene: PlanScene) -> bool:
     if test.footprint.losses > 1 and not scene.spares_two:
         return False
     if not ({ha_guests, no_ha_guests}.intersection(test.needs) or "max_workers" in test.fixtures):
-        return True  # a plan has a restore for each guest, and must not count all guests for each
+        return True  # it needs no placement; counting the guests for each of many restore tests would be slow
     ha_guests_on = Counter(guest.node for guest in scene.guests if guest.ha)
     if no_ha_guests in test.needs:
         if ha_guests_on[None]:  # a guest whose node is unknown could be anywhere

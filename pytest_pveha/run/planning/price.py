@@ -43,7 +43,10 @@ class Rates:
     guest_boots: Mapping[str, float]
 
     def of_node_fault(self, guest: PlacedGuest, effects: Collection[Effect]) -> Cost:
-        """Return what faults with these effects on its node cost the guest. A move counts twice: away and home."""
+        """Return what faults with these effects on its node cost the guest. A move counts twice: away and home.
+
+        HA moves only a guest that can fail over. Any other guest pays for the node's clean shutdown, if there is one.
+        """
         cost = Cost()
         if self._can_fail_over(guest) and Effect.MOVE in effects:
             cost += self._move(guest) + self._move(guest)
@@ -61,7 +64,7 @@ class Rates:
         if Effect.MOVE in strike.footprint.on_guests and strike.footprint.tours:
             for _ in range(len(self.scene.nodes) - 1):  # to each other node, and home again
                 cost += self._move(guest) + self._move(guest)
-        elif Effect.MOVE in strike.footprint.on_guests:
+        elif Effect.MOVE in strike.footprint.on_guests:  # the test may relocate it, which restarts even a VM
             cost += self._restart(guest) + self._move(guest)
         if Effect.OFFLINE in strike.footprint.on_guests:
             cost += Cost(downtime=round(strike.seconds))
@@ -131,7 +134,10 @@ class Rates:
 
 
 def price(strikes: Iterable[Strike], rates: Rates, emptied: Iterable[tuple[Evacuation, float]] = ()) -> Price:
-    """Return the plan's ``price``: each guest's bound, and that of all together, which may be less than their sum.
+    """Return the most that the faults and evacuations may cost each guest, and all guests together.
+
+    A strike is what one test may hit. The total may be less than the guests' sum, because a strike hits only some of
+    the nodes that it may choose.
 
     Args:
         emptied: each evacuation, with the seconds for which it lasts.

@@ -144,7 +144,11 @@ def goes_on_unasked(inventory: InventoryFile, purpose: str) -> bool:
 
 
 def families_asked(plan: RunPlan, *, hands_over: bool) -> set[str]:
-    """Return the kinds of fault that the consent asks for the plan's tests."""
+    """Return the families of faults that the consent must grant for the plan's tests.
+
+    Of the faults that a test only may use, just a few are asked for. ``hands_over`` adds the stop of a CRM, by which a
+    run makes another node master.
+    """
     optional: list[type[Fault]] = [CephLoad, ClosedNetwork]
     if hands_over:
         optional.append(ServiceStopped)
@@ -182,12 +186,13 @@ def _possible_targets(inventory: InventoryFile, plan: RunPlan, request: ConsentR
     hit = {emptied.node for emptied in _evacuations(plan)} | _restores_without_room(plan)
     for test in tests:
         hit.update(test.target_names)
-    has_open_roles = any(test.role and test.role not in hit for test in tests)
-    if request.standing or has_open_roles:  # nodes get their roles anew
+    has_unbound_roles = any(test.role and test.role not in hit for test in tests)
+    if request.standing or has_unbound_roles:  # nodes get their roles anew
         hit.update(model.nodes)
     ha_guests = {guest.id for guest in model.ha_guests}
     if hit & ha_guests:  # the next run takes other guests
         hit |= ha_guests
+    # the consent names a test guest's node in its place
     return (hit - inventory.own_ids) | {guest.node for guest in plan.test_guests}
 
 
@@ -223,6 +228,7 @@ def _bystanders(
     if not plan.connected:
         return None
     affected = hit & {guest.id for guest in inventory.model.ha_guests}
+    # guests move between tests, so any of them may be on a node that is hit
     if hit & inventory.model.nodes.keys():
         affected.update(guest.id for guest in scene.guests)
     for emptied in _evacuations(plan):
@@ -263,6 +269,7 @@ def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: C
     is_standing = request.standing is not None and empties_nodes(inventory.production)
     names = _unique_names(scene) if is_standing else {}
     written, granted = _Stops.of(inventory.written.consent), _Stops.of(inventory.model.consent)
+    # add a tag by which the owner can allow the restart of later guests
     if is_standing and not any(entry.startswith("tag:") for entry in written.clean_stops):
         written = written._replace(clean_stops=(*written.clean_stops, MAY_RESTART))
     # for each of the three keys: its entries as written, plus the needed guests that they don't cover

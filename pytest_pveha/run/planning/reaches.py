@@ -53,7 +53,7 @@ def _after_evacuation(way: Way) -> Way:
 
 
 def _ways_for(test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn) -> list[Way]:
-    """Return the ways for one choice of targets, by what the test takes away: a guest, nodes, or less."""
+    """Return the ways that the test may go on these targets. A way has what each of its faults takes away."""
     footprint = test.footprint
     if footprint.guest and footprint.families == ("guest",):
         return [(_without_node_loss(guests=GuestLoss(down=frozenset({footprint.guest}))),)]
@@ -65,14 +65,17 @@ def _ways_for(test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on
 
 
 def _node_losses(test: SuiteTest, targets: Sequence[str], scene: PlanScene) -> list[Way]:
-    """Return the ways of a test that takes nodes away: one for each node, pair or group that the run may choose."""
+    """Return the faults' losses for each node, pair or group that the run may choose to take away.
+
+    Each item of the list is one choice, and is a tuple with the loss by each fault in turn.
+    """
     footprint = test.footprint
     is_of_group = "room" in footprint.targets or "feed" in footprint.targets
     if is_of_group or side_size(footprint.targets.get("minority", "")) > 1:
         if len(targets) < len(scene.nodes):  # the group is known, and is lost at once
             return [(_node_loss(test, *targets),)]
         return [(_node_loss(test, node),) for node in targets]
-    if footprint.side or footprint.node or footprint.guest:
+    if footprint.side or footprint.node or footprint.guest:  # the test has one victim, and may take a second node
         if footprint.losses > 1:
             pairs = product(targets, scene.nodes)
             return [(_node_loss(test, first), _node_loss(test, second)) for first, second in pairs if second != first]

@@ -99,6 +99,7 @@ def _for_every_test(site: Site) -> Iterator[Right]:
     managed = site.cluster.ha_rules().resources
     for sid in {*guests, *managed, *site.guests.sids}:
         yield _path(sid), "VM.Audit"
+    # ``needs`` above has covered only the guests that our token sees
     for sid in {*managed, *site.guests.sids} - guests.keys():
         yield _path(sid), "VM.PowerMgmt"
 

@@ -121,7 +121,10 @@ class Strikes:
         )
 
     def _nodes(self, test: SuiteTest, subject: PlannedTest) -> tuple[list[str], int]:
-        """Return the nodes that the test may choose, and how many of them it hits at most."""
+        """Return the nodes that the test may choose, and how many of them it hits at most.
+
+        The count follows from the test's role: one node, a room without the tiebreaker's, or one side of a cut.
+        """
         nodes, rooms = list(self.inventory.model.nodes), rooms_of(self.inventory)
         if test.footprint.losses > 1:
             return nodes, max(test.footprint.losses, side_size(test.role))

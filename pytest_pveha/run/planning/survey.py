@@ -97,6 +97,7 @@ class PlanSurvey:
     def __init__(
         self, config: pytest.Config, inventory: InventoryFile, asked: Plan, tests: Sequence[SuiteTest]
     ) -> None:
+        """Prepare to gather the facts for a plan of these tests. ``asked`` is the selection, with its staging."""
         self._config = config
         self._inventory = inventory
         self._asked = asked

@@ -72,7 +72,7 @@ def sharing_a_storage(site: Site, sid: str) -> list[str]:
             return None
 
     used = in_parallel(homes, storages)
-    suspect = used.get(sid)
-    if not suspect:
+    storages_of_guest = used.get(sid)
+    if not storages_of_guest:
         return []
-    return [guest for guest, its_storages in used.items() if its_storages is None or its_storages & suspect]
+    return [guest for guest, its_storages in used.items() if its_storages is None or its_storages & storages_of_guest]

@@ -45,7 +45,10 @@ class RecoveredGuest:
 
 
 def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Staging) -> Iterator[Finding]:
-    """Yield a finding for each network, hardware or storage that the run won't see work. Raises SiteError."""
+    """Yield each network, hardware or storage that the run won't see work where HA would restart its guest.
+
+    Raises SiteError.
+    """
     guests = list(_recovered(cluster, inventory))
     if not any(isinstance(trial, NetworkTrial) for trial in staging.trials):
         yield from without_network_trial(guests)

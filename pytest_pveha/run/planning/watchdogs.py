@@ -17,6 +17,7 @@ def to_come_first(selected: Sequence[SuiteTest], others: Sequence[SuiteTest]) ->
     if not roles:
         return []
     trying = [test for test in others if test.footprint.tries_watchdog]
+    # tests that hit only one node need only that node's watchdog
     if roles == {"other-1"}:
         return [test for test in trying if test.role == "other-1"]
     return trying

@@ -23,6 +23,7 @@ class StageGuests:
     """The guests that tests see: the existing test guests, and the production guests that we haven't shut down."""
 
     def __init__(self, inventory: InventoryFile, staging: Staging, changes: OpenChanges, steps: Steps) -> None:
+        """Remember the site's lists of production guests and services, from which ``update_lists`` builds new ones."""
         self._inventory = inventory
         self._staging = staging
         self._changes = changes
@@ -34,6 +35,7 @@ class StageGuests:
         self._guests_without_ha = self._site.without_ha
         self._services = self._site.services
         self._shut_down = frozenset[str]()
+        """The ids of the production guests that the run has shut down."""
 
     def planned_on(self, node: str) -> list[OwnGuest]:
         """Return the test guests that the plan puts on the node."""

@@ -451,7 +451,10 @@ class Stage:
         self.downtime = DowntimeLimit(self._site.clock, limits)
 
     def _planned_downtime(self, node: str) -> float:
-        """Return the seconds for which emptying the node may shut guests down; 0 if no further guest is shut down."""
+        """Return the seconds for which emptying the node may shut guests down; 0 if no further guest is shut down.
+
+        It is also 0 while an evacuation is in force, because emptying a node again shuts no guest down.
+        """
         if self._evacuation is not None:
             return 0.0
         shutdowns: set[str] = set()

@@ -51,13 +51,13 @@ def has_consent(inventory: InventoryFile) -> bool:
 
 
 def outside(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
-    """Return the destructive tests that the preset leaves out. ``tests`` are as for ``preset.outside``.
+    """Return the destructive tests that the preset ``acceptance`` leaves out, among the selected ones that apply.
 
     Beyond the tests of ``quick``, it keeps all power losses, all restores, and the site's own tests.
     """
     shipped = [test for test in tests if not is_own(test)]
-    events = {test.event for test in shipped if EVENT in test.fixtures}
-    return [test for test in preset.outside(shipped, restore_all=True) if test.event not in events]
+    power_losses = {test.event for test in shipped if EVENT in test.fixtures}
+    return [test for test in preset.outside(shipped, restore_all=True) if test.event not in power_losses]
 
 
 def asked_elsewhere(tests: Sequence[SuiteTest]) -> list[SuiteTest]:

@@ -32,8 +32,10 @@ def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     kinds_of_ours = {without_file(test.id): test.footprint.kinds for test in tests if _is_ours(test)}
 
     def is_covered(test: SuiteTest) -> bool:
-        selected = kinds_of_ours if _is_ours(test) else kinds_of_all | kinds_of_ours
-        return test.repeats <= selected.keys() and any(selected[name] <= test.footprint.kinds for name in test.repeats)
+        kinds_by_name = kinds_of_ours if _is_ours(test) else kinds_of_all | kinds_of_ours
+        return test.repeats <= kinds_by_name.keys() and any(
+            kinds_by_name[name] <= test.footprint.kinds for name in test.repeats
+        )
 
     return list(filter(is_covered, tests))
 

@@ -10,7 +10,7 @@ from pytest_pveha.terms.purposes import NIGHT
 def granted(test: SuiteTest, inventory: InventoryFile, *, on_any_target: bool = False) -> bool:
     """Return whether the consent grants the test's faults and the targets that it names, whatever the time.
 
-    Without a consent, all tests are alike.
+    It returns True for a test that breaks nothing, and for every test if the inventory has no consent.
     """
     footprint, consent = test.footprint, inventory.model.consent
     if consent is None or not footprint.risk:

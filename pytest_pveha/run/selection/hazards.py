@@ -124,7 +124,10 @@ def _in_an_earlier_run(finding: Finding) -> str:
 
 
 def to_repeat(tests: Sequence[SuiteTest], history: History, *, requires_restore: bool = False) -> list[SuiteTest]:
-    """Return the tests that have disproved, in an earlier run, something that another of these tests relies on."""
+    """Return the tests that have disproved, in an earlier run, something that another of these tests relies on.
+
+    With ``requires_restore``, a failed restore also counts, because it forbids every test that takes a node down.
+    """
 
     def cancels_another(test: SuiteTest) -> bool:
         """Return whether the test has failed in an earlier run, and that failure stops another of the tests."""
@@ -154,7 +157,7 @@ def _against(test: SuiteTest, result: EarlierResult, sharing: Sharing) -> Iterat
 
 
 def _relied_on(test: SuiteTest, earlier: Footprint) -> Premise:
-    """Return the premises of the test that an earlier test with that footprint can disprove."""
+    """Return what the test relies on, such as working fencing, as far as that earlier test can disprove it."""
     own_footprint = test.footprint
     premises = own_footprint.relies_on
     if test.pin.emptied:  # production's guests migrate for it, whatever its fault is
@@ -181,6 +184,7 @@ def _disproved(finding: Finding, footprint: Footprint) -> Premise:
     """Return the premises, such as that HA fences a node, that the finding disproves in a test with that footprint."""
     if finding.verdict == "dirty":
         return Premise.HEALED
+    # a code's definition says what it disproves; one that we don't know disproves all that its test has tried
     code = next((code for code in reversed(CODES) if code.name == finding.code), None)
     is_advice = not finding.counts or (code is not None and code.level == "warning")  # a site may have raised it
     if is_advice or finding.verdict not in ("rejected", "invalid"):
@@ -224,6 +228,7 @@ def watchdogs_unproven(
     tried: set[str] = set()
     still_proven = set(proven)
     for result in earlier:
+        # ``is_open``: the test was refused, or may have missed what it tried
         if result.is_open:
             if result.verdict != "not proven":
                 still_proven.difference_update(result.nodes)
@@ -311,11 +316,12 @@ def restore_unproven(test: SuiteTest, earlier: Sequence[EarlierResult], history:
 
 def _unproven_by_earlier_runs(history: History) -> Finding | None:
     """Return why earlier runs prove no restore: none has tried one, or one has failed since the last proof."""
-    restores = {proof.test for proof in history.proofs if proof.cell.fault == GuestRestored.kind}
+    restore_tests = {proof.test for proof in history.proofs if proof.cell.fault == GuestRestored.kind}
+    # look back only as far as the newest run that has proven a restore
     for run in reversed(history.oldest_first):
         for name, findings in run.failed.items():
-            if without_target(name) in restores:
+            if without_target(name) in restore_tests:
                 return RESTORE_FAILED(test=name, verdict=_in_an_earlier_run(findings[0]))
         if any(proof.cell.fault == GuestRestored.kind for proof in run.proofs):
             break
-    return None if restores else RESTORE_UNTRIED()
+    return None if restore_tests else RESTORE_UNTRIED()

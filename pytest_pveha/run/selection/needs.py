@@ -109,7 +109,10 @@ def without_means(
 
 
 def within_reach(params: Mapping[str, Any], inventory: InventoryFile) -> set[str]:
-    """Return the nodes that a test with these parameters hits, or all among which it may choose."""
+    """Return the nodes that a test with these parameters hits, or all among which it may choose.
+
+    A power feed hits the nodes that have no other feed. A room's test never hits the tiebreaker's room.
+    """
     nodes = inventory.model.nodes
     if named := {str(params.get("victim")), str(params.get("node"))} & nodes.keys():
         return named

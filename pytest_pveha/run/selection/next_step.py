@@ -11,9 +11,10 @@ from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 
 
 def next_emptied(step: Sequence[SuiteTest], later: Sequence[SuiteTest], given_up: Collection[str]) -> Pin | None:
-    """Return the pin of the next emptied node, for a classic test whose own node couldn't be emptied; else None.
+    """Return the pin (the fixed node) that a test may take over because its own node couldn't be emptied.
 
-    No guest moves more often for that. Power losses stay, because each node has its own.
+    That is the next node that a later test empties anyway, so no guest moves more often. Returns None if there is no
+    such node, or if the test can't change its node: each node has a power loss of its own.
 
     Args:
         step: a test, followed by those that judge its event.

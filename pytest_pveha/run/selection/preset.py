@@ -24,7 +24,11 @@ def outside(tests: Sequence[SuiteTest], *, restore_all: bool = False) -> list[Su
 
 
 def _inside(tests: Sequence[SuiteTest], *, restore_all: bool) -> set[SuiteTest]:
-    """Return the tests that the preset takes: each with its first target, or with ``restore_all`` every restore."""
+    """Return the tests that the preset takes: each with its first target, or with ``restore_all`` every restore.
+
+    For each of the six classic tests, it takes the first test that applies, and the related ones (``besides``). A
+    ``place`` is a test's file and function, without its target.
+    """
     first_target: dict[str, SuiteTest] = {}
     for test in tests:
         first_target.setdefault(test.place, test)

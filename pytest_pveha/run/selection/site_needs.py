@@ -124,6 +124,7 @@ def _switch_operator(inventory: InventoryFile, test: MarkedTest) -> str | None:
 
 @word("storage_failover")
 def _storage_failover(inventory: InventoryFile, test: MarkedTest) -> str | None:
+    """Return why nobody can fail the test's storage over; None if somebody can. Without a name, any storage counts."""
     name = test.parameter("served")
     for storage, block in inventory.model.storages.items():
         if block.failover and name in (storage, None):

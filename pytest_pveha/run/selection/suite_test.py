@@ -91,6 +91,7 @@ class SuiteTest:
         self.is_unmarked = not (item.get_closest_marker("readiness") or item.get_closest_marker("destructive"))
         """Whether its author gave it neither of these marks."""
         self.pin = Pin()
+        """The node that is fixed for the test beforehand, and whether it is emptied; the plan sets it."""
         self.due_nodes: Set[str] = frozenset()
         """If there are any, only these nodes may play its role."""
 
@@ -202,6 +203,7 @@ class SuiteTest:
         marked = self._marked
         if marked is None or ServiceStopped.kind not in (*marked.breaks, *marked.may):
             return False
+        # a test that stops a service, and says that it loses a node, stops such a service
         if self._losses and ServiceStopped.kind in marked.breaks:
             return True
         fixtures = _fixture_functions(self.item).values()

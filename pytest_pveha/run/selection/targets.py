@@ -38,10 +38,12 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
         roles = tuple(role for role in roles if role != "crm-master")
     nodes = _nodes(inventory, scope)
     if scope in ("all", "one-per-room"):
+        # ``other-N`` is the role of the N-th node that isn't CRM master
         others = [f"other-{number}" for number in range(1, len(nodes))]
     else:
         others = ["other-1"] if len(inventory.model.nodes) > 1 else []
     sides = minorities(len(inventory.model.nodes), others if scope == "all" else others[:1], roles)
+    # this scope cuts off only single nodes
     if scope == "covering":
         sides = [side for side in sides if side in ("other-1", "crm-master")]
     standby = inventory.model.standby

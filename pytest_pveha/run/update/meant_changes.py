@@ -29,7 +29,7 @@ def is_retirement(change: Change) -> bool:
 
 
 def explain(observer: Observer, node: str, found: configuration.Configured) -> None:
-    """Record retired units and a new network file as the update command's work, and not as losses. Raises SiteError.
+    """Record removed systemd units and a new interfaces file as the update's work, not as losses. Raises SiteError.
 
     The node's trials then show whether its new network works.
     """

@@ -117,7 +117,10 @@ class NodeSteps:
 
     @contextmanager
     def _recorded(self) -> Iterator[None]:
-        """Record the node's state before and after the command, which may also have ended its maintenance."""
+        """Record the node's state before and after the command, which may also have ended its maintenance.
+
+        Afterwards the node is therefore put back into maintenance. If the command never began, the record is reset.
+        """
         name, rollout = self._node.name, self._rollout
         rollout.command_begins(name)
         try:

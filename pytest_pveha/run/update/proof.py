@@ -75,6 +75,7 @@ def _gaps(trial: PlannedTrial, results: Sequence[Trial], nodes: Iterable[str]) -
     is_declined = trial.consent != GUEST_TRIALS and not trial.seconds()  # the inventory keeps it off all bridges
     if results and not is_declined and not any(result.outcome == Trial.PASSED for result in results):
         yield f"the {trial.name} trial has passed on no node: {results[0].detail}"
+    # the backup trial runs on one node only, because all nodes write to the same storage
     if trial.name == _BACKUP:
         return
     for node in nodes:

@@ -127,7 +127,10 @@ def _updates(site: Path) -> Iterator[Path]:
 
 
 def _left_in_force(folder: Path, lines: list[Line]) -> TakenOver | None:
-    """Return the node that the run keeps production off, with the changes that do so; None if there is none."""
+    """Return the node that a stopped update keeps production off, with its open changes; None if there is none.
+
+    That is the node which hasn't passed its checks since the update, or else one whose guests are still away.
+    """
     # changes that somebody has accepted for an unproven node are still in force
     accepted = {line.seq for line, change in of_kind(lines, ChangeLine) if change.state == ChangeLine.ACCEPTED}
     in_force = left_in(line for line in lines if line.seq not in accepted)

@@ -137,10 +137,10 @@ class Rollout:
         return node_facts.losses(run.observer, record.before[node], record.baseline.failing, run.declared.levels)
 
     def prove(self, node: str) -> None:
-        """Run the node's trials, end its maintenance, let HA start its test guest, and record each result as its proof.
+        """Prove the updated node: run its trials, end its maintenance, and let HA start its test guest there.
 
         Raises:
-            PreflightRefused: it doesn't show all that the baseline asks of it.
+            PreflightRefused: harm was seen, or a trial that passed before the update no longer does.
         """
         stage, baseline = self.run.stage, self.record.baseline.trials
         required, results = still_required(self.run.site, baseline), stage.run_trials(node)

@@ -117,6 +117,7 @@ def _turn(node: str, known: DecisionFacts, present: Mapping[str, NodeSoftware], 
         has_production_back=earlier.left is None or earlier.left.node != node,
         is_sound=earlier.state(node) not in TO_REPAIR,
         age=routes.age(present[node].software),
+        # a shorter RTO gives a greater key, so the most important guests move last
         urgency=-min(rtos, default=math.inf),
         guests=len(production),
         is_master=node == known.scene.master,
