@@ -135,6 +135,7 @@ class GuestRestored(Fault):
 
     @property
     def reach(self) -> Reach:
+        """Nothing is lost. The copy needs space, memory, and these privileges of our API token."""
         copy_number, original_number = (GuestId.of(sid).number for sid in (self.copy, self.sid))
         privileges = {
             (f"/vms/{copy_number}", "VM.Allocate"),
@@ -144,6 +145,7 @@ class GuestRestored(Fault):
             (f"/vms/{original_number}", "VM.Backup"),
             (f"/storage/{self.storage}", "Datastore.AllocateSpace"),
         }
+        # the inventory's figure for thin disks wins; ``unpacked`` is the size of a compressed backup's disks
         size = self.stated or max(self.size, self.unpacked)
         restoring = Restoring(self.sid, self.copy, self.node, self.storage, self.volume, size, self.memory)
         return Reach(
@@ -341,10 +343,10 @@ class GuestRestored(Fault):
         return sorted(backups.disks(self.storage, self.copy, self.node, deadline)) if backups else []
 
     def _created_by_restore(self, observer: Observer, task: TaskState, volumes: list[str]) -> list[str]:
-        """Return those of the volumes that the restore created: by its log, else by their names.
+        """Return those of the volumes that the restore created. None is ours once another guest has the number.
 
-        A restore that fails removes its volumes itself, unless its worker is killed. None is ours once another guest
-        has the number.
+        The task's log names them. If it names none, we go by their names, unless the restore has failed: it then
+        removes its volumes itself, if its worker isn't killed.
         """
         site = observer.site
         if not site.copies.free(_number(self.copy)):
@@ -433,6 +435,7 @@ class Choice:
             patience=self.terms.boot_within,
             live=fault.live,
             ejected=self.ejected,
+            # if only the inventory says how small the copy is, it may fill its storage no further than this
             fills_at_most=(fault.storage, NEARFULL) if fault.stated else None,
             excluded_from=tuple(job for job, _ in fault.jobs),
         )
@@ -655,7 +658,7 @@ def note_age(observer: Observer, backup: Backup, interval: float | None = None, 
 def _contents(observer: Observer, backups: Backups, backup: Backup, copy_sid: str, node: str) -> Contents:
     """Return the guest's configuration in the backup. Raises NotMet for a wrong key or owner.
 
-    If the node lacks the backup's key, the result is empty, and the interlock refuses the restore later.
+    If the node lacks the backup's encryption key, the result is empty, and a safety check refuses the restore later.
     """
     if backup.key and not backups.key_on(observer.site.nodes[node]):
         return Contents({})

@@ -223,6 +223,7 @@ class CephNetworkCut(Fault):
 
     @property
     def reach(self) -> Reach:
+        """The node's OSDs are lost. A cut of the public network also takes its mon, and its guests' disks."""
         public = self.network == PUBLIC
         return Reach(
             frozenset(),
@@ -284,6 +285,7 @@ class CephNetworkCut(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node answers no ping there; if it never did, whether Ceph calls one of its OSDs down."""
         observer.look()  # keeps watching the site
+        # ``echoed``: the node answered pings before the cut, so its silence is a proof
         if self.echoed:
             return self._ignores_pings(observer)
         down_osds = [osd for osd, _ in self.osds if not _osd_map(observer, self.node).osds[osd].up]
@@ -406,6 +408,7 @@ class NooutSet(Fault):
         return Reach(frozenset(), costs_membership=False, ceph=CephLoss(flags=frozenset({"noout"})))
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse if ``noout`` is already set, because our undo would unset somebody else's flag."""
         try:
             flags = _osd_map(observer).flags
         except SiteError as error:
@@ -542,7 +545,7 @@ def _process_gone(observer: Observer, name: str, osd: int, pid: int) -> Answer:
 
 
 def _heal_osds(observer: Observer, name: str, osds: Iterable[int], weights: dict[int, float]) -> None:
-    """Start those of the node's OSDs that don't run. Mark each in whose weight has changed; one that is out has 0."""
+    """Start those of the node's OSDs that don't run, and restore their ``weights``. An OSD that is out has 0."""
     node = observer.site.nodes[name]
     for osd in osds:
         if not node.units.active(osd_unit(osd)):

@@ -88,8 +88,8 @@ class CephLoad(Fault):
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let the node end the writer and remove the image, also after a reboot."""
         script = (
-            quote("rm", "-f", self.scratch.lease),
-            quote("sleep", str(WATCHED)),
+            quote("rm", "-f", self.scratch.lease),  # the writer ends when this file is gone
+            quote("sleep", str(WATCHED)),  # until then, Ceph may count the writer as the image's user
             ignoring_errors(quote("timeout", str(REMOVAL), "rbd", *self.scratch.removal)),
         )
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))

@@ -205,6 +205,7 @@ class DaemonKilled(Fault):
             return reset_by_others(observer, self.node, kept)
         exit_if_running = all_of(quote("systemctl", "is-active", self.unit), quote("exit", "0"))
         return DeadMan.on_every(
+            # the file ``.fired`` shows that the timer has acted, so it must be on disk before the reset
             Undo(self.node, (exit_if_running, quote("sync", f"{kept}.fired"), quote(*RESET_ITSELF)))
         )
 
@@ -345,7 +346,10 @@ class DaemonsFrozen(Fault):
         return ("systemctl", "kill", "-s", signal, *self.units)
 
     def _wait_for_lrm_round(self, observer: Observer) -> None:
-        """Wait until the LRM writes its status, and record when."""
+        """Wait until the LRM writes its status, and record when.
+
+        The LRM feeds the watchdog once in each round. A freeze right after that shows when its timeout began.
+        """
         clock, node = observer.site.clock, _node(observer, self.node)
         deadline = clock.deadline(LRM_ROUND)
         new_stamps = 0

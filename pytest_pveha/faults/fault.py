@@ -154,6 +154,7 @@ class Reach:
         total = self
         for other in others:
             ceph = total.ceph.plus(other.ceph)
+            # an active fault that has taken nodes or OSDs has already cost Ceph copies
             if other.nodes or other.ceph.osds:
                 ceph = replace(ceph, degraded=True)
             total = replace(
@@ -442,6 +443,7 @@ def about(fault: Fault, site: Site | None = None) -> dict[str, Any]:
     # A fault may reach more nodes than it aims at. Those others count as lost only if they are seen to reset.
     lost_nodes = reach.nodes.intersection(targets) or reach.nodes
 
+    # both sets get guests and nodes: those that go down, and those that only stall
     down, hung = reach.guests.down, reach.guests.hung
     if reach.act.undone_by:  # a short cut ends before any node is reset
         hung |= lost_nodes

@@ -96,7 +96,7 @@ class GuestKilled(Fault):
         return yes(f"process {self.pid} of {self.sid} is gone on {self.node}")
 
     def is_under_way(self, observer: Observer) -> bool:
-        """Whether the probes have yet to notice the kill."""
+        """Whether the probes have yet to notice the kill: it is seconds old, and all answers since were good."""
         killed_at = observer.incident.broken_at
         if observer.site.clock.now().mono - killed_at >= LASTING * SECOND:
             return False
@@ -176,7 +176,7 @@ class GuestMoved(Fault):
                 raise refusal(WRONG_TARGET, f"{self.sid} could crash on its way to {self.target} or back: {why}")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let two nodes ask HA to move the guest home, in different rooms if possible."""
+        """Let two nodes, if possible outside the target's room, restore the failback and move the guest home."""
         nodes = sorted(observer.site.nodes, key=lambda node: node.room == _node(observer, self.target).room)
         script = [quote("ha-manager", "migrate", self.sid, self.home)]
         if self.failback:
@@ -220,7 +220,8 @@ class GuestMoved(Fault):
             if _changed_by_others(observer, self.sid, self.home):
                 return
             cluster = observer.site.cluster
-            # we may restart only a guest that the test has restarted, and only if its LRM's last task for it has failed
+            # A relocation restarts the guest. We use it only if the test's move was no live migration either
+            # (``alive``), and the LRM's journal shows that its last task for the guest has failed.
             cannot_migrate = not self.alive and HaRefusals().of(observer, _node(observer, row.node), [self.sid])
             move = cluster.relocate if cannot_migrate else cluster.migrate
             move(self.sid, self.home, observer.site.clock.deadline(READ))
@@ -387,6 +388,7 @@ def _ask_to_run(observer: Observer, sid: str) -> None:
         trouble, wanted = "was in error", "disabled"
     elif row.state == "stopped":
         trouble, wanted = "was stopped", "started"
+    # HA has had its time to restart the guest by itself
     elif row.state == "started" and _seconds_waited(observer) > HA_TAKES:
         running = sid in observer.processes(_node(observer, row.node)).ages
         starting = any(task.id == GuestId.of(sid).number for task in observer.site.cluster.running_tasks())

@@ -323,7 +323,7 @@ def _addresses(run: FaultScenario, victim: Node) -> tuple[tuple[str, ...], tuple
     site = run.site
     deadline = site.clock.deadline
     rings = site.cluster.ring_addresses()
-    ring = {address for name, addresses in rings.items() if name != victim.name for address in addresses}
+    corosync_addresses = {address for name, addresses in rings.items() if name != victim.name for address in addresses}
     others = {address for node in run.reached - {victim} for address in node.own_addresses()}
     others -= victim.own_addresses()
     our_ip = victim.ask(deadline(READ), WAY).seen_from
@@ -333,7 +333,7 @@ def _addresses(run: FaultScenario, victim: Node) -> tuple[tuple[str, ...], tuple
             f"{victim.name} sees us come from {our_ip}, which is another node, so it can't be isolated from that node; "
             f"run from a machine that reaches it directly",
         )
-    return tuple(sorted(others - {our_ip})), tuple(sorted(ring))
+    return tuple(sorted(others - {our_ip})), tuple(sorted(corosync_addresses))
 
 
 def _device(run: FaultScenario, victim: Node) -> tuple[str, int]:

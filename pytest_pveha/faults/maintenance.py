@@ -78,6 +78,7 @@ class Maintenance(Fault):
         victim_room = nodes[self.node].room
         others = sorted(nodes - {nodes[self.node]}, key=lambda node: node.room == victim_room)
         end_maintenance = _command(self.node, "disable")
+        # on the node itself: end maintenance, then ``LOOKS`` times pause and restart the LRM if it is stuck
         script = (end_maintenance, *(quote("sleep", str(PAUSE)), _restart_stuck_lrm(self.node)) * LOOKS)
         undos = (
             Undo(self.node, script, outlives_reboot=True),

@@ -43,7 +43,8 @@ _NO_WATCHDOG: Final = "nothing switches the power of {nodes}, and without Proxmo
 def injected(kinds: Iterable[str], inventory: Inventory) -> tuple[str, ...]:
     """Return the kinds of fault that a test with these kinds in its marker may inject on this site.
 
-    Roles are bound when a test begins, so this covers the means of all nodes.
+    A marker's ``power-cut`` stands for the fault that fits the victim: by BMC, PDU or operator, or an isolation. The
+    victim is chosen only when the test begins, so this covers the means of all nodes.
     """
     used = {means_of(node) for node in controls(inventory).values()}
     power_cut_kinds = [kind for means, kind in POWER_CUT.items() if means in used]

@@ -95,7 +95,11 @@ class Partition(Fault):
 
     @property
     def reach(self) -> Reach:
-        """The nodes that may be reset: those that are cut off, or all if either side or the whole site may lose."""
+        """The nodes that may be reset: usually those that are cut off.
+
+        Both sides count if the quorum device decides which one loses (``halves``), if the cut lasts until the whole
+        ``site`` resets, or if it only parts a ``pair`` of nodes. A ``brief`` cut ends before any watchdog expires.
+        """
         everybody = frozenset((*self.cut_off, *self.rest))
         if self.halves:
             sides = frozenset(self.cut_off), frozenset(self.rest)
@@ -123,6 +127,7 @@ class Partition(Fault):
 
     def inject(self, observer: Observer) -> None:
         """Add rules on each node that must not hear the other side. The rules drop corosync's incoming packets."""
+        # "in": the cut-off nodes hear nothing; "out": the rest doesn't hear them; the default is both
         deaf_nodes: list[str] = []
         if self.direction != "out":
             deaf_nodes += self.cut_off
@@ -134,7 +139,11 @@ class Partition(Fault):
             rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
 
     def _traffic(self, name: str) -> rules.TrafficFilter:
-        """Return the corosync traffic that this node drops: from the other side and, with ``apart``, from its own."""
+        """Return the corosync traffic that this node drops: all from the other side of the cut.
+
+        With ``apart``, the cut-off nodes drop each other too. They also drop the ``silent`` nodes, which an outer fault
+        took down, in case those return.
+        """
         others = {*self.rest, *self.silent, *(self.cut_off if self.apart else ())}
         unheard = others if name in self.cut_off else set(self.cut_off)
         addresses = tuple(
@@ -154,7 +163,7 @@ class Partition(Fault):
             side_size = 1 if self.apart and name in self.cut_off else len(self._side(name))
             if counted.nodes > side_size:
                 return no(f"{name} still counts {counted.nodes} nodes, and its side has {side_size}")
-        if self.halves:  # ask only the quorate side from now on
+        if self.halves:  # the quorum device has chosen a side; send API requests only to that one from now on
             observer.site.cluster.shun(
                 self.tag, frozenset(name for name, counted in votes.items() if not counted.quorate)
             )
@@ -166,6 +175,7 @@ class Partition(Fault):
         for name in self.cut_off:
             links = corosync.links(observer.site.nodes[name])
             lost_peers = {peer for peer in set().union(*links.values()) if not any(up[peer] for up in links.values())}
+            # ``silent`` nodes were down before; with ``apart``, the cut-off nodes also lose each other
             expected_lost = len(self.rest) + len(self.silent) + (len(self.cut_off) - 1 if self.apart else 0)
             if len(lost_peers) < expected_lost:
                 return no(f"{name} has no link to {len(lost_peers)} nodes, and {expected_lost} are to be cut off it")
@@ -336,7 +346,10 @@ def cut_links(
 
 
 def _deciding_device(run: FaultScenario, rest: Nodes) -> dict[str, Any]:
-    """Return the quorum device's address and port if its votes would keep the rest, or a single node, quorate."""
+    """Return the ``Partition`` fields that cut the quorum device off too, for a test that must lose quorum.
+
+    The result is empty unless the device's votes would keep the rest, or a single node, quorate.
+    """
     node = next(iter(run.reached))
     votes = corosync.quorum(node)
     if not votes.device or max(len(rest), 1) + votes.device < votes.quorum:

@@ -60,6 +60,7 @@ class News:
         # the others may be without quorum until the quorum device votes, if the fault takes nodes away at all
         without_quorum = _UNDECIDED if self.on_victims and not majority else ()
         news = list(expected(without_quorum))
+        # lines in the victims' logs, then in any node's log, then in any node's log if they name a victim
         news += expected(self.on_victims, victim_nodes)
         news += expected(name for name in self.anywhere if name != _LINK_DOWN)
         if _LINK_DOWN in self.anywhere:
@@ -67,9 +68,9 @@ class News:
         news += expected(self.about_victims, about=victim_nodes)
         if changes > SLOW:  # the HA daemons wait for the new membership, and then warn of a long round
             news.append(Expected("slow-round", within=changes + ROUND))
-        if self.paths:
+        if self.paths:  # lost paths to a SAN
             news.append(Expected("disk-failed", saying=rf"I/O error, dev (?:{'|'.join(self.paths)}),"))
-        return [replace(line, most=self.most) for line in news]
+        return [replace(line, most=self.most) for line in news]  # ``most``: how often a line may appear
 
     def _links(self, victims: tuple[str, ...], ids: Mapping[str, int]) -> list[Expected]:
         """Return the expected "link is down" lines: any on a victim, and those on other nodes that name a victim."""

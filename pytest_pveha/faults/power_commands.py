@@ -102,7 +102,7 @@ def switch_on_at_bmcs(observer: Observer, names: Sequence[str]) -> None:
 
 
 def tried(*spellings: tuple[str, ...]) -> ShellLine:
-    """Return a line that tries the command several times, with pauses, until it succeeds."""
+    """Return a shell line that tries a command up to ``TRIES`` times with pauses, each time in all its variants."""
     attempt = _any_of(spellings)
     failing_pause = quote("sh", "-c", each_of(quote("sleep", f"{PAUSE:.0f}"), quote("false")))
     steps = [attempt]

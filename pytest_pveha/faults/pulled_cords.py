@@ -179,7 +179,10 @@ class CordPulled(Fault):
         return observer.site.nodes[self.node].operator or NOBODY
 
     def _look(self, observer: Observer) -> View:
-        """Look at the cluster. Raises WrongMachine if the operator took the power from another node."""
+        """Look at the cluster, and raise WrongMachine if the operator took the power from another node.
+
+        That explains the harm that the look reports only if our node still responds, and another one is without power.
+        """
         try:
             return observer.look()
         except HarmSeen as harm:
@@ -212,6 +215,7 @@ def cord_pulled(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Bro
     operator_time = victim.operator.answer_within if victim.operator is not None else 0.0
     silent = tuple(node.name for node in site.nodes - {victim} if not responding(site.clock, node))
     return faults.run.break_with(
+        # the tag is pveha-RUN-FAULT, and the fault takes its name from that
         lambda tag: CordPulled(victim.name, tag.split("-", 2)[2], silent),
         CordPulled.kind,
         (victim.name,),

@@ -251,8 +251,8 @@ def _last_reset(observer: Observer, name: str, kept: str) -> int | None:
     for node in _others(observer, name):
         with observer.tolerating(f"{node.name} doesn't tell when {name} was last reset", SiteError):
             if file in node.disk.names(folder, clock.deadline(ACT)):
-                moment = firing_time(node, _reset_file(kept), clock).high
-                witness_by_time[clock.now().mono if moment is None else moment] = node.name
+                latest_possible = firing_time(node, _reset_file(kept), clock).high
+                witness_by_time[clock.now().mono if latest_possible is None else latest_possible] = node.name
     if not witness_by_time:
         return None
     latest, now = max(witness_by_time), clock.now()

@@ -72,7 +72,7 @@ def _devices_of_feed(site: Site, victim: Node) -> Switched:
 
 
 def _all_switched(site: Site, nodes: Iterable[str], *, prefer_bmc: bool) -> Switched:
-    """Return the device at which other nodes switch each of these on; empty if one has none, so no undo is armed."""
+    """Return each node's BMC or PDU, at which other nodes' undo timers switch it on; empty if any node has none."""
     devices: dict[str, Device] = {}
     for node in site.nodes.named(nodes):
         device = at_its_bmc(site, node) if prefer_bmc and node.bmc is not None else at_its_pdu(site, node)
@@ -201,7 +201,7 @@ class RoomPowerCut(Fault):
         return running_again(observer, self.nodes)
 
     def _note_outlets(self, observer: Observer) -> None:
-        """Record the power state of each node without a BMC. It counts as on while the node responds."""
+        """Record the power state of each node that has a PDU and no BMC. It counts as on while it responds."""
         clock = observer.site.clock
 
         def ask(name: str) -> tuple[str, Instant, Instant]:
@@ -534,7 +534,10 @@ class SwitchLoss(Fault):
             rules.add(observer.site.nodes[name], self.tag, *self._traffic(name), deadline=deadline)
 
     def _traffic(self, name: str) -> list[rules.TrafficFilter]:
-        """Return the traffic that the node must drop as if the switch were off."""
+        """Return the traffic that the node must drop as if the switch were off.
+
+        That is all that has no other switch: corosync links, other networks such as Ceph's, BMCs and the quorum device.
+        """
         peers = tuple(address for node, addresses in self.ring if node != name for address in addresses)
         traffic = [rules.TrafficFilter(peers, _port(link)) for link in self.links]  # the port selects the link
         if other_networks := tuple(address for node, addresses in self.others if node != name for address in addresses):
@@ -629,7 +632,10 @@ def outward_only(hosts: Iterable[str]) -> tuple[str, ...]:
 
 
 def seen_to_fail(switch: str, links: Sequence[int], *, device: bool) -> None:
-    """Raise PreflightRefused if no part of the cluster depends on that switch."""
+    """Raise PreflightRefused if no part of the cluster depends on that switch.
+
+    Its corosync ``links``, or the quorum ``device`` behind it, are our only proof that the switch is off.
+    """
     if not links and not device:
         raise refusal(
             WRONG_TARGET,

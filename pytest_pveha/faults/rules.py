@@ -136,12 +136,14 @@ def _ruleset(tag: str, traffic: Sequence[TrafficFilter]) -> str:
 
 def _rules(traffic: TrafficFilter, address_field: str, *, leaving: bool) -> list[str]:
     """Return the nft rules for this traffic in one direction. ``address_field`` is ``saddr`` or ``daddr``."""
+    # ``leaves`` and ``incoming`` say whether the filter applies in that direction
     if not (traffic.leaves if leaving else traffic.incoming):
         return []
     lines = []
     for version, addresses in _families(traffic.addresses).items():
         family = "ip" if version == 4 else "ip6"
         address_match = f"{family} {address_field} {{ {', '.join(addresses)} }}"
+        # a rule that accepts lets corosync's packets leave: we only ever drop those as they arrive
         for ports, drops in _ports_and_drops(traffic, leaving=leaving):
             words = [address_match, *(ports or ()), "counter drop" if drops else "accept"]
             lines.append(f"        {' '.join(words)}")
@@ -180,6 +182,7 @@ def _iptables_rules(traffic: TrafficFilter, address: str) -> list[tuple[str, ...
     if traffic.incoming:
         rules.append(("-s", address, *_match(traffic.ports(leaving=False)), "-j", "DROP"))
     if traffic.leaves:
+        # a RETURN lets corosync's packets leave: we only ever drop those as they arrive
         for ports, drops in _ports_and_drops(traffic, leaving=True):
             rules.append(("-d", address, *_match(ports), "-j", "DROP" if drops else "RETURN"))
     return rules

@@ -255,6 +255,7 @@ class Saturation(Fault):
             senders.setdefault((stream.receiver, stream.nics), []).append(stream.sender)
         loads = []
         for (receiver, nics), names in senders.items():
+            # each reading has its time, and the bytes that each NIC had received
             (began, old), (ended, new) = first[receiver], second[receiver]
             seconds = max(1, ended - began) / SECOND
             rates = {nic: max(0, new.get(nic, 0) - old.get(nic, 0)) * 8 / 1e6 / seconds for nic, _ in nics}
@@ -294,6 +295,7 @@ def saturation(faults: Faults, network: str) -> Broken:
         lambda tag: Saturation(tag, nodes.names, network, streams, ids, timeout_fields, seconds),
         Saturation.kind,
         nodes.names,
+        # the fault's time limit: it is over shortly before the streams end by themselves
         seconds - SOON,
         dies=False,
         grace=SOON,
@@ -309,13 +311,14 @@ def _migration(observer: Observer) -> dict[str, str]:
 
 
 def _storages(observer: Observer, wired: Mapping[str, RingWiring]) -> list[dict[str, str]]:
-    """Return the nodes' addresses in each network of Ceph, and on the way to each server that has guests' disks."""
+    """Return a mapping of node to address for each network of Ceph, and for the way to each server of guests' disks."""
     site, networks = observer.site, []
     if site.has_ceph:
         osds = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK))).osds.values()
-        for used in ({osd.public for osd in osds}, {osd.back for osd in osds}):
+        # Ceph's public and cluster network; a node is in it if it has one of the OSDs' addresses
+        for osd_addresses in ({osd.public for osd in osds}, {osd.back for osd in osds}):
             networks.append(
-                {name: min(addresses) for name in wired if (addresses := used & wired[name].addresses.keys())}
+                {name: min(addresses) for name in wired if (addresses := osd_addresses & wired[name].addresses.keys())}
             )
     for storage in site.storages.defined().values():
         if storage.server and (storage.content & HOLDS_GUESTS or storage.type == ISCSI):  # LVM may lie on a LUN
@@ -348,7 +351,7 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
         return tuple((nic, nic_load.speed(nodes[name], nic)) for nic in sorted(below))
 
     streams: list[Stream] = []
-    seen: set[tuple[str, Nics]] = set()
+    loaded_ports: set[tuple[str, Nics]] = set()
     for addresses in networks:
         names = [name for name in nodes.names if name in addresses]
         if len(names) < 2:
@@ -357,14 +360,14 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
         ports = {name: nics_to(name, addresses[names[index - 1]]) for index, name in enumerate(names)}
         # a node is as fast as its fastest NIC
         speeds = {name: max((speed for _, speed in nics), default=0.0) for name, nics in ports.items()}
-        if not_yet_loaded := [name for name in reversed(ports) if (name, ports[name]) not in seen]:
+        if not_yet_loaded := [name for name in reversed(ports) if (name, ports[name]) not in loaded_ports]:
             streams_to = Counter(stream.receiver for stream in streams)
             receiver = min(not_yet_loaded, key=lambda name: (speeds[name], streams_to[name]))
             fastest_first = sorted((name for name in names if name != receiver), key=speeds.__getitem__, reverse=True)
             by_file = migration.known_by_file(nodes[receiver])
             for name in fastest_first[:SENDERS]:
                 streams.append(Stream(name, receiver, addresses[receiver], by_file, nics_to(receiver, addresses[name])))
-        seen.update(ports.items())
+        loaded_ports.update(ports.items())
     return tuple(streams)
 
 

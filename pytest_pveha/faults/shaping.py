@@ -60,14 +60,16 @@ def _available(module: str) -> Reading[bool]:
 def hooks(node: Node, flows: Sequence[tuple[str, Flow]], deadline: Deadline) -> tuple[Hook, ...]:
     """Return a hook for each interface and IP version of these (interface, flow) pairs, with a free filter priority.
 
+    A hook is (interface, filter priority, whether we must add the clsact qdisc, flows), and a flow is (address, port).
+
     Raises:
         ProtocolError: an interface has an ingress qdisc, which takes the place of clsact.
     """
-    groups: dict[str, dict[int, list[Flow]]] = {}
+    by_interface_and_version: dict[str, dict[int, list[Flow]]] = {}
     for interface, flow in flows:
-        groups.setdefault(interface, {}).setdefault(ip_address(flow[0]).version, []).append(flow)
+        by_interface_and_version.setdefault(interface, {}).setdefault(ip_address(flow[0]).version, []).append(flow)
     result: list[Hook] = []
-    for interface, versions in groups.items():
+    for interface, versions in by_interface_and_version.items():
         qdiscs = _qdiscs(node, interface, deadline)
         if "ingress" in qdiscs:
             raise ProtocolError(

@@ -259,7 +259,7 @@ def slow_room(
     """Keep all corosync links between these nodes and the others slow. ``slow_link`` explains the arguments."""
 
     def is_slow(way: Way) -> bool:
-        return (way[0] in room.names) != (way[1] in room.names)
+        return (way[0] in room.names) != (way[1] in room.names)  # either the sender or the receiver is in the room
 
     return _slowed(faults.run, room, is_slow, delay, jitter, loss, at_most)
 

@@ -74,7 +74,10 @@ class Undone:
         return News(paths=tuple(device for _, device in self.disks + self.shared))
 
     def cut(self, observer: Observer, *more: rules.TrafficFilter) -> None:
-        """Drop the traffic to the servers' TCP ports and ``more``, and let multipathd fail the paths in ``failed``."""
+        """Cut the storage off: drop the traffic to the servers' TCP ports, and ``more``.
+
+        ``failed`` has (node, device) for each path that rules can't cut, as with Fibre Channel. multipathd fails those.
+        """
         site, traffic = observer.site, [rules.TrafficFilter((address,), tcp=port) for address, port in self.servers]
         if traffic:
             for name in self.nodes:
@@ -190,7 +193,7 @@ class StorageCut(Undone, Fault):
         self.cut(observer, *(rpc + udp if self.nfs else ()))
 
     def took_effect(self, observer: Observer) -> Answer:
-        """Whether no node can open a TCP connection to the server, or uses a failed path.
+        """Whether no node can open a TCP connection to the server, or still uses a path that multipathd was to fail.
 
         The rules for all of the server's addresses are made together, so one is tried: each try takes two seconds of
         the cut.

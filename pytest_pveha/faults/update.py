@@ -99,6 +99,7 @@ class NodeUpdated(CleanReboot):
         """Say what still updates the node; empty if nothing does, or if the node doesn't respond."""
         if self.command.runs:
             if observer.site.simulated:
+                # the command runs in real time, which the simulated clock would outrun
                 LiveClock().sleep(PAUSE)
             return "the update's command runs"
         with suppress(SiteError):  # it may be rebooting, so ``succeeded`` asks again

@@ -41,7 +41,11 @@ class DryRun:
         return self._found[reach]
 
     def _ask(self, reach: Reach) -> list[Finding]:
-        """Return the interlock's objections. Each survey starts with the cached ``SHARED`` answers of the last one."""
+        """Return the safety checks' objections to a fault with this reach, or a finding that the site didn't respond.
+
+        A survey caches its answers as attributes. Those that are the same for every fault (``SHARED``) are copied from
+        one survey to the next, so that the site is asked only once.
+        """
         survey = SiteSurvey(self._observer, self._terms, reach)
         vars(survey).update(self._answers)
         try:

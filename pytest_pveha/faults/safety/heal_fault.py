@@ -134,7 +134,9 @@ class _HealProgress:
         self._observer = observer
         self._timeout = _heal_timeout(fault, observer)
         self._seen_marks: set[Hashable] = set()
+        """The values with which the fault has told how far its undo is. A new one means progress."""
         self._last_progress = observer.site.clock.now().mono
+        """When the last new mark appeared (mono ns)."""
         self.is_stalled = False
         """Whether the last poll showed that the work has stalled. False if that poll failed."""
 

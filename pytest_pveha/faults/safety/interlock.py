@@ -68,6 +68,7 @@ def objections(survey: SiteSurvey, reach: Reach, active_faults: Sequence[Reach] 
     Raises:
         SiteError: a request to the cluster failed.
     """
+    # some rules judge what all faults take away together, and the others only the new fault
     findings = _apply_rules(_COMBINED_RULES, survey, reach.beside(active_faults))
     findings += _apply_rules(_SINGLE_FAULT_RULES, survey, reach)
     return list(dict.fromkeys(findings))

@@ -53,10 +53,14 @@ class QuorumGuard:
         self._observer = observer
         self._node = node
         self._size = size
+        """How many nodes are cut off together. A node that counts more has rejoined the others."""
         self._is_witnessed = is_witnessed
+        """Whether the test polls the node's quorum itself, so that we needn't ask until it has regained it."""
         self._due = 0
+        """When to ask the node again (mono ns)."""
         self._has_lost_quorum = False
         self._was_quorate = False
+        """Whether its last answer was that it is quorate without the others."""
 
     def __call__(self, view: View) -> None:
         """Raise HarmSeen if the cut-off node says twice in a row that it is quorate without the other nodes.

@@ -56,11 +56,16 @@ class RingGuard:
     def __init__(self, observer: Observer, ids: Mapping[str, int], timeouts: Timeouts, *, stops: bool) -> None:
         self._observer = observer
         self._names = {number: name for name, number in ids.items()}
+        """Corosync id → node."""
         self._timeouts = timeouts
         self._stops = stops
+        """Whether the fault must end as soon as corosync's margin shrinks."""
         self._last: dict[str, Stats] = {}
+        """Node → its corosync counters at the last reading."""
         self._silent: set[str] = set()
+        """The nodes that didn't answer at the last reading."""
         self._due = 0
+        """When to read again (mono ns)."""
 
     @contextmanager
     def watching(self) -> Iterator[None]:
@@ -95,7 +100,7 @@ class RingGuard:
             self.read()
 
     def read(self) -> None:
-        """Write each node's counters since the last reading to the journal. Raise only if the fault must be tolerated.
+        """Journal each node's counters since the last reading. Raise only if corosync is meant to tolerate the fault.
 
         Raises:
             HarmSeen: corosync's margin has shrunk.

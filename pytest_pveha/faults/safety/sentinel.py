@@ -137,8 +137,10 @@ class Sentinel:
         self._since = self.site.clock.now().utc / SECOND - OLD
         """How far back other people's tasks may explain what the first fault finds (epoch s)."""
         self._guests_at = 0
+        """When we last checked the guests (mono ns); ``_pgs_at`` is the same for Ceph's placement groups."""
         self._pgs_at = 0
         self._inactive_since: int | None = None
+        """Since when placement groups have been inactive (mono ns)."""
         self._unquorate_since: int | None = None
 
     # --- active faults -------------------------------------------------------------------------------------------
@@ -176,6 +178,7 @@ class Sentinel:
         """Mark a fault as healed. While others are active, the guests that it may have taken down stay excused."""
         for fault in self._standing:
             if fault.name == name and fault.undone is None:
+                # ``fells``: whether the fault may have taken that guest down
                 fault.fallen = {sid for sid, was in self._running.items() if fault.fells(sid, was.node)}
                 fault.undone = self.site.clock.now().mono
         if all(fault.undone is not None for fault in self._standing):
@@ -224,6 +227,7 @@ class Sentinel:
             return
         gone = self._gone(view.membership)
         for fault in self._standing:
+            # a watchdog may still reset a node for ``LATE`` after the heal
             if fault.undone is not None and now - fault.undone >= LATE and not gone & fault.reach.nodes:
                 fault.away = False
 
@@ -324,6 +328,7 @@ class Sentinel:
         process table can't be read. A guest that runs but doesn't answer us is no harm: maybe our own way to it is cut.
         """
         missed_before, self._missed = self._missed, set()
+        # in a split whose loser the cluster chooses (``sides``), we don't know which nodes remain
         if not guests or any(reach.sides for reach in self.active_faults):
             return
         with_process: set[str] = set()
@@ -343,6 +348,7 @@ class Sentinel:
     def _note_recovered_guests(self, guests: Mapping[str, GuestRow]) -> None:
         """Watch a healed fault's guests again once their nodes show their processes. The API's list may be old."""
         for fault in self._standing:
+            # ``away``: its nodes may still be lost; ``fallen``: its guests that we haven't seen running since
             if fault.away or not fault.fallen:
                 continue
             listed = {sid: guests[sid] for sid in fault.fallen if sid in guests and guests[sid].status == "running"}

@@ -94,8 +94,11 @@ class FaultSession:
         self._dead_men = dead_men
         self._sentinel = Sentinel(observer.site, register.stop_asked, observer.tolerate)
         self._next_disarm_try: Deadline | None = None
+        """When to try again to stop the undo timers that healed faults have left on nodes."""
         self._time_limits: dict[str, _TimeLimit] = {}
+        """Name of an active fault → its time limit, if that can be extended."""
         self._pending_heals: list[_PendingHeal] = []
+        """The faults that have ended, and whose heal isn't confirmed yet."""
         self.unhealed: list[str] = []
         """The faults whose heal couldn't be confirmed. They make even a site that looks healthy dirty."""
         self.touched = False

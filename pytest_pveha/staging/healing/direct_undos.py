@@ -52,7 +52,7 @@ def open_undos(lines: Iterable[Line]) -> list[DirectUndo]:
     for _, note in of_kind(lines, Note):
         if note.undo is not None:
             undos.append(DirectUndo(**note.undo))
-        elif note.undone:
+        elif note.undone:  # the site was as found here
             undos.clear()
     return undos
 

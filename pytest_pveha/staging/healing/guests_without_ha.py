@@ -41,16 +41,20 @@ class GuestsWithoutHa:
         """``found`` is the state to restore. Nodes that have returned before now need nothing."""
         self._observer, self._found, self._clock = observer, found, observer.site.clock
         self._guests: dict[str, Placement] = {}
+        """Guest without HA → the node and state to restore. ``follow_people`` fills it."""
         self.nodes: list[str] = []
         """The nodes that have such guests."""
         self.repairs = Repairs(observer)
         self._next_request: dict[str, Deadline] = {}
+        """Guest → when we may ask for its start or shutdown again."""
         self._requests = Counter[str]()
+        """Guest → how often we have asked."""
         self._onboot_deadlines: dict[str, Deadline] = {}
         """Node that boots → by when its ``startall`` must have begun."""
         self._handled_returns = {node: observer.change(f"membership/{node}") for node in observer.site.nodes.names}
         """Node → its last return that needs nothing more."""
         self._next_look: dict[str, Deadline] = {}
+        """Node that has returned → when to look at its guests again."""
         self.follow_people()
 
     def follow_people(self) -> None:
@@ -85,7 +89,7 @@ class GuestsWithoutHa:
     def _not_to_start_yet(self) -> frozenset[str]:
         """Return the guests that we must not start yet, because the test would then measure our repair.
 
-        Those are the members of services, and all guests while a service or a guest of the inventory is still down.
+        Those are the members of the inventory's services, and all guests while one of its services or guests is down.
         """
         site, answers = self._observer.site, self._observer.guest_answers
         running = [guest for guest in site.guests if Placement.of(self._found.guests.get(guest.sid)).state == "running"]
@@ -181,6 +185,7 @@ class GuestsWithoutHa:
             return False
         if any(task.took is None for task in tasks):  # a shutdown is under way
             return True
+        # a guest that has ignored so many requests is left running
         if max(len(tasks), self._requests[sid]) >= SHUTDOWNS:
             return False
         self._ask(sid, _shutting_down(sid, node))

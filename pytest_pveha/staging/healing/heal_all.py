@@ -101,20 +101,20 @@ def heal_site(
     try:
         if declared.simulated and only is None:
             _adopt(declared.name, runs)
-        left = [path for path in runs.list() if only is None or path == only.resolve()]
+        run_dirs = [path for path in runs.list() if only is None or path == only.resolve()]
         with _connected(declared) as site:
             if site is None:  # the faults ended with the simulated site
-                for path in left:
+                for path in run_dirs:
                     tell(f"{path}: its simulated site is gone; nothing is left to heal")
                     runs.remove(path)
-                healed = len(left)
+                healed = len(run_dirs)
             else:
-                with _logged_changes(declared, site, left if only is None else [only], by, tell) as change_log:
+                with _logged_changes(declared, site, run_dirs if only is None else [only], by, tell) as change_log:
                     healed = _heal(
                         declared,
                         site,
                         runs,
-                        left,
+                        run_dirs,
                         change_log,
                         by=by,
                         tell=tell,

@@ -198,12 +198,18 @@ def _heal_faults(
 
 
 def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, accept: bool, unhealed: bool) -> None:
-    """Restore production and remove the test guests, also if a fault is ``unhealed``. Raises HealFailed."""
+    """Restore production and remove the test guests. Raises HealFailed if a change stays open.
+
+    Args:
+        within: seconds to wait for a node that is offline.
+        accept: leave the guests where they are.
+        unhealed: a fault is still open, so no guest may migrate.
+    """
     observer = changes.observer
     if not changes:
         return
     observer.tell("bringing production guests home, and removing the test guests", "")
-    changes.timers.keep_waiting()
+    changes.timers.keep_waiting()  # renew the nodes' undo timers, so that they don't act while we do
     if any(of_kind(lines, StageLine)):  # version 0.2 kept all changes in one line; give each its own
         for line in (*changes.lines, StageLine()):
             line.write_to(observer.write)

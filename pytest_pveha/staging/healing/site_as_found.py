@@ -153,7 +153,7 @@ def _compare(observer: Observer, found: Snapshot, *, keeps_migrations: bool) -> 
     diffs = differences(meant.site, now, observer.requested)
     # in a whole cluster, a difference may be other people's work, which must stay
     if diffs and _is_whole(observer, now):
-        if keeps_migrations:
+        if keeps_migrations:  # no fault of ours can have made a guest migrate
             remember_migrations(observer, found, now)
         meant = as_people_left_it(observer, found, now)
         diffs = differences(meant.site, now, observer.requested)
@@ -415,9 +415,12 @@ class _LeftoverSearch:
     def __init__(self, observer: Observer, found: Snapshot) -> None:
         self._observer = observer
         self._before = found.settings
+        """The settings when the run began. Leftovers that they list aren't this run's."""
         self._there = [name for name, state in found.nodes.items() if state != "offline"]
+        """The nodes to search."""
         self._clock = observer.site.clock
         self._last: int | None = None
+        """When we last searched (mono ns)."""
         self._removed: dict[str, list[str]] = {}
         """Node → what it was last told to remove."""
 
@@ -434,6 +437,7 @@ class _LeftoverSearch:
         self._last = self._clock.now().mono
         ours, _ = on_the_nodes(self._observer, self._there)
         for node in self._observer.site.nodes:
+            # a setting's text lists the leftovers, joined by ``BETWEEN``; the old ones were there before the run
             old_items: set[str] = set()
             items: set[str] = set()
             for setting, text in ours.items():

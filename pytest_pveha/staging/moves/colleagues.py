@@ -61,11 +61,11 @@ def has_failed_back(site: Site, move: Moved, row: GuestRow, held: Iterable[Held]
 
     HA may then choose any node that the guest's rule prefers as much as its home. Raises SiteError.
     """
-    failback = []
+    failback_settings = []
     for setting in held:
         if setting.moves_guests and move.sid in (setting.sid, *setting.members.split()):
-            failback.append(setting)
-    if all(is_held(site, setting) for setting in failback):  # failback is still off
+            failback_settings.append(setting)
+    if all(is_held(site, setting) for setting in failback_settings):  # failback is still off
         return False
     preferred = rightful(site.cluster.ha_rules(), site.nodes.names).get(move.sid, ())
     # a failback leads from a node that the rule doesn't prefer to one that it does

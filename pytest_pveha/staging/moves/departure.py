@@ -59,6 +59,7 @@ def depart(
             raise refusal(RUN_ENDED if trouble.harm else NOT_EMPTIED, f"{node} couldn't be emptied", details=why)
 
     require(guarded_moves.try_routes(node, set(evacuation.moves.values()).difference(just_tried), may_go))
+    # these guests of the target nodes are shut down to free memory
     if evacuation.elsewhere:
         require(_make_room(guarded_moves, evacuation, may_go))
     moves = _prepare_running(guarded_moves, evacuation, dict(evacuation.moves))
@@ -100,14 +101,15 @@ def _prepare_running(guarded_moves: GuardedMoves, evacuation: Evacuation, target
     """Plan the move to its target for each of these guests that still runs on the node."""
     cluster = guarded_moves.changes.observer.site.cluster
     rows, states = cluster.guests(), cluster.guests_on(evacuation.node)
-    group_names = {}
+    # guests that must move together form a group, named after its first member
+    group_of_guest = {}
     for group in evacuation.together:
         for sid in group:
-            group_names[sid] = group[0]
+            group_of_guest[sid] = group[0]
     moves = []
     for sid, target in targets.items():
         if sid in rows and states.get(sid) == "running":
-            moves.append(guarded_moves.prepare(rows[sid], target, group_names.get(sid, "")))
+            moves.append(guarded_moves.prepare(rows[sid], target, group_of_guest.get(sid, "")))
     return moves
 
 

@@ -14,7 +14,7 @@ from pytest_pveha.staging.moves.open_changes import OpenChanges
 
 
 def barred_from_home(changes: OpenChanges, home: str) -> dict[str, str]:
-    """Return the guests that the rule about versions keeps from returning to the node, each with the reason."""
+    """Return the moved guests that must stay away because their home may have older software, with the reasons."""
     observer, away = changes.observer, _away_from(changes, home)
     reasons: dict[str, str] = {}
     for node in sorted({*away.values()}):
@@ -27,10 +27,10 @@ def barred_from_home(changes: OpenChanges, home: str) -> dict[str, str]:
 
 
 def with_versions(observer: Observer, settings: Sequence[Held], home: str, others: Iterable[str]) -> list[Held]:
-    """Return the settings as they must be held while the node's guests are on these other nodes. Raises SiteError.
+    """Return the settings, with the terms on which a node's undo timer may switch failback on again. Raises SiteError.
 
-    If a guest would come back to older software, no timer may restore them. Otherwise a timer may, as long as the nodes
-    have their present versions.
+    If ``home`` has older software than one of the ``others``, where its guests are, no timer may (``protects``).
+    Otherwise a timer may, as long as the nodes have their present ``versions``.
     """
     software = routes.read_patiently(observer, home, *others)
     is_older = any(routes.objection(node, home, software, observer.found_software) for node in software)
@@ -47,7 +47,7 @@ def keep_ha_away(changes: OpenChanges, node: str, *, protects: bool) -> None:
     if protects:
         changes.open(*(replace(setting, protects=True) for setting in held if not setting.protects))
         return
-    # ``until_alike`` waits for the update's end
+    # a setting with ``until_alike`` stays until all nodes have the same versions
     protecting = [setting for setting in held if setting.protects and not setting.until_alike]
     if not protecting:
         return

@@ -94,6 +94,7 @@ class GuardedMoves:
         self.taken_over: set[str] = set()
         """The guests that somebody else has stopped, moved or removed while we moved them."""
         self.moved = LaterWatch(self._observer)
+        """Goes on watching the guests that have worked since their move."""
         self.passed_routes: set[frozenset[str]] = set()
         """The pairs of nodes between which a test guest has migrated in both directions."""
 
@@ -278,6 +279,7 @@ class GuardedMoves:
         candidates = []
         for change in self.changes.of(Created):
             guest = change.guest
+            # the only nodes that have its disks; empty if all have
             limited_to = guest.replicas or guest.only_on
             if guest.node != node or (limited_to and other not in limited_to):
                 continue
@@ -304,6 +306,7 @@ class GuardedMoves:
         self.changes.open(*moves, *stops)
         for move in batch:
             self.moved.forget(move.sid)
+        # a guest without ``ways`` has no probe that would show whether it still works
         if unseen := [UNSEEN(move.sid) for move in batch if not move.liveness.ways]:
             AuditLine(AUDIT, "no", in_words(unseen), unseen).write_to(self._observer.write)
 
@@ -366,8 +369,10 @@ class GuardedMoves:
         """Put the guests that didn't arrive or can't be seen into the journey's trouble, and conclude the others."""
         mover, trouble = journey.mover, journey.trouble
         trouble.failed |= mover.failed
+        # if a request got no answer, we don't know where the guest is, so no other may follow
         for sid in sorted(mover.unanswered & mover.failed.keys()):
             trouble.unseen = mover.failed[sid]
+        # a harmed guest that we have sent back didn't arrive there either
         for sid in sorted(journey.retreating.keys() & mover.failed.keys()):
             self._note(mover.failed[sid])
         for sid, watch in journey.current_watches.items():
@@ -386,7 +391,7 @@ class GuardedMoves:
         ended_silences = silences
         if watch.theirs:
             self.taken_over.add(move.sid)
-        else:
+        else:  # a guest that fell silent on the network must respond there again; its agent doesn't suffice
             ended_silences = [silence for silence in silences if move.liveness.show_life(by_network=silence.by_network)]
         changes.close(*changes.of(Stopped, move.sid), *ended_silences)
         is_well = watch.works and ended_silences == silences
@@ -400,6 +405,7 @@ class GuardedMoves:
         mover, trouble = journey.mover, journey.trouble
         rows = self._site.cluster.guests()
         watches = journey.current_watches
+        # a guest that restarts may be the router or database of others, so their silence isn't judged meanwhile
         restarting = any(watch.move.restarts and not watch.is_decided for watch in watches.values())
         for sid, watch in watches.items():
             watch.look(rows.get(sid), moving=sid in mover.goals, others_restart=restarting)

@@ -74,14 +74,16 @@ class Held:
     @property
     def script(self) -> list[ShellLine]:
         """The lines with which a node restores the setting, unless somebody else has changed it."""
+        # restore it only while the nodes have their recorded versions, or HA might move guests to older software
         same_versions = []
         for pair in self.versions.split():
             node, _, version = pair.partition("=")
             same_versions.append(_has(f"{_NODES}{node}/version", "version", version))
-        if self.path == _OPTIONS:
+        if self.path == _OPTIONS:  # the datacenter's rebalancing
             switch_on = quote("sed", "-i", f"s/{_REBALANCING_OFF}/{_REBALANCING_ON}/", "/etc/pve/datacenter.cfg")
             return [all_of(*same_versions, switch_on)]
         lines = []
+        # PVE 9 may turn a group into a rule meanwhile; ``heirs`` are the settings of its members then
         for form in (self, *self.heirs):
             is_still_ours = _has(form.path, form.key, form.during)
             lines.append(all_of(*same_versions, is_still_ours, quote(*_set_command(form, form.before))))

@@ -228,7 +228,10 @@ class LaterWatch:
         return True
 
     def _is_outage_decided(self, guest: _Guest, sight: _Observation, waited: float, result: Round) -> bool:
-        """Decide whether a guest that is silent, paused or ended is harmed. Return False if it may still come back."""
+        """Decide whether a guest that is silent, paused or ended is harmed. Return False if it may still come back.
+
+        It isn't if a colleague's task explains that. If it is silent but still writes to its disks, we can't tell.
+        """
         sid = guest.move.sid
         if self._is_on_purpose(guest, sight):
             if sight.state is _State.ENDED and not self._is_being_backed_up(sid):  # a colleague has stopped or moved it

@@ -70,7 +70,7 @@ class DiskActivity:
         """Whether it has written much between the last two looks."""
 
     def look(self, node: str) -> None:
-        """Read the VM's count of write requests, if that is due. A container has none."""
+        """If a reading is due, set ``is_at_work`` by how much the VM has written since the last. Skip containers."""
         site = self._observer.site
         if not GuestId.of(self._sid).is_vm or (self._next_look is not None and not self._next_look.expired()):
             return

@@ -50,7 +50,9 @@ class MoveWatch:
     ) -> None:
         site = observer.site
         self._observer, self._site, self._clock = observer, site, site.clock
+        # seconds for which it must respond, and in which it must boot (None if it keeps running)
         self.move, self._settle_seconds, self._boot_seconds = move, settles, boots
+        # seconds for which a reboot, snapshot or backup may explain a silence
         self._excused_seconds, self._has_worked = reboots, False
         self._began = site.clock.now().utc / SECOND
         self.works = False
@@ -67,7 +69,9 @@ class MoveWatch:
         self.node = move.source
         self._on_node_since = site.clock.now().mono
         self._pids: dict[str, int] = {}
+        """Node → the VM's first process there. Another one means a crash."""
         self._page_faults = self._count_page_faults() if boots is None else 0
+        """The VM's count before its move. A lower one afterwards shows that it has rebooted."""
         self._settled_at: Deadline | None = None
         """When the guest will have responded for long enough; None before its first response."""
         self._overdue_at: Deadline | None = None
@@ -125,6 +129,7 @@ class MoveWatch:
             asked = self._clock.now()
             state = self._check_process(row)
             if not (self.harm or self.theirs):
+                # only a guest that keeps running (no boot time) may wait for the others' restarts
                 self._check_liveness(
                     row, asked, state, moving=moving, may_wait=others_restart and self._boot_seconds is None
                 )
@@ -154,6 +159,7 @@ class MoveWatch:
         seconds_there = (self._clock.now().mono - self._on_node_since) / SECOND
         state = self._site.cluster.guest_state(row.sid, row.node)
         first_pid = self._pids.setdefault(row.node, state.pid)
+        # a process that is younger than the guest's stay on this node isn't the one that arrived
         is_too_young = state.uptime < seconds_there * (1 - DRIFT) - SLACK
         if state.status != "stopped" and state.pid == first_pid and not is_too_young:
             return state
@@ -237,6 +243,7 @@ class MoveWatch:
 
         If that time is over and it may still be booting, the finding is only "can't tell".
         """
+        # a guest that we started again on its own node gets all of its excused time
         has_stayed = self.move.source == self.move.target
         if may_be_silent and has_stayed and self._boot_seconds is not None:
             return
@@ -251,7 +258,10 @@ class MoveWatch:
             self.harm = replace(self.harm, level="unknown", verdict="inconclusive", headline=headline)
 
     def _may_still_boot(self, row: GuestRow) -> bool:
-        """Return whether a restarted guest without an RTO runs, and nothing shows that its boot is over."""
+        """Return whether a restarted guest without an RTO runs, and nothing shows that its boot is over.
+
+        Only a guest without an RTO has more excused time than boot time. One that has responded has booted.
+        """
         if self._boot_seconds is None or self._boot_seconds >= self._excused_seconds or self.first_good:
             return False
         if self._site.cluster.guest_status(row.sid, row.node) != "running":

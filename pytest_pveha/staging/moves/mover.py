@@ -82,10 +82,13 @@ class Mover:
         self._due: dict[_Request, Deadline] = {}
         """When each request may be repeated."""
         self._tries = Counter[_Request]()
+        """How often each request was sent."""
         self._known_failures: set[str] = set()
+        """The UPIDs of the failed tasks that we have reacted to."""
         self._tasks: tuple[RecentTask, ...] | None = None
         """The cluster's tasks, if the present look has read them."""
         self._errors: dict[str, str] = {}
+        """Guest → the error of its last request that failed."""
         self._replication_marks = progress.Replications()
 
     def reach(
@@ -189,6 +192,7 @@ class Mover:
             return ""
         if service.state == "started":
             return "" if self._runs(row) else "starts"
+        # start a stopped service only if we have disabled it, as the way out of the state error
         disabled_by_us = goal.state == "running" and row.sid in self._observer.requested
         return self._request(row, "starts", goal) if disabled_by_us else ""
 
@@ -201,7 +205,7 @@ class Mover:
         if goal.needs_move_from(row.node):
             if not runs:
                 return self._request(row, "migrates", goal)
-            if goal.restarts_from:
+            if goal.restarts_from:  # this VM is to move offline, and boot on its target
                 return self._request(row, "shuts down", goal)
             return self._request(row, "restarts" if is_container else "migrates live", goal)
         if runs and goal.state == "stopped":
@@ -261,10 +265,14 @@ class Mover:
         return is_new
 
     def _against_route(self, row: GuestRow, step: str, goal: Goal) -> str:
-        """Return why the versions of both nodes forbid that step. Raises SiteError if they can't be read."""
+        """Return why both nodes' versions forbid that step; empty if they don't. Raises SiteError.
+
+        They count for a move, and for a shutdown that prepares one. A harmed guest (``rescue``) may boot on older
+        software, but may not migrate there live.
+        """
         if step not in _MOVES and not (step == "shuts down" and goal.restarts_from):
             return ""
-        starts_anew = step == "migrates" or GuestId.of(row.sid).is_container
+        starts_anew = step == "migrates" or GuestId.of(row.sid).is_container  # "migrates" is the offline step
         if goal.rescue and starts_anew:
             return ""
         return routes.against(self._observer, row.node, goal.node)

@@ -32,11 +32,15 @@ class OpenChanges:
         left: Sequence[Change] = (),
         supervised: Callable[[], None] = lambda: None,
     ) -> None:
+        # ``supervised`` raises unless somebody would heal the site if this process died
         self.observer, self.dead_men, self._require_supervisor = observer, dead_men, supervised
         self.timers = Timers(observer, dead_men, left)
         self._open = {name_of(change): change for change in left}
+        """The changes to undo, by name; at first those that a killed run has ``left``."""
         self._why: dict[str, str] = {}
+        """Name of a change → why its undo has failed."""
         self._undoing = False
+        """Whether we are undoing, when a record that can't be stored mustn't stop the work."""
 
     def __iter__(self) -> Iterator[Change]:
         return iter(list(self._open.values()))

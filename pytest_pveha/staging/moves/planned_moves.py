@@ -67,7 +67,10 @@ class PlannedMove:
 
 
 def prepare(observer: Observer, row: GuestRow, target: str, rto: float = math.inf, group: str = "") -> PlannedMove:
-    """Read the running guest's configuration, and learn how it responds. Raises SiteError."""
+    """Plan the running guest's move: learn how it responds, and which networks it uses. Raises SiteError.
+
+    Its ``importance`` sorts the guests, because the least important one tries each route first.
+    """
     settings = observer.site.copies.settings(row.sid, row.node) or {}
     nics = [",".join(sorted(_NETWORK.findall(text))) for key, text in settings.items() if _NIC.fullmatch(key)]
     liveness, startup = learn(observer, row.sid, row.node, target), settings.get("startup", "")

@@ -53,6 +53,7 @@ class Timers:
             except SiteError as error:  # the timer is still renewed, and the next change tries again
                 self._observer.tolerate(f"the timer on {node} is still armed", error)
                 self._scripts[node] = ()  # it may be gone all the same, so it must be armed anew if it is needed
+                # the old script might restore a failback that must now stay off
                 if any(isinstance(change, Held) and change.protects for change in changes):
                     troubles.append(f"a timer on {node} might let HA move guests back: {error}")
         for node, script in wanted.items():

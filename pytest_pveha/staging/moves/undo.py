@@ -332,7 +332,7 @@ def _hold_for_older_homes(changes: OpenChanges) -> dict[str, str]:
     """Keep failback off where it would take guests to older software. Return those guests, each with the reason."""
     reasons: dict[str, str] = {}
     for home in sorted({move.home for move in changes.of(Moved)}):
-        # stands if the next block fails
+        # all guests of that home stay away if the versions can't be read
         barred = {move.sid: f"we can't tell the versions of {home}" for move in changes.of(Moved) if move.home == home}
         with _trying(changes, []):
             barred = barred_from_home(changes, home)
@@ -488,6 +488,7 @@ def _release_settings(changes: OpenChanges) -> None:
             if is_needed and is_held(observer.site, setting):
                 changes.failed(setting, f"otherwise HA would move guests to {setting.node}")
                 continue
+            # rebalancing stays off while the nodes' versions differ, which is no failure of the undo
             if setting.until_alike and is_held(observer.site, setting) and rebalancing.versions_differ(observer):
                 observer.tell("", rebalancing.STAYS_OFF)
                 changes.close(setting, state=ChangeLine.ACCEPTED)

@@ -39,6 +39,7 @@ def restart(
     trouble = guarded_moves.move_all([move.as_restart()], leaving=True, may_go=may_go)
     if trouble.has_occurred:
         return trouble
+    # somebody else has shut the VM down meanwhile, so HA must not start it
     if move.sid in guarded_moves.taken_over and site.cluster.guests_on(move.target).get(move.sid) == "stopped":
         release(site, replace(ignored, before="stopped"))  # as HA would have noted that shutdown itself
         changes.close(ignored, state=ChangeLine.THEIRS)

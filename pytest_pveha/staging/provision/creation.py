@@ -261,6 +261,11 @@ def _starting(batch: Batch, *, by_rule: bool, fails_back: bool, by_ha: bool) -> 
     """Return the commands that start the guest and put it under HA.
 
     With ``ha-rebalance-on-start``, HA would choose another node. So we start the guest, or it has its rule first.
+
+    Args:
+        by_rule: the cluster has HA rules, not groups.
+        fails_back: HA is to prefer the guest's node.
+        by_ha: HA must start the guest.
     """
     guest, comment = batch.guest, {"comment": batch.guest.mark(batch.run_id)}
 

@@ -96,6 +96,7 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
     template = read_template(site, block.template, addressed=bool(block.addresses)) if block.template else None
     states = storage_states(site)
     versions, disks = site.versions(), _disks(site)
+    # for each home: the storages' states on the nodes to which its guest can migrate, and from which it can return
     peers = {home: _peers(home, states, versions, template, updating=updating) for home in homes}
     usable = {home: _usable(site, peers[home], template) for home in homes}
     placements = []
@@ -103,6 +104,7 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
         placements += [(node, storage) for storage in _one_of_each_kind(site, node, usable[node], disks)]
     if not placements:
         where = ", ".join(homes)
+        # the nodes' versions have ruled some of them out
         if any(peer_states != states for peer_states in peers.values()):
             where += " and on another node of that release, so finish the update first"
         raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {where}")

@@ -105,18 +105,24 @@ class _Removal:
         """Prepare the removal of that run's guests. ``advance`` does the work, one round at a time."""
         self._site, self._guests, self._run_id = site, guests, run_id
         self._nodes_to_contact = list(site.nodes.names)
+        """The nodes on which earlier batches of commands must still be cancelled."""
         self._states: dict[Batch, BatchState] = {}
         """Every batch that has a folder on its node."""
         self._step_counts = Counter[_Step]()
+        """How often each step was started."""
         self._awaited_tasks: dict[str, RecentTask] = {}
+        """The tasks that hold up the removal in this round, by UPID."""
         self._crm_rounds: set[float] = set()
+        """The CRM's timestamps that we have seen. If they don't change, HA may have no master."""
         self._listed: dict[tuple[str, str | None], list[StoredVolume]] = {}
         """The volumes that this round has listed, by storage and node. A shared storage has no node."""
         self._replication_marks = progress.Replications()
         self._meant_to_be_freed: set[str] = set()
         """The volumes that ``destroy`` should free. If it can't, it only warns (qemu-server 9.2.6, destroy_vm)."""
         self._deactivated: set[str] = set()
+        """The shared LVM volumes that we have deactivated on the other nodes."""
         self._kept_devices: list[str] = []
+        """A sentence about each of those deactivations that failed."""
 
     def advance(self, _: Observer) -> Answer:
         """Take the next step of each guest; return whether all are gone."""
@@ -166,8 +172,8 @@ class _Removal:
             batches = [Batch(guest, node.name, self._run_id) for guest in self._guests]
             try:
                 if node.name in self._nodes_to_contact:
-                    names = node.disk.names(FOLDERS)
-                    self._states |= {batch: batch.cancel(self._site) for batch in batches if batch.name in names}
+                    folder_names = node.disk.names(FOLDERS)
+                    self._states |= {batch: batch.cancel(self._site) for batch in batches if batch.name in folder_names}
                     self._nodes_to_contact.remove(node.name)
                 self._states |= {batch: batch.state(self._site) for batch in batches if batch in self._running}
             except SiteError as error:
@@ -238,6 +244,7 @@ class _Removal:
         for key, text in without_identity(settings).items():
             if key not in ("lock", "digest") and text.strip() != _CLONING and (key, text) != ("memory", "128"):
                 return False
+        # the configuration is empty; it is ours if a command of ours that leaves such stubs was cut short
         interrupted: list[Command] = []
         for batch, state in self._states.items():
             if batch.guest == guest:
@@ -374,6 +381,7 @@ def _not_made_by_us(guest: OwnGuest, volumes: Iterable[str], drives: Mapping[str
 
 
 def _destroy_commands(guest: OwnGuest, settings: Mapping[str, str], *, runs: bool) -> Iterator[Command]:
+    """Yield the commands that destroy the guest, after lifting its lock and protection and stopping it."""
     if "lock" in settings:
         yield guest.tool, "unlock", guest.number
     if settings.get("protection") == "1":

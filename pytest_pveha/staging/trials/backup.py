@@ -55,6 +55,7 @@ class BackupTrial(PlannedTrial):
 
     @classmethod
     def plan(cls, survey: TrialSurvey) -> Self | None:
+        """Plan the trial for the production guests that a test guest can resemble; None if the site has no backups."""
         if survey.site.backups is None:
             return None
         production, _ = originals(survey, survey.production)

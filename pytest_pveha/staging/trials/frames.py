@@ -61,6 +61,7 @@ class NetworkTrial(PlannedTrial):
 
     @property
     def risks(self) -> list[str]:
+        """Warnings for the plan: new MAC addresses on the switches or at a provider, and networks without a trial."""
         risks = []
         if joined := [str(network.link) for network in self.announced]:
             risks.append(f"Port security must allow the test guests' new MAC addresses in {some(joined)}.")
@@ -75,11 +76,13 @@ class NetworkTrial(PlannedTrial):
 
     @property
     def announcement(self) -> list[str]:
+        """The plan's lines: which MAC addresses will send in which network, and which networks no trial covers."""
         intro = "a test guest on each node sends raw frames from new MAC addresses, which port security must allow"
         lines = [intro] if self.announced else []
         for network in self.announced:
             macs = ", ".join(f"{port.mac} on {node}" for node, port in network.ports.items())
             lines.append(f"{network.link}, MTU {network.mtu}: {macs}")
+        # a VLAN whose guests all run on one node, though HA may part them
         if any(network.meant_to_span for network in self.announced):
             lines.append("in a VLAN that stays silent, it asks for the guests' gateway by ARP")
         return [*lines, *(f"no trial covers {gap.subject}: {gap.detail}" for gap in self.remains)]
@@ -100,10 +103,11 @@ class NetworkTrial(PlannedTrial):
         macs = {port.mac for network in self.announced for port in network.ports.values()}
         networks = [network.limited_to(macs) for network in networks_of(trial_run.survey)]
         if node is None:
-            yield from self.remains
+            yield from self.remains  # the networks that no trial covers
         known_gaps = {gap.subject for gap in self.remains}
         networks = [network for network in networks if str(network.link) not in known_gaps]
         received = ReceivedFrames()
+        # a guest has only so many NICs, so further networks get new guests in a further turn
         for turn, turn_networks in enumerate(_in_turns(_shared(networks))):
             if turn:
                 trial_run.clear()

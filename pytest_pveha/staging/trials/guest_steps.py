@@ -37,7 +37,10 @@ class StepResult(NamedTuple):
 
     @classmethod
     def of(cls, state: BatchState) -> StepResult:
-        """Return what the end of a batch says about the site."""
+        """Return the result of a batch of commands: failed if one stalled, or ended with an error of its own.
+
+        It is unknown if other work was in the way, if no command began, or if the last one was cut short.
+        """
         if state.done:
             return PASSED
         if _BUSY.search(state.log) or not state.command:

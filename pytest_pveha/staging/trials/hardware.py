@@ -73,6 +73,12 @@ class Model:
         *,
         migrates: bool,
     ) -> Model:
+        """Return a planned test guest of that kind, with a bridge that all its nodes have if it needs one.
+
+        Args:
+            guests: each of its nodes → the production guests that it stands for there.
+            alike: the guests that have exactly its hardware.
+        """
         return cls(kind, guests, frozenset(alike), migrates, survey.common_bridge(guests) if kind.needs_bridge else "")
 
     def lines(self, what: str, node: str, result: StepResult, peer: str = "") -> Iterator[Trial]:
@@ -113,6 +119,7 @@ class HardwareTrial(PlannedTrial):
         models = _models(survey, production)
         gaps = [_Gap(sid, "the hardware", why) for sid, why in not_imitated.items()]
         remains = _gap_results([*gaps, *_gaps(survey, production, models)])
+        # any node may be updated first, so each must boot every kind that it can run
         if survey.updating:
             models += _early_models(survey, production, models)
         return cls(models, remains, _at_once(survey))
@@ -140,9 +147,12 @@ class HardwareTrial(PlannedTrial):
         return sum(AROUND + PER_NODE * max(turn) for turn in turns) or AROUND
 
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
-        """Take the test guests along their nodes, in groups that fit, and yield each boot's and migration's result."""
+        """Take the test guests along their nodes, in groups that fit, and yield each boot's and migration's result.
+
+        With a ``node``, yield only its results, and also repeat the kinds that have passed there before.
+        """
         if node is None:
-            yield from self.remains
+            yield from self.remains  # what no test guest covers
         models = [model for model in self.models if node in (None, *model.guests)]
         if node is not None:
             models += _passed_before(trial_run, node, models)
@@ -164,10 +174,11 @@ def _choose(production: Sequence[ProductionGuest]) -> dict[Kind, set[Hashable]]:
 
 def _models(survey: TrialSurvey, production: Sequence[ProductionGuest]) -> tuple[Model, ...]:
     """Return the test guests to make, each with the production guests that it stands for on each node."""
-    offers = _choose(production)
+    offers = _choose(production)  # each chosen kind → the features and nodes that it covers
     guests: dict[Kind, dict[str, list[str]]] = {kind: {} for kind in offers}
     for original in production:
         for node in sorted(original.nodes):
+            # a guest whose own kind wasn't chosen is covered by as few other kinds as have all its features
             stand_ins = [original.kind] if original.kind in offers else fewest(offers, original.needs([node]))
             for kind in stand_ins:
                 guests[kind].setdefault(node, []).append(original.sid)
@@ -183,6 +194,7 @@ def _early_models(
     survey: TrialSurvey, production: Sequence[ProductionGuest], planned: Sequence[Model]
 ) -> tuple[Model, ...]:
     """Return more test guests, so that each node boots every kind that it can run. Any node may be updated first."""
+    # pairs of a hardware feature and a node on which it is tried
     covered: set[Hashable] = set()
     for model in planned:
         covered.update(product(model.kind.features, model.guests))
@@ -297,6 +309,7 @@ def _migrates(survey: TrialSurvey, model: Model, source: str, target: str, *, an
     *older_packages, older_kernel = (on_target < on_source for on_source, on_target in pairs)
     if any(older_packages) or (older_kernel and not any_kernel):
         return False
+    # only a CPU type such as ``host`` inherits features from its node
     cpu = hardware({"cpu": kind.cpu})
     if not cpu.inherited:
         return True
@@ -330,6 +343,7 @@ def _travel(trial_run: TrialRun, group: Mapping[TrialGuest, _Tour], *, ring: boo
     tours = {tested: tour for tested, tour in group.items() if tested.guest.sid not in not_created}
     for turn in range(max((len(tour.nodes) for tour in tours.values()), default=0)):
         targets = {tested: tour.nodes[turn] for tested, tour in tours.items() if turn < len(tour.nodes)}
+        # without ``ring`` we try one updated node, to which production returns even if its kernel is older
         yield from _migrations(trial_run, tours, targets, any_kernel=not ring)
         for tested, result in guest_steps.boot(trial_run, targets).items():
             model, node = tours[tested].model, targets[tested]

@@ -251,6 +251,7 @@ def _vm_kind(config: Mapping[str, str], disk: Drive) -> VmKind:
     """Return the kind of a VM with this configuration and boot disk."""
     drives = {drive.key: drive for drive in hardware(config).drives}
     controller = controller_of(config, disk)
+    # the UEFI firmware may lack these controllers' drivers
     if config.get("bios") == "ovmf" and controller in _NOT_IN_OVMF:
         controller = "virtio-scsi-single"
     has_iothread = any(option(config, key, "iothread") in _ON for key in drives)

@@ -113,15 +113,19 @@ class _Reading:
         self._survey = survey
         self.hardware = {sid: hardware(config) for sid, config in survey.production.items()}
         self._homes = {sid: node for sid, node in state.running.items() if sid in self.hardware}
+        """Guest → its node. Some guests that are down count too, because they will need their networks again."""
         down = state.guests.keys() - self._homes.keys()
         for sid in sorted(_counted_while_down(survey) & down):
             self.hardware[sid], self._homes[sid] = hardware(survey.configured[sid]), state.guests[sid].node
         self._cluster, self._allowed, self._rules = site.cluster.membership().cluster, survey.nodes, state.ha.rules
         self._wiring = survey.wiring
         self._unconnected = site.nodes.each(guest_process.unconnected)
+        """Node → its bridges and other links without a port to the outside."""
         places, untold = after_one_failure(self._rules, state.ha.services, site.nodes.names), self._rules.untold()
         self._possible_nodes = {sid: nodes for sid, nodes in places.items() if sid not in untold}
+        """HA guest → the nodes on which it may run after one failure, if we understand its rules."""
         self._with_trunks = {sid: one for sid, one in self.hardware.items() if any(nic.trunks for nic in one.nics)}
+        """The hardware of the guests that tag VLANs themselves."""
 
     def network(self, link: NicLink) -> GuestNetwork | None:
         """Return the network of that bridge and VLAN; None if it is local to its guests' nodes."""

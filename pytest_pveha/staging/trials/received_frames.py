@@ -134,6 +134,7 @@ class _Case:
         peers = self._peers([node, *others], mtu)
         if missed := self._missed(node, peers):
             seen = f"small frames pass between {node} and {', '.join(missed)}, but none at the MTU of {mtu}"
+            # large frames should pass if a guest's configuration names that MTU, or if they pass between other nodes
             expected = missed if self.network.mtu_is_set or any(peers.values()) else []
             return self._blame(node, missed, expected, seen, "the guests' systems may use a smaller MTU")
         if not peers[node]:
@@ -141,9 +142,11 @@ class _Case:
         return _Result(Trial.PASSED, f"frames pass between {node} and {', '.join(peers[node])} at the MTU of {mtu}")
 
     def _blame(self, node: str, missed: Sequence[str], expected: Sequence[str], seen: str, excuse: str) -> _Result:
-        """Judge frames that don't pass: that fails if they did earlier, or if HA needs an ``expected`` peer.
+        """Judge a node that exchanges no frames with ``missed``. ``seen`` describes that.
 
-        Otherwise it is unknown. ``excuse`` is the harmless explanation, for the case that no peer is expected.
+        It fails if they passed earlier in this run, or if HA may recover a guest between the node and one of the
+        ``expected`` peers, with which frames should pass. Otherwise it is unknown, and without such peers ``excuse``
+        gives the harmless explanation.
         """
         for peer in missed:
             if {node, peer} <= self.passed_before:

@@ -27,6 +27,7 @@ class TrialSurvey:
         self, site: Site, never_touch: Collection[str] = (), earlier: Sequence[Trial] = (), *, updating: bool = False
     ) -> None:
         self.updating = updating
+        """Whether the trials belong to an update, in which any node may get the new software first."""
         self.site, self.facts = site, MoveFacts(site)
         self.nodes = tuple(name for name in site.nodes.names if name not in never_touch)
         """The nodes on which test guests may run."""

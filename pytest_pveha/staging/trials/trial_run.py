@@ -48,10 +48,12 @@ class TrialRun:
         may_go: Callable[[], None],
         earlier: Sequence[Trial] = (),
     ) -> None:
+        # ``may_go`` raises if the run is to end; ``earlier`` has the results of the run's trials so far
         self._changes, self.may_go, self.earlier = changes, may_go, earlier
         self.observer, self.site, self.run_id = changes.observer, changes.observer.site, changes.dead_men.run
         self.survey = TrialSurvey(self.site, never_touch, earlier)
         self._guests: dict[str, OwnGuest] = {}
+        """The test guests that this trial has made and must remove, by service id."""
 
     @property
     def our_disk_boots(self) -> bool:

@@ -90,11 +90,11 @@ class CephSurvey(FaultSurvey):
         daemons = site.ceph.daemons([node.name for node in survivors], self.deadline())
         osds_of_nodes = [daemons.osds.get(node, ()) for node in reach.nodes]
         osds = tuple(sorted(reach.ceph.osds.union(*osds_of_nodes)))
-        answer, maps = None, None
+        ok_to_stop_reply, maps = None, None
         if osds:
-            answer = self.ask_first(survivors, lambda node: node.ceph_ok_to_stop(osds, self.deadline()))
+            ok_to_stop_reply = self.ask_first(survivors, lambda node: node.ceph_ok_to_stop(osds, self.deadline()))
             maps = self._steady_maps(reach, osds)
-        ok_to_stop, said = answer or (None, "no other node answered `ceph osd ok-to-stop` over SSH")
+        ok_to_stop, said = ok_to_stop_reply or (None, "no other node answered `ceph osd ok-to-stop` over SSH")
         return CephState(
             clean=is_clean.verdict == "yes",
             unsure=is_clean.saw if is_clean.verdict == "cant_tell" else "",
@@ -151,7 +151,10 @@ COPIES_UNKNOWN = objection(
 
 
 def clean(survey: CephSurvey, reach: Reach) -> Objections:
-    """Object if Ceph isn't active+clean. If our own active fault has degraded it, the data only has to stay served."""
+    """Object if Ceph isn't active+clean. If our own active fault has degraded it, the data only has to stay served.
+
+    In that case we predict from Ceph's maps whether all data would still be served after this fault, too.
+    """
     ceph = survey.ceph_without(reach)
     if ceph is None or ceph.clean:
         return

@@ -75,7 +75,7 @@ class GuestSurvey(FaultSurvey):
     def outcomes(self, reach: Reach) -> Mapping[str, GuestOutcome]:
         """Return what becomes of the guests of the nodes that are lost or emptied."""
         loss = LostParts(reach.nodes, reach.guests.emptied, reach.guests.moved_by_operator)
-        # without quorum nothing is taken over; each node starts its own guests again
+        # HA takes nothing over without quorum, or if the guests will have left (``evacuated``) before the fault
         if reach.quorum.intended or reach.guests.evacuated or not self.proxmox or not loss.nodes | loss.emptied:
             return {}
         if loss not in self._outcomes:
@@ -191,6 +191,7 @@ def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
     unknown_rules = survey.ha_rules.untold() if outcomes and not reach.guests.moved_by_operator else {}
     without_node = {sid for sid, outcome in outcomes.items() if outcome.fate == "no-node"}
     for sid, outcome in sorted(outcomes.items()):
+        # we don't understand the guest's HA rule, which matters only if HA recovers it at all
         if sid in unknown_rules and outcome.fate != "not-recovered":
             yield RULE_UNKNOWN(sid, unknown_rules[sid])
         # a node that is emptied, or whose shutdown migrates its guests, would wait for this guest for ever
@@ -204,7 +205,7 @@ def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
             yield RULED_OUT(why=f"{sid} is only built for one failure, and may not work on {', '.join(unsafe)}")
         elif outcome.fate == "no-memory":
             yield NO_MEMORY(sid, outcome.why, node=outcome.home)
-        # the gate judges the inventory's guests, and the rule ``replicas`` those without a replica
+        # readiness checks judge the inventory's guests (``checked``), and the rule ``replicas`` those without a replica
         elif outcome.fate == "cannot-start" and sid not in survey.checked and not _lacking_replica(survey, outcome):
             yield CANNOT_START(sid, outcome.why, node=outcome.home)
 
@@ -220,6 +221,7 @@ def _shutdown_waits_for_guests(survey: GuestSurvey, reach: Reach) -> bool:
 
 def left_down(survey: GuestSurvey, reach: Reach) -> frozenset[str]:
     """Return the guests that no other node may take, and that the consent lets stay down. Nobody waits for them."""
+    # a cut that the nodes undo before any watchdog expires takes no guest down
     if reach.act.undone_by or not survey.stay_down:
         return frozenset()
     sides = [replace(reach, nodes=nodes) for nodes in reach.sides] or [reach]
@@ -242,7 +244,7 @@ def replicas(survey: GuestSurvey, reach: Reach) -> Objections:
         if (
             outcome.fate == "cannot-start"
             and (targets := _lacking_replica(survey, outcome))
-            and sid not in survey.ha_rules.untold()
+            and sid not in survey.ha_rules.untold()  # ``takeover`` objects to HA rules that we don't understand
         ):
             yield NO_REPLICA(sid, node=outcome.home, targets=targets)
 

@@ -160,7 +160,8 @@ def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
     tasks = filter(survey.terms.waits_for, survey.tasks)
     yield from (TASK(task.node, task=f"{task.type} {task.id}".strip()) for task in tasks)
     for sid, guest in survey.locked.items():
-        if survey.terms.finishing not in ("", guest.node):  # an updated node's reboot doesn't wait for other nodes
+        # ``finishing`` names a node that has its update and must reboot; locks on other nodes don't hold that up
+        if survey.terms.finishing not in ("", guest.node):
             continue
         stale = stale_lock(guest, survey.tasks)
         if stale is None:

@@ -193,7 +193,12 @@ def lacking(held: Mapping[str, Mapping[str, bool]], needed: frozenset[tuple[str,
 
 
 def _missing(held: Mapping[str, Mapping[str, bool]], needed: frozenset[tuple[str, str]]) -> dict[str, list[str]]:
-    """Return each privilege that is lacking, with its paths. Of several with ``|`` between them one is enough."""
+    """Return each privilege that is lacking, with its paths. Of several with ``|`` between them one is enough.
+
+    Args:
+        held: path → privilege → whether it propagates to the paths below.
+        needed: pairs of a path and a privilege.
+    """
     missing: dict[str, list[str]] = {}
     for path, privilege in sorted(needed):
         propagation = [held.get(path, {}).get(name) for name in privilege.split("|")]  # None: not held at all

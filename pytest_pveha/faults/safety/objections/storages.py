@@ -57,7 +57,10 @@ class StorageSurvey(FaultSurvey):
 
     @cached_property
     def unasked_storages(self) -> Mapping[str, str]:
-        """The used storages that live on the nodes and have no health command, each with the evidence for its place."""
+        """Storages in use that the nodes serve themselves, and whose health no command of the inventory tells.
+
+        Each comes with the evidence that it lives on the nodes.
+        """
         site = self.site
         if not self.proxmox:
             return {}
