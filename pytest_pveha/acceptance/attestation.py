@@ -13,6 +13,7 @@ from pytest_pveha.terms.lists import listed
 
 
 def attestation(status: Status) -> str:
+    """Return the sentences above the signatures: whether the cluster is accepted, its versions, and what is proven."""
     cluster, versions = cluster_of(status.evidence), _versions(status)
     if failed := [requirement.label for requirement in status.having(State.FAILED)]:
         return f"I attest that {cluster} is not accepted. {versions} What failed: {listed(failed, 8)}."

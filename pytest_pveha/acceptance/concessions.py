@@ -66,9 +66,10 @@ def tightened(result: Result, objectives: Mapping[str, Any]) -> list[str]:
 
 
 def _may_miss(result: Result, change: ObjectiveChange) -> bool:
-    """Return whether one of the result's claims met the old value, and may miss a stricter new one."""
+    """Return whether the change tightens an objective that one of the result's claims met, and may now miss."""
     if change.old is None or change.new is None or change.relaxes:
         return False
+    # an objective for one scenario concerns only the test of that name
     if change.scenario and not without_target(result.id).endswith(f"::test_{change.scenario}"):
         return False
     for claim in result.claims:

@@ -61,7 +61,10 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
 
 
 def _met_limits(run: SourceRun, objectives: Json) -> _Limits:
-    """Return the present limits that the run's unaccepted claims would meet."""
+    """Return the present limits that the run's unaccepted claims would meet.
+
+    The keys are the test's id, and the claim's measure, subject and old limit.
+    """
     limits = {}
     for result in run.results:
         if not result.id.startswith("suites/"):  # nobody knows where an own test takes its limit from
@@ -126,7 +129,7 @@ def _raised_rtos(run: SourceRun, objectives: Json) -> dict[str, float]:
 def _corrected(line: Line, limits: _Limits, rtos: Mapping[str, float]) -> Line:
     """Return the journal's line as it would have been written with the present limits."""
     data: dict[str, Any] = dict(line.data)
-    if line.kind == OutlookLine.KIND:
+    if line.kind == OutlookLine.KIND:  # it has the RTO for each guest's forecast
         data["guests"] = dict(data["guests"])
         for sid in rtos.keys() & data["guests"].keys():
             data["guests"][sid] = {**data["guests"][sid], "rto": rtos[sid]}
@@ -135,7 +138,7 @@ def _corrected(line: Line, limits: _Limits, rtos: Mapping[str, float]) -> Line:
         return line
     claim = ClaimLine.from_json(data)
     limit = limits.get((line.test or "", claim.measure, claim.subject, claim.objective))
-    if limit is None or claim.limit_in_test:
+    if limit is None or claim.limit_in_test:  # the inventory can't change a limit in the test's code
         return line
     if limit == inf:
         return replace(line, data=data | {"objective": None, "reported": True})  # only reported, not judged

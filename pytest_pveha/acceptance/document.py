@@ -291,6 +291,7 @@ def _worst_time(worst_first: Sequence[ProofRow]) -> str:
     remarks = ["as CRM master" if proof.as_master else "", "only isolated" if "isolation" in proof.faults else ""]
     if proof.claim.of_test_guest:
         remarks.append("test guest")
+    # ``felt`` is the whole downtime, not only the part after the node's return
     whole_reboot = proof.claim.felt if proof.claim.measure == "time_after_return" else None
     return _lines((whole_reboot or proof.claim).figure, *remarks)
 

@@ -158,7 +158,11 @@ def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:
 
 
 def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
-    """Yield the steps that would prove the unprovable requirements, once their obstacles are removed."""
+    """Yield the steps that would prove the unprovable requirements, once their obstacles are removed.
+
+    A requirement's ``retry`` is the run that would then prove it. Those that only wait for a node that can be emptied
+    share one run of the preset ``acceptance``, if the site wants that preset.
+    """
     by_way: dict[ProvingRun, list[Requirement]] = {}
     after_evacuation = []
     for needed in status.unprovable:
@@ -201,9 +205,10 @@ def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
     site = status.evidence
     in_preset = []
     for needed in due:
-        way = needed.way or QUICK
+        way = needed.way or QUICK  # the run that would prove it; by default the quick preset
         if _is_in_acceptance(site, way) and not _is_given_up(site, way):
             in_preset.append(needed)
+    # the site wants that preset anyway, or it saves commands
     prefers_preset = _wants_one_run(site) or len(list(_separate_runs(site, in_preset))) > 1
     if in_preset and prefers_preset and _job_would_start(status):
         run = _run(site, QUICK, in_preset, 1)
@@ -213,9 +218,10 @@ def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
 
 
 def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
-    """Yield one command for each proving run, those for failures first, and one for all restores.
+    """Yield one command for each run that would prove due requirements: for failures first, and one for all restores.
 
-    The quick preset tests one node at a time, so it must be run once for each due node.
+    The quick preset tests one node at a time, so it must be run once for each due node. It also restores one guest
+    each time, so a few restores that only lack a run need no command of their own.
     """
     by_way = _by_way(due)
     quick_runs = 0
@@ -236,7 +242,7 @@ def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Advi
 
 
 def _by_way(due: Sequence[Requirement]) -> dict[ProvingRun, list[Requirement]]:
-    """Group the requirements by the run that proves them, the failed ones first."""
+    """Group the requirements by the run that proves them (their ``way``; ``QUICK`` is the preset), the failed first."""
     has_quick_run = any(needed.way == QUICK for needed in due)
     by_way: dict[ProvingRun, list[Requirement]] = {}
     for needed in sorted(due, key=lambda needed: needed.state is not State.FAILED):
@@ -274,6 +280,7 @@ def _job_would_start(status: Status) -> bool:
     preset_runs = [run for run in site.runs if run.is_preset]
     if not preset_runs:
         return True
+    # no tests are collected here, so take the due ones and those that earlier runs of a preset selected
     likely_selected = set(due_tests(status))
     for run in preset_runs:
         likely_selected.update(run.selected)
@@ -291,7 +298,11 @@ def _ids(requirements: Sequence[Requirement], kind: Kind) -> list[str]:
 
 
 def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], times: int) -> _AdvisedRun:
-    """Return the command for that proving run, with the purpose, targets and faults that its consent must grant."""
+    """Return the command for the run ``way``, with the purpose, targets and kinds of fault that its consent must grant.
+
+    A single test needs the wider purpose ``NIGHT``, and its kinds of fault are unknown. Any other run is the quick
+    preset, which on a standby only restores.
+    """
     model = site.inventory.model
     text, options = _instruction(requirements, times), _options(way)
     if model.standby is not None:
@@ -391,10 +402,12 @@ def _is_granted(site: Evidence, consent: Consent, run: _AdvisedRun, at: datetime
         return False
     if purpose_refusal(inventory, run.purpose, run.way.scope or None):
         return False
+    # the run is harder on production guests than the consent allows
     if exceeds(run.way.production or "spare", consent.production or inventory.model.production):
         return False
     if run.way.test and consent.purpose is not None:  # we don't know that test's kinds of fault
         return False
+    # a protected target needs no grant, because no run may touch it
     if not all(grants(inventory, target=name) or name in inventory.never_touch for name in run.targets):
         return False
     return all(grants(inventory, fault=family) for family in run.families)

@@ -49,6 +49,7 @@ def page_one(record: Record) -> summary.Summary:
 
 
 def _facts(record: Record) -> dict[str, str]:
+    """Return label → value for the line under page one's title: cluster, days of testing, tickets and signature."""
     first, last = day(record.runs[0].at or ""), day(record.runs[-1].at or "")
     return {
         "Cluster": record.cluster,

@@ -65,7 +65,7 @@ def _fitting(tables: Sequence[RecordTable], room: float) -> list[int]:
     keeps all its rows, and takes no room here.
     """
     counts = [len(table.rows) if table.whole else 0 for table in tables]
-    turns = []
+    turns = []  # pairs of a row's turn and its table's index
     for index, table in enumerate(tables):
         stride = 4 if table.background and len(table.rows) > _SHORT else 1
         turns += [(row_number * stride, index) for row_number in range(counts[index], len(table.rows))]
@@ -144,6 +144,7 @@ def _failover(summary: Summary) -> Iterator[Any]:
 
 
 def _measured(summary: Summary) -> Iterator[Any]:
+    """Yield the table of each classic test's name, result and figure, and a note on those that were left out."""
     rows = []
     for row in summary.results:
         figure = [_text(row.figure, _BODY), *_small(row.note)]

@@ -48,6 +48,7 @@ def _answer(site: Evidence, question: Question, test: str) -> Question:
 
 def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
     """Return the question with that test's result, the unaccepted one if there are several; unchanged if none."""
+    # a test that is waived or doesn't apply gives its reason instead
     for name, excused in site.tests.left_out.items():
         if is_named(test, name):
             return replace(question, word=results.word(excused.outcome), note=as_sentence(excused.explanation))

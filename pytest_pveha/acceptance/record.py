@@ -147,6 +147,7 @@ def _tested_nodes(status: Status) -> Iterator[rows.NodeRow]:
 
 
 def _proofs(status: Status) -> Iterator[rows.ProofRow]:
+    """Yield a row of acceptance.json for each proof of each requirement. A forecast's proof has no test result."""
     for requirement in status.requirements:
         for proof in requirement.proofs:
             yield rows.ProofRow(
@@ -182,7 +183,10 @@ def _tickets(runs: list[SourceRun]) -> list[str]:
 
 
 def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
-    """Return the row of a classic test. If it has passed, that shows its worst figure on any node."""
+    """Return the row of a classic test. If it has passed, that shows its worst figure on any node.
+
+    ``verdict`` is the test's own outcome. ``shown`` is the one that readers see, which may be stale or "in part".
+    """
     judged, note = result.taken, result.note
     source = result.sources[0] if result.sources else None
     shown = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(judged.shown)
@@ -200,10 +204,11 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
 
 def _with_worst_figure(result: ClassicResult, requirement: Requirement) -> tuple[ClassicOutcome, Result] | None:
     """Return the classic test with the worst figure of its proofs, and the result that has it; None without one."""
-    worst = requirement.proofs[0] if requirement.proofs else None
+    worst = requirement.proofs[0] if requirement.proofs else None  # the proofs come worst first
     if not worst or not worst.result or not worst.figure:
         return None
     source = worst.result
+    # ``taken`` is the classic test as the judge sees it; put that proof first
     judged = replace(result.taken, tests=(source.stored, *result.taken.tests), claim=worst.figure.stored)
     if judged.worst is not judged.claim:  # a related test took longer, so the row names that one's run
         source = next((other for other in result.sources if judged.worst in other.stored["claims"]), source)
@@ -232,6 +237,7 @@ def _come_back(status: Status) -> rows.Forecasts | None:
 
 
 def _row(site: Evidence, result: Result) -> rows.ResultRow:
+    """Return a test's row in acceptance.json. One that met a dirty site before its fault is only inconclusive."""
     return rows.ResultRow(
         id=result.id,
         verdict=Outcome.INCONCLUSIVE if result.stored.get("without_fault") else result.outcome,
@@ -309,6 +315,7 @@ def _reconfigured(site: Evidence) -> list[rows.ChangeRow]:
 
 
 def _run(run: SourceRun) -> rows.RunRow:
+    """Return a run's row in acceptance.json, with its manifest's digest and the key that signed it, if any."""
     signature = run.path / SIGNATURE
     return rows.RunRow(
         folder=run.folder,

@@ -67,6 +67,9 @@ def due_steps(
 ) -> DueRun:
     """Return the reasons to run the preset ``acceptance``, with only those of its tests and nodes that are due.
 
+    A reason is given up after ``TRIES`` runs in vain. If a test has failed and anything but a restore is given up, only
+    restores still run. The other arguments are those of ``due_run``.
+
     Args:
         losses: those of the tests that judge a power loss. Each has its roles in the order of the run.
     """
@@ -92,6 +95,7 @@ def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence
     """Return the ids of the tests that these reasons ask for, and the nodes that the run must take down.
 
     ``losses`` are the tests that judge a power loss.
+    ``job.reached`` are the nodes that the run can take down.
     """
     due_functions = {reason.test for reason in reasons}
     tests = {reason.restore for reason in reasons if reason.restore}
@@ -149,6 +153,7 @@ def _reasons(job: _Job) -> list[_Reason]:
     # a run for a new guest would repeat all that the job has given up, unless it only restores
     is_stuck = _is_stuck(found)
     found += [reason for reason in job.guests() if reason.restore or not is_stuck]
+    # give everything up if the last runs were all killed
     if found and len(job.killed) >= TRIES:
         return [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
     return found
@@ -209,12 +214,16 @@ class _Job:
 
     @classmethod
     def of(cls, status: Status, tests: Collection[str], nodes: Collection[str], refused: Collection[str]) -> _Job:
-        """Return the job for these tests. A refused test is a reason only until the record knows why."""
+        """Return the job for these tests and nodes, with the status as it is if the run can empty these nodes.
+
+        The ``refused`` tests have no node that can be emptied. One stays selected only while its classic test is due,
+        so that a run records the reason.
+        """
         site, selected = status.evidence, {}
         for test in tests:
             classic = _classic_of(status, same_id(test))
             if test not in refused or (classic is not None and classic.is_due):
-                selected[same_id(test)] = test
+                selected[same_id(test)] = test  # the record's id → this session's
         testable = []
         for node in nodes:
             why = site.why_untestable(node)
@@ -263,6 +272,7 @@ class _Job:
         if name != _ANY_RESTORE:
             return ""
         classic = _classic_of(self.status, name)
+        # ``way.restore`` is the guest whose restore would prove it
         if classic is not None and classic.remedy and classic.way:
             wanted = restore_test(classic.way.restore)
             if wanted in self.selected:
@@ -283,6 +293,7 @@ class _Job:
         if not counted:
             return "" if self._is_ruled_out(name) else "Some of the selected tests have no result yet."
         run = max((result.run for result in counted), key=lambda run: run.folder)
+        # once the acceptance is complete, a result that didn't pass is no reason any more
         if not self.status.is_complete and (unpassed := self._unpassed(run, name)):
             return f"Run {run.id} was {unpassed.outcome}."
         classic = _classic_of(self.status, name)
@@ -290,6 +301,7 @@ class _Job:
             return ""
         if why := self._why_renew([result for result in counted if result.run is run]):
             return why
+        # the test has passed, but its classic test still needs a run (``way``)
         if classic is not None and classic.way is not None and self._may_prove(classic, run):
             return joined(f"{classic.label} is not proven yet.", classic.why)
         return ""
@@ -304,7 +316,11 @@ class _Job:
         return None
 
     def _may_prove(self, classic: Requirement, passed_in: SourceRun) -> bool:
-        """Return whether this job may prove a classic test whose pass in ``passed_in`` wasn't enough."""
+        """Return whether this job may prove a classic test whose pass in ``passed_in`` wasn't enough.
+
+        It may if it can take down the needed node and has tries left, if it has the needed restore, or if the
+        inventory or the cluster has changed since that pass.
+        """
         way = classic.way or QUICK
         if way.node:
             return way.node in self.reached and sum(run.has_tried(way.node) for run in self.site.tries) < TRIES
@@ -351,7 +367,10 @@ class _Job:
                     yield _Reason(_text(node), node=node.id)
 
     def guests(self) -> Iterator[_Reason]:
-        """Yield a reason for each due or expiring guest that this run could prove by a drill, restore or failover."""
+        """Yield a reason for each due or expiring guest that this run could prove by a drill, restore or failover.
+
+        A standby gets ``TRIES`` drills. A failover is asked for only if it may show something new about the guest.
+        """
         expiring = self.status.expiring
         for guest in self.status.of(Kind.GUEST):
             way = guest.retry if guest in expiring else guest.way
@@ -402,7 +421,11 @@ def _needs_no_run(classic: Requirement) -> bool:
 
 
 def _was_tried(site: Evidence, sid: str, node: str) -> bool:
-    """Return whether another test of ``node`` would show nothing new about the guest. Empty means any node."""
+    """Return whether another test of ``node`` would show nothing new about the guest. Empty means any node.
+
+    ``site.tries`` are the runs that met the present inventory and cluster. The guest is "repaired since" a run if that
+    found a cause that would keep it down, and the cause is gone now.
+    """
     node_tests = [run for run in site.tries if (run.has_tried(node) if node else run.tested_nodes)]
     answer = site.answers.get(sid)
     if answer is not None and site.is_repaired_since(sid, answer.run):
@@ -414,11 +437,13 @@ def _was_tried(site: Evidence, sid: str, node: str) -> bool:
 
 def _saw_guest_as_now(site: Evidence, run: SourceRun, sid: str) -> bool:
     """Return whether the run found that guest with its present needs, hardware, place in the start order and RTO."""
+    # it was absent or without HA then, or has failed to come back since
     if sid not in run.production or site.was_different(sid, run) or site.setback_since(sid, run):
         return False
     forecast = run.forecasts.get(sid)
     if forecast is None:
         return True
+    # ``untried``: new networks, storages or nodes
     if site.untried(forecast) or site.changed_hardware(sid, forecast.settings):
         return False
     # a tag can change the RTO without an edit of the inventory

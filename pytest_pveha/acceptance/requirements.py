@@ -130,7 +130,10 @@ _MEASURE_GUESTS: Final = "Add `test_guests` to the inventory, so that the test h
 
 
 def _classic_tests(site: Evidence, nodes: _Nodes, guests: Sequence[Requirement]) -> Iterator[Requirement]:
-    """Yield the requirement of each classic test that applies to the site."""
+    """Yield the requirement of each classic test that applies to the site.
+
+    If only a guest's late forecast has failed one, the run that would prove it (``way``) times that guest's boot again.
+    """
     for result in site.classics:
         if not _applies(site, result):
             continue
@@ -180,7 +183,10 @@ def _classic(site: Evidence, result: ClassicResult, nodes: _Nodes) -> Requiremen
 
 
 def _untested_classic(site: Evidence, test: Requirement, result: ClassicResult, nodes: _Nodes) -> Requirement:
-    """Return a classic test without a fresh result: unprovable if something rules it out, and else missing."""
+    """Return a classic test without a fresh result: unprovable if something rules it out, and else missing.
+
+    ``ruled_out`` makes it unprovable too. ``retry`` is the run to make once the obstacle is gone.
+    """
     classic = result.taken.classic
     if unprovable := _limited_by_design(site, test, nodes):
         return unprovable
@@ -197,7 +203,10 @@ def _untested_classic(site: Evidence, test: Requirement, result: ClassicResult, 
 
 
 def _passed_classic(site: Evidence, test: Requirement, result: ClassicResult, nodes: _Nodes) -> Requirement:
-    """Return the requirement of a classic test that has passed. It is proven only with a figure and without a gap."""
+    """Return the requirement of a classic test that has passed. It is proven only with a figure and without a gap.
+
+    The ``caveat`` says what the pass left out. A restore also needs backups that can still be listed.
+    """
     classic, caveat = result.taken.classic, result.taken.note
     since = _oldest_needed_run(result)
     repeating_run = _run_of_classic(site, classic)
@@ -207,7 +216,7 @@ def _passed_classic(site: Evidence, test: Requirement, result: ClassicResult, no
             why, repeating_run, "Make the backup storage reachable again; `pvesm status` shows its state."
         )
     if result.taken.shown == Outcome.WARNING:
-        if sid := result.taken.unseen_guest:
+        if sid := result.taken.unseen_guest:  # only its process was seen to return, not a response
             return test.ruled_out(PROCESS_ONLY(sid), retry=repeating_run)
         why = "It missed its objective, and the inventory makes that only a warning."
         return test.unprovable(why, "Remove the cause, or agree on another limit in `objectives`.", retry=repeating_run)
@@ -234,10 +243,12 @@ def _passed_in_part(site: Evidence, test: Requirement, result: ClassicResult, no
     classic, caveat = result.taken.classic, result.taken.note
     if limited := _limited_by_design(site, test, nodes):
         return limited
+    # the node was only isolated, so look for one whose power we can switch
     if caveats.NO_POWER_CUT in caveat:
         for node in _switched_nodes(site):
             if way := nodes.way_to_test(node):
                 return test.missing(caveat, way)
+    # the copy's data wasn't checked, because its guest agent may run no programs
     if caveats.NO_CONTENT in caveat and (forbidden := _forbidden_programs(result)):
         return test.ruled_out(forbidden, retry=ProvingRun(restore=forbidden.subject))
     oldest_run, repeating_run = _oldest_needed_run(result), _run_of_classic(site, classic)
@@ -354,7 +365,10 @@ class _Nodes:
         return next((node.retry for node in self.requirements.values() if node.retry), None)
 
     def way_to_test(self, name: str) -> ProvingRun | None:
-        """Return the run that would take the node down, also if it is proven; None if no run can."""
+        """Return the run that would take the node down, also if it is proven; None if no run can.
+
+        ``foreseen`` has the nodes that a plan has ruled out.
+        """
         node, obstacle = self.requirements[name], self._obstacle(name)
         if node.state is not State.PROVEN:
             return node.way
@@ -384,7 +398,10 @@ class _Nodes:
         return replace(node.proven(last_run), proofs=_proofs_of_loss(site, name, last_run))
 
     def _unproven(self, node: Requirement, why: str) -> Requirement:
-        """Return the node as unprovable if something lasting rules its test out, and else as missing."""
+        """Return the node as unprovable if something lasting rules its test out, and else as missing.
+
+        A missing node gets the run that would prove it; ``QUICK`` is the quick preset on the node whose turn it is.
+        """
         name = node.id
         if name in self.site.inventory.never_touch:
             return node.unprovable("The consent protects it from all tests.", "Remove it from `consent.never_touch`.")
@@ -392,6 +409,7 @@ class _Nodes:
         if obstacle is None:
             # after a vain try, name the node, so that the run doesn't choose another
             return node.missing(why, ProvingRun(node=name) if self.site.tries_in_vain(name) else QUICK)
+        # if a plan has foreseen a reason, the caller applies that one
         if rules_out_a_node(obstacle) and name not in self.foreseen:
             return node.ruled_out(obstacle, retry=_retry_after(obstacle, name))
         why = words.joined(as_sentence(obstacle.text), as_sentence(obstacle.remedy))
@@ -538,7 +556,10 @@ class _Guest:
         return self._by_forecast(answer)
 
     def _by_forecast(self, answer: GuestAnswer) -> Requirement:
-        """Return the guest as unproven unless its forecast counts and is in time. Then check its measurements."""
+        """Return the guest as unproven unless its forecast counts and is in time. Then check its measurements.
+
+        ``forecast.latest`` is its longest expected recovery in seconds; None if HA wouldn't restart it.
+        """
         guest, forecast = self._guest, answer.forecast
         if forecast.in_time in (InTime.NO, InTime.MAYBE) and self._meets_present_rto(forecast):
             return self._needs_a_run("Its last answer was for a shorter RTO.")
@@ -589,7 +610,11 @@ class _Guest:
         return QUICK
 
     def _by_measurements(self, answer: GuestAnswer) -> Requirement:
-        """Check that the forecast rests on a timed boot, a measured failover, and recovery nodes that were tried."""
+        """Return the guest as proven if its forecast rests on a timed boot, a measured failover and tried nodes.
+
+        Otherwise return it with the first thing that it lacks, and the run that would add that. A setback is a failed
+        start or a missed RTO since a measurement. ``QUICK``, the quick preset, measures a failover.
+        """
         forecast = answer.forecast
         if self._changed_since_boot:
             changed = listed(self._changed_since_boot)
@@ -608,7 +633,7 @@ class _Guest:
             return self._awaiting_node_test("No run that counts has measured a failover.", "Prove a node first.")
         if setback := self.site.setback_since(self.sid, failover):
             return self._guest.missing(f"{setback} No run has measured a failover since.", QUICK)
-        if forecast.unseen:
+        if forecast.unseen:  # its hardware, network or storage wasn't seen to work on a recovery node
             return self._with_unseen_needs(answer)
         # memory is checked last, so that runs measure everything else meanwhile
         if lack := self.site.lack_of_memory(self.sid):
@@ -630,7 +655,7 @@ class _Guest:
         proven = self._guest.proven(_oldest(runs), ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
         settings = (*map(str, OF_A_FORECAST), *forecast.uses, *(f"its {name}" for name in forecast.settings))
         proofs = tuple(Proof(run, settings=settings) for run in runs)
-        boot_expires_first = proven.since is self._boot_timed_in
+        boot_expires_first = proven.since is self._boot_timed_in  # ``retry`` is the run that renews the proof
         return replace(proven, proofs=proofs, retry=self._timing_run if boot_expires_first else QUICK)
 
     def _why_untried(self, forecast: Forecast) -> str:
@@ -745,7 +770,11 @@ class _Guest:
         return self._guest.unprovable(why, remedy, retry=retry)
 
     def _with_untimed_boot(self, why: str) -> Requirement:
-        """Return a guest whose boot must be timed: missing if a restore or restart can do that, else unprovable."""
+        """Return a guest whose boot must be timed: missing if a restore or restart can do that, else unprovable.
+
+        A test of its node restarts a container. A spared VM migrates live, unless the consent lets it restart.
+        ``_unrestorable`` is the guest with the reason why no restore can time it; None if one can.
+        """
         guest, home = self._guest, self.present.node or "its node"
         if self._can_be_restored and self._may_need_a_backup:
             return guest.missing(why, self._timing_run, _BACK_UP)
@@ -770,6 +799,7 @@ class _Guest:
         if self._can_be_restored:
             return ProvingRun(restore=self.sid)
         migrates_live = GuestId.of(self.sid).is_vm and never_crashes(self.site.inventory.model.production)
+        # a live migration doesn't boot it, and a test that timed nothing won't next time
         if (migrates_live and not self._may_restart) or self._node_test_timed_no_boot:
             return None
         home = self.present.node
@@ -863,7 +893,11 @@ def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> lis
 
 
 def _held_against(objection: Objection, requirements: Collection[_Key]) -> _Key | None:
-    """Return the requirement that the objection speaks against; None if it concerns none."""
+    """Return the requirement that the objection speaks against; None if it concerns none.
+
+    A refused restore counts against the classic restore test, a finding about a guest against that guest, and anything
+    else against the whole site.
+    """
     subject = objection.finding.subject
     if objection.restore and _RESTORE_TEST in requirements:
         return _RESTORE_TEST
@@ -935,7 +969,10 @@ def repetition(site: Evidence, result: Result) -> ProvingRun:
 
 
 def _repetition_of_fault(site: Evidence, result: Result) -> ProvingRun:
-    """Return the run that repeats the test's fault: the quick preset if that has the test, or else the test alone."""
+    """Return the run that repeats the test's fault: the quick preset if that has the test, or else the test alone.
+
+    A test's target is a node, a guest, or a role such as ``other-1``, the first node that isn't CRM master.
+    """
     target, run = target_of(result.id), result.run
     same_fault = ProvingRun(node=_node_to_repeat(site, result), production=_production_to_repeat(site, result))
     is_in_preset = run.is_preset or any(classic.is_in_preset(result.id) for classic in CLASSICS)
@@ -1002,7 +1039,11 @@ def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
 
 
 def _verdict(site: Evidence, requirements: Sequence[Requirement]) -> str:
-    """Return the verdict as acceptance.json stores it."""
+    """Return the verdict as acceptance.json stores it, such as "rejected" or "accepted (partial)".
+
+    The site is accepted if each requirement is proven or excepted, or if all results so far have passed and only
+    further nodes and guests are left.
+    """
     worst = verdicts.worst(result.outcome.value for result in site.fresh)
     if any(requirement.state is State.FAILED for requirement in requirements):
         return verdicts.worst([worst, "rejected"])
@@ -1024,7 +1065,10 @@ def _never_ran(site: Evidence) -> set[str]:
 
 
 def _qualifiers(site: Evidence, *, has_gaps: bool, is_complete: bool) -> list[str]:
-    """Return the words that limit an accepted verdict."""
+    """Return the words that limit an accepted verdict.
+
+    ``has_gaps`` means that a test is stale, unpassed or never ran. The scope "covering" takes each node only once.
+    """
     qualifiers = []
     if has_gaps and not is_complete:
         qualifiers.append("partial")
@@ -1041,7 +1085,8 @@ def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> 
     """Return whether the classic tests have passed, so that only further nodes and guests are left."""
     states = {requirement.state for requirement in requirements}
     if site.inventory.model.standby is not None:
-        return states == {State.PROVEN}
+        return states == {State.PROVEN}  # a standby has only guests
+    # a due requirement with a remedy needs a person's repair, and not only another run
     if State.PROVEN not in states or any(requirement.is_due and requirement.remedy for requirement in requirements):
         return False
     return {classic.outcome for classic in site.classics if not classic.outcome.is_left_out} == {Outcome.ACCEPTED}

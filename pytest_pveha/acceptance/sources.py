@@ -265,6 +265,7 @@ class SourceRun:
         unclear = [result for result in hitting if result.outcome is Outcome.INCONCLUSIVE]
         if not unclear or not all(result.has_a_slip for result in unclear):
             return outcome
+        # only a passed power cut proves the loss
         was_cut = any(result.is_accepted and "power-cut" in result.faults for result in hitting)
         return Outcome.ACCEPTED if was_cut else Outcome.NOT_PROVEN
 
@@ -427,10 +428,11 @@ class Result:
         if self.stored.get("without_fault") and not is_own(self.id):
             return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, "the site needed a repair before its fault")
         findings = [finding for finding in self.findings if finding.verdict != Outcome.DIRTY]
+        # a test, and not a step such as ``return[pve1]``
         if "::" in self.id:
             headline = "the site needed a repair after this test"
             finding = replace(DIRTY(message=headline), remedy="Read its run's report, and repeat the test")
-            if self.targets:
+            if self.targets:  # its fault has hit something
                 findings.append(replace(finding, verdict=Outcome.REJECTED.value))
             else:
                 findings.append(replace(finding, level="unknown", verdict=Outcome.INCONCLUSIVE.value))
@@ -512,6 +514,7 @@ def read_sources(
             runs.append(run)
 
     gaps = _gaps(folder, site, site_history, listed, unusable)
+    # newest first, and last those that cast no doubt
     return runs, sorted(gaps, key=lambda gap: (gap.doubts, gap.name), reverse=True)
 
 

@@ -45,7 +45,10 @@ def _newest(site: Evidence) -> Result | None:
 
 
 def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
-    """Return the guest's requirement, by the newest drill and by what the readiness checks say now."""
+    """Return the guest's requirement, by the newest drill and by what the readiness checks say now.
+
+    A ``limit`` would recur in each drill, and a ``mishap`` may not. ``QUICK`` is the run that has the drill.
+    """
     guest, result = Requirement(Kind.GUEST, sid, name), _newest(site)
     in_drill = guest_in_drill(result, sid, tier) if result else GuestInDrill()
     if in_drill.failure:

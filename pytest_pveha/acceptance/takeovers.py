@@ -113,6 +113,8 @@ def present_limit(findings: Iterable[Finding], sid: str) -> Finding | None:
 def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequence[TakeoverTurn], margin: float) -> str:
     """Return why the drill's time for the guest doesn't hold for the planned steps; empty if it does.
 
+    A turn is one guest's step in the runbook. ``drilled`` has the drill's turns, and ``planned`` today's.
+
     Args:
         margin: the seconds by which it met its RTO in the drill.
     """
@@ -129,6 +131,7 @@ def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequen
             return f"The runbook now restores {now.guest} on {now.node}, where the drill restored nothing."
         if now.guest == sid and now.crowded:
             return f"Node {now.node} now has too little memory for it beside the guests before it."
+        # guests that came before it in the drill, and no longer do
         dropped = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
         if dropped and then.command_passed:
             return f"The runbook no longer restores {min(dropped)} before {now.guest}, whose command may need it."

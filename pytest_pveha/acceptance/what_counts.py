@@ -180,7 +180,8 @@ class GuestAnswer:
     def completed_by(self, earlier: Forecast, run: SourceRun) -> GuestAnswer:
         """Return a copy in which the guest's unseen needs, such as a network, count if an earlier run saw them work.
 
-        That run must have seen them on all of the guest's recovery nodes.
+        ``earlier`` is the forecast of that ``run``, which must have seen them on all of the guest's recovery nodes, and
+        with the same hardware. The answer then also expires with that run (``since``).
         """
         forecast, main_run, since = self.forecast, self.run, self.since
         if not self.run.entry.targets and earlier.ha and earlier.latest is not None:
@@ -230,7 +231,11 @@ class Evidence:
 
     @cached_property
     def tests(self) -> SiteResults:
-        """Every test of the site, sorted by whether its results count."""
+        """Every test of the site, sorted by whether its results count.
+
+        ``counted`` has the results that do, and ``earlier`` the rejections that have ended, each with the reason.
+        ``left_out`` has the waived and inapplicable tests, and ``never`` those without any result.
+        """
         history = self._history
         tests = SiteResults(selected=history.selected)
         tests.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
@@ -264,7 +269,7 @@ class Evidence:
         return _is_repeated_by_a_look(name) and not last.is_accepted and self._was_looked_at_after(last.run)
 
     def _corrected(self) -> Iterator[Result]:
-        """Yield the sealed rejections that corrected limits have ended."""
+        """Yield the results that failed in their sealed verdict, but no longer fail with today's eased objectives."""
         for run in self.runs:
             if run.as_sealed is None:
                 continue
@@ -287,7 +292,10 @@ class Evidence:
                 tests.earlier[result] = f"{newest.outcome} in run {newest.run.id}"
 
     def _why_unanswered(self, failure: Result, later: Sequence[Result]) -> str:
-        """Return why the later results of the same test don't replace this rejection; empty if they do."""
+        """Return why the later results of the same test don't replace this rejection; empty if they do.
+
+        A later result must have timed or hit what failed. ``harmed`` are the production guests that the failure names.
+        """
         if not later:
             return "No later run has a clear result."
         if later[-1].takeovers:  # a standby's drill
@@ -346,7 +354,8 @@ class Evidence:
 
     def why_stale(self, result: Result) -> str:
         """Return why a passed test no longer counts; empty if it does."""
-        proofs = Proofs(0) if result.faults else Proofs.FAILOVER  # the flags say which packages' updates reopen it
+        # The flags say which packages' updates make it stale. A test without a fault goes stale like a failover.
+        proofs = Proofs(0) if result.faults else Proofs.FAILOVER
         for fault in result.faults:
             proofs |= _REOPENED_WITH.get(fault, Proofs.ALL)
         if why := self._why_outdated(result.run, proofs):
@@ -444,7 +453,10 @@ class Evidence:
         return f"The later run {later[0].name} can't be used, and may have rejected it." if later else ""
 
     def depends_on(self, result: Result) -> list[Setting]:
-        """Return the settings whose change makes this pass stale."""
+        """Return the settings whose change makes this pass stale.
+
+        Of the watchdogs only those of its targets count, and of the storages only the inventory's backup storage.
+        """
         topics = set[Topic]().union(*(DEPENDS_ON.get(fault, ()) for fault in result.faults))
         backup = self.inventory.model.backup
         settings = []
@@ -510,7 +522,10 @@ class Evidence:
 
     @cached_property
     def objections(self) -> list[Objection]:
-        """What speaks against the site: failed checks, blocking checks that can't tell, and lasting refusals."""
+        """What speaks against the site: failed checks, blocking checks that can't tell, and lasting refusals.
+
+        An objection ``blocks`` if no failover can be relied on while it lasts.
+        """
         objections = []
         for check in self.checks:
             for finding in self.inventory.levels.of(check.findings):
@@ -559,7 +574,7 @@ class Evidence:
         if refused.id in self.tests.left_out or self._is_retired(refused.id):
             return []
         causes = [finding for finding in refused.findings if _is_caused_by_cluster(finding)]
-        if "suites/backup/" in refused.id:
+        if "suites/backup/" in refused.id:  # a refused restore says nothing against failovers
             lasting = [cause for cause in causes if self._still_refuses(refused, cause)]
             return [Objection(cause, blocks=False, restore=refused) for cause in lasting]
         if classic.named_like(refused.id) is None and _has_answer(refused.run.checks, INTERLOCK):
@@ -574,6 +589,7 @@ class Evidence:
             return False  # nothing was lost: it was never restored
         if cause.code != refusals.SITE_UNREADABLE.name:
             return True
+        # the backups couldn't be read then; a later listing ends that
         for checks in self._rounds_of_checks(after=restore.run):
             if any(check.has_listed_backups for check in checks):
                 return False
@@ -621,9 +637,10 @@ class Evidence:
         for run in reversed(self.fresh_runs):
             if node in run.tested_nodes:
                 break
+            # an obstacle is void if the node only lacked guests to measure, and has some now
             if why := run.obstacles.get(node):
                 return None if self._has_got_guests(node, run, why) else why
-            if run.could_choose(node):
+            if run.could_choose(node):  # it considered the node, and found nothing against it
                 break
         return None
 
@@ -755,7 +772,8 @@ class Evidence:
     def _missing_bytes(self, sid: str, now: GuestOutlook | Forecast) -> int:
         """Return the bytes of memory that the guest's recovery node lacks now.
 
-        Returns 0 if a failover has brought the guest back on these nodes despite about the same lack.
+        Returns 0 if a failover has brought the guest back on these nodes despite about the same lack. That run has the
+        bytes that were lacking then in ``came_back_lacking``.
         """
         for run in self.fresh_runs:
             then = run.forecasts.get(sid)
@@ -854,7 +872,10 @@ class Evidence:
         return replace(answer, forecast=forecast.lacking(self._missing_bytes(forecast.sid, now)))
 
     def _with_present_starts(self, answer: GuestAnswer) -> GuestAnswer:
-        """Return the forecast with today's wait for start tasks. If that would miss the RTO, it keeps its old wait."""
+        """Return the forecast with today's wait for start tasks, if the guest is still in time with that.
+
+        Otherwise it keeps its old wait, so that ``waits_too_long`` notices the difference and asks for a new run.
+        """
         forecast, guest = answer.forecast, (self.present.guests or {}).get(answer.forecast.sid)
         if guest is None or guest.outlook is None:
             return answer
@@ -878,6 +899,7 @@ class Evidence:
                 continue
             if shown_on_nodes.FAILED in earlier_forecast.shown.values():  # passes before a failure don't count
                 break
+            # the earlier run counts only if the guest has got no new network, storage or possible node since
             if not _gained(earlier_forecast, completed):
                 answer = answer.completed_by(earlier_forecast, run)
         return answer
@@ -887,15 +909,15 @@ class _TestHistory:
     """Collects each test's results from the runs, oldest first."""
 
     def __init__(self) -> None:
-        self.results: dict[str, list[Result]] = {}
+        self.results: dict[str, list[Result]] = {}  # test → its results, oldest first
         self.refused: dict[str, Result] = {}
         """Test → its newest refusal by the cluster, unless it has had a result since."""
         self.excused: dict[str, str] = {}
         """Test → why it doesn't apply."""
         self.absent: dict[str, str] = {}
         """Test → why it last didn't run."""
-        self.selected: set[str] = set()
-        self.met_rebalancing: list[Result] = []
+        self.selected: set[str] = set()  # the tests that a run has set out to do
+        self.met_rebalancing: list[Result] = []  # checks that failed only because Ceph was rebalancing
         self.healed: list[Result] = []
         """The steps that had found nothing but a dirty site."""
         self._ruled_out: dict[str, str] = {}
@@ -923,13 +945,15 @@ class _TestHistory:
             self.absent[name] = classic.WITHOUT_ITS_FAULT
         elif result.has_a_slip:  # a mistake in the test's own code
             self.absent[name] = result.explanation
+        # a test for which the site lacks the redundancy counts as a result too
         elif has_run or result.has_found(left_out.UNPROVABLE):
             self._add_result(result)
-        elif result.outcome is not Outcome.NOT_APPLICABLE:
+        elif result.outcome is not Outcome.NOT_APPLICABLE:  # it was refused, skipped or waived
             self.absent[name] = result.explanation
             if any(map(_is_caused_by_cluster, result.findings)):
                 self.refused[name] = result
         elif name not in self.results and (applies or result.has_found(left_out.RULED_OUT)):
+            # it found only during the run that it doesn't apply, which excuses no earlier result
             self._ruled_out[name] = result.explanation
 
     def _without_dirt(self, results: Iterable[Result]) -> Iterator[Result]:
@@ -955,6 +979,7 @@ class _TestHistory:
     def _add_selection(self, run: SourceRun) -> dict[str, str]:
         """Update ``absent`` and ``excused`` from the run's selection. Return test → why it didn't apply."""
         for test in run.applicable:
+            # "not due" and "not continued" say less than the reason that an earlier run gave
             keeps_earlier_reason = test.code in (left_out.NOT_CONTINUED.name, left_out.NOT_DUE.name)
             if test.id not in self.absent or not keeps_earlier_reason:
                 self.absent[test.id] = test.reason
@@ -1067,9 +1092,10 @@ def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:
 
 
 def lasting_answer(answer: CheckAnswer) -> CheckAnswer:
-    """Return a readiness check's answer without what a temporary condition explains (the exceptions of rule 5).
+    """Return a readiness check's answer without what a temporary condition explains.
 
-    Rebalancing is no finding. During maintenance or a migration, a failed check that needs all nodes is unclear.
+    Ceph's rebalancing is no finding. During maintenance or a migration, a failed check that needs all nodes only can't
+    tell. If moving guests alone would fail it, its last real answer counts; any other keeps the record open.
     """
     if _is_only_rebalancing(answer.findings):
         return CheckAnswer(answer.id, saw=answer.saw)

@@ -77,7 +77,7 @@ def _node_turns(status: Status) -> dict[str, int]:
         its_runs = [run for run in runs_and_killed if name in run.tested_nodes or name in run.entry.not_emptied]
         last_run = max(its_runs, key=lambda run: run.folder, default=None)
         is_given_up = site.tries_in_vain(name) >= TRIES
-        turns[name] = _Turn(
+        turns[name] = _Turn(  # a sort key: each true field puts the node further back
             has_nothing_to_repeat=last_run is None or last_run.loss_of(name) in (Outcome.ACCEPTED, Outcome.NOT_PROVEN),
             is_proven_or_given_up=node.state is State.PROVEN or is_given_up,
             nothing_else_needs_it=name not in needed_nodes or is_given_up,

@@ -235,14 +235,16 @@ class _AlertsOfFault:
             return "can't tell", self._finding(UNREAD, why)
         maybe_in_time = [alert for alert in new if (alert.low or 0) < self._due]
         doubts = self._doubts(maybe_in_time)
+        # the fault ended before its alert was due, so a missing alert proves nothing
         if self._end < self._due:
             return self._too_short(when_in_words, doubts)
 
         already_open = [alert for alert in self._monitoring.alerts.values() if self._was_open_for_target(alert)]
+        # an alert that an earlier fault of this run has left open can't appear anew
         of_earlier_faults = [alert.name for alert in already_open if alert.high > self._first_fault]
         if of_earlier_faults:
             return "not proven (an alert was still open)", self._finding(STILL_OPEN, some(of_earlier_faults))
-        if first in maybe_in_time:
+        if first in maybe_in_time:  # its bounds lie on both sides of the deadline
             too_close = self._finding(UNCLEAR, f"{when_in_words}, too close to the objective")
             remedy = "Lower `alerts.every`, or shorten the rule's delay"
             return f"can't tell ({when_in_words})", too_close.advising(remedy)
@@ -339,7 +341,7 @@ class _AlertsOfFault:
         """Return why an alert may have been missed from the fault until then; empty if none can."""
         if self._monitoring.damaged:
             return "a line about alerts in the journal is damaged"
-        readings = self._monitoring.readings.values()
+        readings = self._monitoring.readings.values()  # each is a period in which we polled the monitoring
         for reading in readings:
             if not reading.trouble and reading.first <= self._begin and reading.last >= until:
                 return ""

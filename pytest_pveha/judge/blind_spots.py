@@ -56,6 +56,7 @@ class BlindSpots:
         """
         offline = []
         for begin, end in without_network:
+            # after a longer loss of its network, the test machine may need ``RECONNECTS`` to reach every guest
             reconnected = end + RECONNECTS if end - begin >= RECONNECTS else end
             offline.append((begin, reconnected))
 
@@ -82,7 +83,10 @@ class BlindSpots:
         return spans
 
     def _total_silences(self) -> Iterator[tuple[int, int]]:
-        """Yield each gap between the site's answers to all probes. The time after the last answer ends at ``NEVER``."""
+        """Yield each gap between the site's answers to all probes. The time after the last answer ends at ``NEVER``.
+
+        A streak is a series of equal answers, from its ``first`` question to its last answer (``last_end``).
+        """
         answers = [streak for streak in chain(*self.runs.values()) if self._came_from_the_site(streak)]
         if not answers:
             return
@@ -171,7 +175,7 @@ class BlindSpots:
     def _ended_by(self, start: Seen, node: str) -> int:
         """Return by when the process seen in ``start`` had ended, or its node had died; ``NEVER`` if it may run on."""
         end = next((seen for seen in self.seen[start.what] if seen.new == "gone" and seen.high >= start.high), None)
-        if end is None:
+        if end is None:  # its end was never seen, so it lived until we last read the node's processes
             readings = [streak.last for streak in self.runs.get(f"processes:{node}", ()) if streak.answer == "good"]
             lived_until, ended = max(readings, default=start.high), NEVER
         else:
@@ -215,9 +219,10 @@ def _unknown_during(streaks: list[Samples], spans: Iterable[tuple[int, int]], wh
 
 
 def _unknown_between(streak: Samples, begin: int, end: int, why: str) -> list[Samples]:
-    """Split a bad streak into up to three, so that its questions between these moments are unknown.
+    """Split a bad streak (a series of bad answers) into up to three, so that those between these moments are unknown.
 
-    The journal has the moments of a streak's first and last question. Each other one followed within its worst gap.
+    ``first`` and ``last`` are when its first and last question were sent, and ``*_end`` when these failed. Of the
+    others we know only that each followed within ``worst_gap``, so the parts that stay bad give up that much.
     """
     if streak.answer != "bad" or streak.last_end <= begin or streak.first >= end:
         return [streak]

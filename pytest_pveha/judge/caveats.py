@@ -56,6 +56,7 @@ def caveat(test: Mapping[str, Any]) -> str:
     """Return what an accepted test of verdict.json didn't prove, in sentences; empty if nothing, or if not accepted."""
     if test["verdict"] != "accepted":
         return ""
+    # the forecast of the guests' recovery has passed with a warning
     if test["id"] == COME_BACK and test["findings"]:
         return NO_HA if test["findings"][0]["code"] == NOTHING_UNDER_HA.name else MAYBE_LATE
     if _claims(test, "restore_time") and not test.get("content_checked"):

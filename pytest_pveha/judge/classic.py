@@ -230,6 +230,7 @@ def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutc
     if not main_tests:
         related = [test for test in related if test["verdict"] != "accepted"]
 
+    # ``_about_its_fault`` is the test's verdict, but inconclusive if it met a dirty site before its fault
     counted = sorted([*main_tests, *related], key=lambda test: verdicts.WORST_FIRST.index(_about_its_fault(test)))
     if not counted:
         return _left_out(classic, own_tests)
@@ -255,14 +256,17 @@ def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> ClassicOutc
     """Return the result of a classic test of which no test counts: waived, not applicable, or else not tested."""
     if waived := [test for test in own if test["verdict"] == "waived"]:
         return ClassicOutcome(classic, "waived", note=waived[0]["reason"])
-    # it doesn't apply only if the run says so of each of its alternative tests
+    # not applicable only if the run says so of each alternative test; released versions lack ``_WITHOUT_DEVICE``
     if all(_named([path], own) for path in classic.tests if path != _WITHOUT_DEVICE):
         return ClassicOutcome(classic, NOT_APPLICABLE, note=own[0]["reason"])
     return ClassicOutcome(classic, NOT_TESTED)
 
 
 def _caveat(classic: Classic, counted: Sequence[Mapping[str, Any]], own_tests: Sequence[Mapping[str, Any]]) -> str:
-    """Return what an accepted classic test didn't prove; empty if it proved all that its name suggests."""
+    """Return what an accepted classic test didn't prove; empty if it proved all that its name suggests.
+
+    The reboot also needs its test of migrations, and the OSD failure a rebuild that was seen.
+    """
     if any(test["verdict"] == "waived" for test in own_tests):
         return PARTLY_WAIVED
     if _MIGRATION in classic.related and not _named([_MIGRATION], counted):

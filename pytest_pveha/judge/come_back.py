@@ -97,7 +97,11 @@ class GuestRecovery:
 
     @property
     def result(self) -> str:
-        """The verdict on the guest, by its times and by what was seen to work on its recovery nodes."""
+        """The verdict on the guest, by its times and by what was seen to work on its recovery nodes.
+
+        ``shown`` has the outcome for each of its needs there: hardware, network and storage. ``IN_PART`` means that
+        it would be in time, but something else is unproven.
+        """
         if not self.guest.ha:
             return "not applicable"
         if self.in_time == "no" or FAILED in self.shown.values():
@@ -107,7 +111,7 @@ class GuestRecovery:
             return "warning"
         if self.in_time == "unknown":
             return NOT_SHOWN
-        if self.guest.lacks_memory and not self.came_back:
+        if self.guest.lacks_memory and not self.came_back:  # no failover showed that it fits all the same
             return IN_PART
         if self.in_time == "agent" or UNSEEN in self.shown.values():  # its boot's end, or one of its needs, wasn't seen
             return IN_PART
@@ -187,6 +191,7 @@ def _recovered_on(tests: Sequence[TestVerdict]) -> dict[str, set[str]]:
     for test in tests:
         for forecast in test.forecasts:
             for guest in forecast.guests:
+                # a response has an upper bound only if it was seen
                 if guest.result == "held" and guest.responded and guest.responded[1] is not None:
                     nodes.setdefault(guest.guest, set()).add(guest.node)
     return nodes
@@ -202,6 +207,7 @@ class ComeBack:
         if facts.outlook is None:
             return
         self._measured_now = recovery_times.measured(facts)
+        # the newest failover and boot times, whether of this run or of an earlier one
         self._times = times = recovery_times.updated(facts.outlook.earlier, self._measured_now)
         evidence = ShownOnNodes(facts, facts.outlook, self._measured_now.boots)
         doubts = _doubts(facts, tests, facts.outlook.guests)

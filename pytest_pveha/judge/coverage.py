@@ -161,7 +161,11 @@ def plain_role(role: str) -> str:
 
 
 def _provable_cells(history: HistoryLine, facts: RunFacts) -> set[Cell]:
-    """Return the cells that can be proven: for the subjects that the run named, and for each node or HA guest found."""
+    """Return the cells that can be proven: for the subjects that the run named, and for each node or HA guest found.
+
+    A cell is a kind of fault, a role and a subject. A row of ``history.wanted`` says in ``of`` whether its fault is
+    for all nodes or all guests.
+    """
     site = facts.found or {}
     found_on_site = {"nodes": mapping(site.get("nodes")), "guests": mapping(site.get("services"))}
     cells = set()
@@ -187,7 +191,7 @@ def earlier_proofs(facts: RunFacts) -> list[Proof]:
     history = facts.history or HistoryLine()
     valid = []
     for row in history.earlier.proofs:
-        has_valid_time = _age(row.at, _SOME_DAY) is not None
+        has_valid_time = _age(row.at, _SOME_DAY) is not None  # this only checks that ``at`` can be parsed
         if row.fault and row.subject and row.run and has_valid_time:
             valid.append(Proof(Cell(row.fault, row.role, row.subject), row.at, row.run, row.test or ""))
     return valid

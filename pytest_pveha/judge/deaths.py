@@ -93,7 +93,10 @@ def _silences(test: TestFacts, node: str) -> list[_Silence]:
 
 
 def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
-    """Return each time in which the probe of a node's API got only bad answers."""
+    """Return each time in which the probe of a node's API got only bad answers.
+
+    A silence has the last good question (``low``), the moment by which the node was silent (``high``), and its end.
+    """
     is_new_journal = test.watch(probe).patience_ms is not None  # older journals keep the verdict that they had
     silences = []
     previous_streak: Samples | None = None

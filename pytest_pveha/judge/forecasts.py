@@ -141,6 +141,7 @@ class _Loss:
         self._fault = fault
         self._effect_low, self._effect_high = bounds
         self._begin = self._effect_low if fault.before is None else fault.before
+        # the first event that voids the forecast, and its reason; without one, the forecast holds for ever
         self._valid_until, self._why_invalid = min(self._invalidating_events(), default=(1 << 63, ""))
 
     def _invalidating_events(self) -> Iterable[tuple[int, str]]:

@@ -221,6 +221,7 @@ def _add_fault_line(facts: RunFacts, faults_by_name: dict[str, FaultRecord], lin
             fault.healed_saw = data.saw
             if fault.healed == "yes" and fault.healed_at is None:
                 fault.healed_at = line.mono
+        # a node's undo timer fired; for an unattended fault that is the planned way to end it
         case FaultFired() if not fault.unattended:
             fault.fired.append(replace(data, nodes=data.nodes or ["?"]))
         case kinds.FaultClose():

@@ -273,6 +273,7 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     """
     for probe in timing_probes(test, sid):
         kind = _kind_in_words(test, probe)
+        # ``NOTICED`` is those five seconds, and ``LASTING`` the ten
         unbroken = [outage.surely for outage in outages_of(test, probe) if outage.low >= NOTICED]
         long, brief = [], []
         for silence in _unexplained_silences(test, sid, probe):
@@ -304,6 +305,7 @@ def _unexplained_silences(test: TestFacts, sid: str, probe: str) -> list[ValuePe
         length = surely_down(test, probe, silence)
         is_slow_migration = length >= LASTING and touches(silence.begin, migrations)
         was_requested = touches(silence.begin, requests) and not is_slow_migration
+        # the guest got a new IP address; only a probe of its agent doesn't depend on that
         asked_old_address = kind != "agent" and readdressed(test, sid, silence.surely)
         if length >= allowed_stall and not was_requested and not asked_old_address:
             unexplained.append(silence)

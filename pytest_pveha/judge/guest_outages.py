@@ -96,6 +96,7 @@ def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage:
     """Extend an outage that outlasted the emptying of a node, until the guest ran again in a later test or step.
 
     A guest that the run has left down counts as down until the run's last line.
+    The outage's source is then "move" if its first response was seen, and "process" if only its start was.
     """
     _, ended_by = outage.spell.end
     if ended_by < NEVER:
@@ -182,7 +183,7 @@ def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
             earlier = merged.pop()
             spell, low = earlier.spell.joined(spell), max(earlier.low, low)
         first_moment, last_moment = spell.possibly
-        has_both_ends = first_moment and last_moment < NEVER
+        has_both_ends = first_moment and last_moment < NEVER  # an unseen begin is 0, and an unseen end ``NEVER``
         merged.append(Downtime(spell, low, spell.longest if has_both_ends else None, observed(test, sid)))
     return merged
 
@@ -192,6 +193,7 @@ def _seen_in_move(test: TestFacts, sid: str) -> list[Downtime]:
 
     A container restarts in each move, so its outages always count. A VM's count only if an audit found that the move
     crashed or silenced it.
+    An outage that never ended has lasted at least until our last probe.
     """
     finding_codes = {finding.code for finding in test.audit_findings() if finding.subject == sid}
     if GuestId.of(sid).is_vm and finding_codes.isdisjoint((CRASHED.name, SILENCED.name)):
@@ -276,7 +278,7 @@ def live_migrations(test: TestFacts, sid: str) -> list[Span]:
 
 
 def _follows_a_shutdown(test: TestFacts, sid: str, migration: TaskRecord) -> bool:
-    """Return whether the VM's last process on the migration's node had ended in a shutdown."""
+    """Return whether the migration moved a stopped VM: its last process on that node had ended in a shutdown task."""
     earlier = []
     for task in test.tasks or ():
         is_same_vm_and_node = (task.id, task.node) == (migration.id, migration.node)
@@ -304,12 +306,16 @@ def _longest_unseen(test: TestFacts, sid: str, span: Span) -> int | None:
 
 
 def _cause(test: TestFacts, sid: str, home: str, outage: ValuePeriod) -> str:
-    """Return what caused the outage, by what went on when it began: "evacuation", "fault", "healing" or "other"."""
+    """Return what caused the outage, by what went on when it began: "evacuation", "fault", "healing" or "other".
+
+    "healing" is the guest's move back to its ``home`` node.
+    """
     if test.moves:
         return "evacuation"
     during_fault = touches(outage.begin, _in_force(test))
     by_people = [*history.requested_moves(test, sid), *history.held_up_by_others(test, sid)]
     if touches(outage.begin, by_people):
+        # a node that we shut down stops its guests by tasks too, and those count for the fault
         return "fault" if during_fault and _is_aimed_at(test, sid, home) else "other"
     if touches(outage.begin, _moves_home(test, sid, home)):
         return "healing"

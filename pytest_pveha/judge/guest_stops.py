@@ -174,13 +174,14 @@ def _how_it_ended(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_
     if any(fault.proves == "guest-killed" and sid in fault.of for fault in faults):
         return CRASH
     task_types = {task.type for task in _tasks_at(test, sid, stay.end) if task.node == node}
-    if not task_types.isdisjoint(HARD_STOPS):
+    if not task_types.isdisjoint(HARD_STOPS):  # qmstop or vzstop, which kill the guest
         return CRASH
     if any(_shuts_down(name) for name in task_types):
         return RESTART
 
     if next_start and _is_one_migration(test, sid, stay.end, next_start):
         (_, ended_by), (earliest_start, _) = stay.end, next_start
+        # in a live migration the two processes overlap; starts are only known to ``_AGE_ERROR``
         was_without_process = earliest_start > ended_by + _AGE_ERROR
         return UNKNOWN if was_without_process or _migrated_from_elsewhere(test, sid, node, stay) else MIGRATION
     return _end_without_task(test, sid, node, stay.end, faults)

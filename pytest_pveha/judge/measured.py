@@ -33,6 +33,7 @@ class Measured:
     """What it counts, if that has findings of its own. A claim that isn't accepted reports them instead of its own."""
 
     def __str__(self) -> str:
+        """Return the value with its unit and bounds, such as "12 s (11 to 13)"."""
         sign = f" {self.unit}" if self.unit != "count" else ""
         if self.censored:
             return f"more than {number(self.low)}{sign} (its end was not seen)"

@@ -294,6 +294,7 @@ def _judge_claim(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
 
     There are two exceptions. During an update, an outage without a known end still counts. During a planned migration,
     a pause that the probes were too rare to see is "not proven".
+    ``test.update`` marks a watched update, and ``test.moves`` the step that empties a node or brings its guests back.
     """
     result = ceph_writes.as_proof(test, evaluate(test, claim))
     if not claim.default:

@@ -113,7 +113,11 @@ def _outage(
     all_streaks: Sequence[Samples],
     limit: int,
 ) -> Outage:
-    """Return the outage that consists of the ``bad`` streaks, between the good streaks ``before`` and ``after`` it."""
+    """Return the outage that consists of the ``bad`` streaks, between the good streaks ``before`` and ``after`` it.
+
+    A streak is a series of equal answers. ``low`` is the outage's certain length. An end is ``covered`` if the probe
+    kept asking there, without a gap above ``limit`` (ns).
+    """
     first, last = bad[0], bad[-1]
     return Outage(
         start_low=None if before is None else before.last,
@@ -163,6 +167,7 @@ def away_by(before: Samples | None, first: Samples) -> int:
 
     That is when the first bad answer came. If the question only timed out, it is earlier: when the question had reached
     the subject, which takes no longer than the last good round trip.
+    ``first_out`` is when that question went out, and ``last_end - last`` is the last good round trip.
     """
     if before is None or first.first_out is None:
         return first.first_end

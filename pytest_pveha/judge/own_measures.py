@@ -11,7 +11,10 @@ from pytest_pveha.logbook.kinds import ClaimLine
 
 
 def origin(measure: str) -> dict[str, str]:
-    """Return the fields by which a claim says where its measure is defined; none for one of ours."""
+    """Return where a site's own measure is defined, for its claim in the journal; nothing for a built-in one.
+
+    That is its installed package if it has one, and else its module.
+    """
     # an unknown measure counts as ours
     module = MODULES.get(measure, __name__)
     top_level = module.partition(".")[0]

@@ -98,6 +98,7 @@ def _moments(test: TestFacts) -> dict[str, _Moment | None]:
     memberships = [f"membership/{node}" for node in victims]
     node_states = [f"node_status/{node}" for node in victims]
     services = _services_of(test, victims, begin)
+    # without the services that HA ignored during the fault
     managed = [service for service in services if not _was_left_to_people(test, service, begin)]
 
     def last_to_change(names: Iterable[str], fits: Callable[[Seen], bool]) -> _Moment | None:

@@ -141,8 +141,12 @@ class _Index:
     """One test's records by name. Without it, judging a thousand guests would read all records a thousand times."""
 
     def __init__(self, test: TestFacts) -> None:
-        """Group the test's records, and mark the probes' answers as unknown where we couldn't ask."""
-        self.fingerprint = _fingerprint(test)
+        """Group the test's records, and mark the probes' answers as unknown where we couldn't ask.
+
+        ``seen`` is keyed by the observation's name, ``probes`` by the guest or node, and ``streaks`` (series of equal
+        answers) and ``response_times`` by the probe's name.
+        """
+        self.fingerprint = _fingerprint(test)  # changes with the records, and so reveals a stale index
         self.seen = _observations_by_name(test)
         self.probes = _probe_names_by_subject(test)
 
@@ -156,7 +160,7 @@ class _Index:
         self.response_times: dict[str, list[Took]] = {}
         for took in test.took:
             self.response_times.setdefault(took.probe, []).append(took)
-        self.cache: dict[tuple[object, ...], Any] = {}
+        self.cache: dict[tuple[object, ...], Any] = {}  # for ``TestFacts.once``
 
 
 def _observations_by_name(test: TestFacts) -> dict[str, list[Seen]]:

@@ -61,6 +61,7 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
         if sid not in boots:
             boots[sid] = of_copy
         elif of_copy.shows_system and not boots[sid].shows_system:
+            # the copy has timed the part of the boot that the restart didn't
             boots[sid] = _completed(boots[sid], of_copy)
     return boots
 
@@ -112,7 +113,11 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
 
 
 def _with_later_copy(restart: Timed, copy: Timed) -> Timed:
-    """Return a guest's boot time from its own restart, completed or widened by the later boot of its restored copy."""
+    """Return a guest's boot time from its own restart, completed or widened by the later boot of its restored copy.
+
+    A boot has ``ended`` if it was timed to its end. It ``shows_system`` if we saw more than an agent's or a ping's
+    first response.
+    """
     if restart.unfinished:  # the guest was still booting when we stopped waiting, and a copy can't settle that
         return restart
     if copy.shows_system and not restart.ended:
@@ -273,8 +278,9 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
     """
     for fault in test.faults:
         sid = fault.restores
-        marks = _marks_reached(test, sid)
+        marks = _marks_reached(test, sid)  # when the copy began to run, and when it first responded
         states = test.told(copy_state(sid))
+        # a container's shell responds at once, so only its system's reported states time its boot
         has_only_a_shell = GuestId.of(sid).is_container and not states
         if has_only_a_shell or COPY_RUNS not in marks or COPY_BOOTS not in marks:
             continue
@@ -293,6 +299,7 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
         if fault.params.get("live"):  # a live restore boots while its disks are still being copied
             yield sid, replace(boot, by=Timed.LIVE_COPY, low=0.0)
         else:
+            # the real guest wouldn't wait for its network, as the copy may have
             yield sid, replace(boot, by=Timed.COPY, low=max(0.0, boot.low - NETWORK_WAIT))
 
 

@@ -102,11 +102,11 @@ class Definition:
             raise ValueError(f"two measures have the name {name}")
         MEASURES[name], MODULES[name] = self, claimed.__module__
         CODES.append(self.code(name))
-        takes_guests = list(signature(claimed).parameters)[:1] == ["guests"]
+        first_parameter_is_guests = list(signature(claimed).parameters)[:1] == ["guests"]
 
         @wraps(claimed)
         def named(*args: Any, **kwargs: Any) -> Measure:
-            if takes_guests and args and hasattr(args[0], "sid"):  # also a site's measure takes one guest
+            if first_parameter_is_guests and args and hasattr(args[0], "sid"):  # a single guest becomes a list
                 args = ([args[0]], *args[1:])
             return replace(claimed(*args, **kwargs), measure=name, unit=self.unit)
 

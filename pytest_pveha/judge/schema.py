@@ -135,6 +135,7 @@ def _requirement() -> dict[str, Any]:
 
 
 def _finding() -> dict[str, Any]:
+    """Return the schema of one finding in verdict.json."""
     return _object(
         {
             **dict.fromkeys(("code", "subject", "headline", "details", "remedy"), _TEXT),
@@ -146,6 +147,7 @@ def _finding() -> dict[str, Any]:
 
 
 def _alerts() -> dict[str, Any]:
+    """Return the schema of whether each fault raised an alert in time."""
     fault = {
         **dict.fromkeys(("test", "fault", "subject", "result"), _TEXT),
         "verdict": {"enum": ["accepted", "rejected", "inconclusive", "not proven", "not applicable", "warning"]},
@@ -158,6 +160,7 @@ def _alerts() -> dict[str, Any]:
 
 
 def _coverage() -> dict[str, Any]:
+    """Return the schema of the coverage map. A cell is a fault on a node or guest; ``here`` is this run's verdict."""
     here = {"enum": [*WORST_FIRST, None]}
     cell = _object(
         {
@@ -270,6 +273,7 @@ def _forecast() -> dict[str, Any]:
 
 
 def _test() -> dict[str, Any]:
+    """Return the schema of one test in verdict.json, with its claims, phases and findings."""
     return _object(
         {
             "id": _TEXT,

@@ -37,8 +37,8 @@ class ShownOnNodes:
     def __init__(self, facts: RunFacts, outlook: OutlookLine, boots: Mapping[str, Timed]) -> None:
         """Collect from the run's intact tests on which nodes each guest responded, and which storages it used there."""
         self._trials = facts.trials
-        self._boots = boots
-        self._storages: dict[str, list[str]] = {}
+        self._boots = boots  # guest → its boot time in this run, and the nodes on which it booted
+        self._storages: dict[str, list[str]] = {}  # guest → the storages of its disks
         for sid, storage in outlook.disks:
             self._storages.setdefault(sid, []).append(storage)
         self._reached: set[tuple[str, str]] = set()

@@ -68,7 +68,9 @@ def only_late(findings: Iterable[Finding]) -> set[str]:
 
 
 def _slowest(test: TestFacts, finding: Finding) -> tuple[str, float]:
-    """Return the phase that is furthest above its usual length, and its seconds. ``NONE`` comes with those of fencing.
+    """Return which phase of a late guest's recovery (fencing, start or boot) is furthest above its usual length.
+
+    The second value is that phase's seconds. If no phase was slow, return ``NONE`` and the seconds of fencing.
 
     Raises:
         Inconclusive: the journal doesn't show the phases of the outage that was too long.

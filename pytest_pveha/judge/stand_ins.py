@@ -92,7 +92,10 @@ def explained(test: TestFacts, claim: ClaimVerdict, test_guests: Collection[str]
 
 
 def _why_not_hit(test: TestFacts, sid: str) -> str:
-    """Return the note for a guest that was out of the faults' way; empty if a fault may have hit it."""
+    """Return the note for a guest that was out of the faults' way; empty if a fault may have hit it.
+
+    ``ELSEWHERE`` says that it didn't run on the node that failed, so it needs a fault that was aimed at a node.
+    """
     hit: set[str] = set()
     for fault in test.faults:
         hit.update(fault.of, fault.down, fault.hung)

@@ -331,7 +331,10 @@ class Answered:
 def answers(
     tests: Sequence[Judged], facts: RunFacts, table: Sequence[Requirement] = REQUIREMENTS
 ) -> tuple[Answered, ...]:
-    """Return the verdict on every requirement of the table, by these tests alone."""
+    """Return the verdict on every requirement of the table, by these tests alone.
+
+    A requirement's ``not_about`` names the phases of a recovery, such as the boot, whose slowness it may excuse.
+    """
     left_out = _left_out(facts)
     requirements = _applicable_requirements(table, tests, left_out)
     rejected_phases: set[str] = set()
@@ -340,7 +343,7 @@ def answers(
 
     answered = []
     for requirement in requirements:
-        # a requirement excuses a slow phase (``not_about``) only if another requirement is rejected for that phase
+        # it does so only if another requirement is rejected for that phase, so that the failure still shows
         excusing = replace(requirement, not_about=tuple(rejected_phases.intersection(requirement.not_about)))
         answered.append(_RequirementInRun(_with_stand_in(excusing, tests), tests, facts, left_out).answer())
     return tuple(answered)
@@ -421,12 +424,14 @@ class _RequirementInRun:
     def __init__(
         self, requirement: Requirement, tests: Sequence[Judged], facts: RunFacts, left_out: Mapping[str, Finding]
     ) -> None:
+        """Pick the requirement's own tests. ``left_out`` says by test id why a test wasn't in the run."""
         self._requirement = requirement
         self._all_tests = tests
         self._facts = facts
-        self._rules = facts.opened.rules or UNNUMBERED
+        self._rules = facts.opened.rules or UNNUMBERED  # the version of the rules for judging
+        # ``but`` names the tests in the requirement's files that are about something else
         self._left_out = {name: why for name, why in left_out.items() if not _is_among(requirement.but, name)}
-        self._ran = _own_tests(requirement, tests)
+        self._ran = _own_tests(requirement, tests)  # by test id
         # a gate that has also asked the checks that refuse no fault stands for the readiness tests
         self._gate_stands_in = requirement.by_gate and bool(facts.other_checks)
         self._paths = () if self._gate_stands_in else requirement.tests
@@ -541,7 +546,10 @@ class _RequirementInRun:
                 yield f"{without_file(path)}: no result for {', '.join(lacking)}, in this run or an earlier one"
 
     def _nodes_shown_by_measure(self) -> set[str]:
-        """Return the nodes of which any accepted test of the run claims the requirement's ``shown_by``."""
+        """Return the nodes that need no test of this requirement, because another accepted test has shown the same.
+
+        That test claims the measure that ``shown_by`` names, such as the time until a node's watchdog reset it.
+        """
         nodes = set()
         for record in self._accepted_records(self._all_tests):
             for claim in record.claims:

@@ -11,9 +11,13 @@ from pytest_pveha.terms.tasks import HARD_STOPS, POWER_OFF, ChangeKind, task_typ
 
 
 def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) -> bool:
-    """Return whether somebody else's task stopped the guest at that moment. In doubt, the stop counts as ours."""
+    """Return whether somebody else's task stopped the guest at that moment. In doubt, the stop counts as ours.
+
+    The task must be a hard stop outside any move, or a request by a person or by the guest itself.
+    """
     if _may_have_touched(facts, test, sid):
         return False
+    # when this run moved or stopped the guest
     our_changes = facts.changed_guests.get(sid)
     may_be_our_move = bool(our_changes and not _was_left_alone(test, our_changes, moment))
     moves = [*history.moves(test, sid, history.ASKED_FOR), *history.tasks(test, sid, ChangeKind.MOVED)]

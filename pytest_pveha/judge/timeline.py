@@ -155,6 +155,7 @@ def _audits(test: TestFacts) -> Iterator[Expectation]:
 
 
 def _expectation(row: ExpectLine, zero: int) -> Expectation:
+    """Return an expectation's row for the chart, with its bounds in seconds since ``zero`` (mono ns)."""
     low, high = row.low, row.high
     return Expectation(
         condition=row.condition,

@@ -18,7 +18,7 @@ UNEQUAL: Final = define(
 
 
 def findings(facts: RunFacts) -> list[Finding]:
-    """Return a finding if the nodes differ, or if one doesn't tell its versions."""
+    """Return a finding if the nodes' versions differ or are unknown, once the update of every node has finished."""
     if facts.update_baseline is None:
         return []
     nodes = facts.update_baseline.nodes

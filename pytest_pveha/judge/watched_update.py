@@ -91,6 +91,7 @@ def _reboot(test: TestFacts, node: str, boot: Seen) -> Reboot:
             continue
         if touches((outage.start_low, outage.end_high), [boot.span]):
             silences.append((outage.low, outage.start_low, outage.end_high))
+    # without a silence, the two boot ids bound it
     surely_away, begin, end = max(silences, default=(0, boot.low, boot.high))
     # ``old`` is the id of the boot that ended
     how = next((seen.new for seen in test.told(f"shutdown/{node}") if seen.old == boot.old), UNKNOWN)
@@ -132,13 +133,14 @@ def moves(test: TestFacts) -> list[GuestMove]:
 
 def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[GuestMove]:
     """Yield a move for each migration task. Its target is the next other node on which the guest was seen."""
+    # pairs of a moment and the guest's node then
     sightings = [(seen.high, Placement.of(seen.new).node) for seen in test.told(f"service/{sid}")]
     sightings += [(start.high, history.node_of(start)) for start in _starts(test, sid)]
     # a later migration shows the guest on its source node
     sightings += [(task.begin + SLACK, task.node) for task in tasks]
     sightings.sort()
     for task in tasks:
-        began = task.begin + SLACK
+        began = task.begin + SLACK  # a task's stored times are widened by ``SLACK`` at both ends
         seconds = max(0, (task.end - SLACK - began) // SECOND) if task.end < NEVER else None
         if task in test.failed_migrations:
             yield GuestMove(sid, began, task.node, "", "failed migration", seconds)

@@ -76,7 +76,8 @@ def _length_since(moment: int, span: Span) -> int:
 def _longest_of_one_group(test: TestFacts, outages: list[ValuePeriod], begin: int, until: int) -> Measured:
     """Return the longest time within the ``outages`` for which one and the same placement group was inactive.
 
-    Each observation lists the groups that were inactive then. If it lists none, any group may have been.
+    Each value of the observation ``INACTIVE_GROUPS`` lists the groups that were inactive then. While it is
+    ``NOT_LISTED``, any group may have been, so those times can join a group's periods for the upper bound.
     """
     unlisted = spells_of(test, INACTIVE_GROUPS, NOT_LISTED, until)
     sure, possible = list(unlisted), list(unlisted)
@@ -295,7 +296,10 @@ def _require_watched_period(test: TestFacts) -> tuple[int, int]:
 
 
 def _check_gaps(good: list[Samples], begin: int, until: int) -> None:
-    """Raise Inconclusive if Ceph's good answers have a gap longer than ``BLIND`` between those moments."""
+    """Raise Inconclusive if Ceph's good answers have a gap longer than ``BLIND`` between those moments.
+
+    ``good`` has its series of good answers in order, each from ``first`` to ``last``, with its ``worst_gap`` inside.
+    """
     answered_until = begin
     for streak in good:
         if streak.last < begin:

@@ -269,6 +269,7 @@ def _stopped_on_request(test: TestFacts, sid: str, outage: Outage) -> bool:
         return False
     for change in test.told(f"service/{sid}"):
         is_stop_request = Placement.of(change.new).state == "request_stop"
+        # ``STOPS`` is the time that HA needs for such a stop
         if is_stop_request and change.low <= outage.start_high <= change.high + STOPS:
             return True
     return False

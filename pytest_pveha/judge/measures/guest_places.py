@@ -206,7 +206,10 @@ def moves(guests: Iterable[HasSid]) -> Measure:
 
 
 def judge_misplaced(test: TestFacts, subject: str, params: Params) -> Measured:
-    """Return 0 if the guest ended on one of its homes, or if it has none and never moved after the heal; else 1."""
+    """Return 1 if the guest ended on a wrong node, and else 0.
+
+    Its homes are the nodes on which its HA rule wants it. A guest without homes must not move after the heal.
+    """
     homes = strings(mapping(params.get("homes")).get(subject))
     if not homes:
         has_moved = int(judge_moves(test, subject, params).low > 0)
@@ -216,7 +219,7 @@ def judge_misplaced(test: TestFacts, subject: str, params: Params) -> Measured:
         raise Inconclusive(f"where {subject} was nobody asked")
     is_elsewhere = int(Placement.of(seen[-1].new).node not in homes)
     if is_elsewhere:
-        _require_failback_awaited(test)
+        _require_failback_awaited(test)  # raises if the guest may still be on its way home
     return counted(is_elsewhere, is_elsewhere)
 
 
@@ -250,7 +253,7 @@ def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
         raise Inconclusive("where the guests were after the heal nobody asked")
     count = sum(len(_final_nodes(test, group)) > 1 for group in groups)
     if count:
-        _require_failback_awaited(test)
+        _require_failback_awaited(test)  # raises if guests may still be on their way
     return counted(count, count)
 
 

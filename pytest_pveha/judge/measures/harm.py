@@ -29,7 +29,7 @@ def judge_collateral_resets(test: TestFacts, subject: str, params: Mapping[str, 
     reset = reset_since(test, min(test.injection_times(), default=0)) - victims
     answers = {audit.answer for audit in test.audits if audit.audit in RESET_AUDITS}
     if reset:
-        audits_agree = answers in ({"yes"}, {"no"})
+        audits_agree = answers in ({"yes"}, {"no"})  # otherwise further nodes may have been reset
         return counted(len(reset), len(reset) if audits_agree else None)
     if not answers:
         raise Inconclusive("nobody compared the other nodes' boot_ids with those they had before")

@@ -66,10 +66,11 @@ def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[
     clipped = []
     for spell in spells_of(test, seen_name("quorate", node=node), "yes", heal):
         (start_low, start_high), (end_low, end_high) = spell.begin, spell.end
-        # quorum may have come before or after the heal; a node that was dead can't have had it
+        # Skip a period that may have begun only after the heal, if we saw the node dead or without quorum at most
+        # ``BLIND`` before the heal.
         last_without_quorum = max(start_low, _silent_until(test, node, start_high))
         if start_low <= heal <= start_high and heal - last_without_quorum <= BLIND:
-            continue  # it was not quorate at the last look before the heal, or it was still booting then
+            continue
         start = max(begin, start_low), max(begin, start_high)
         end = min(heal, end_low), min(heal, end_high)
         during_cut = ValuePeriod(start, end)
@@ -222,7 +223,7 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
     fault, begin, heal = cut_of(test)
     winners = []
     for side in (strings(params.get("one")), strings(params.get("other"))):
-        # one of its quorate periods reaches the heal
+        # the periods are clipped at the heal, so one that lasted until then has ``heal`` as a bound
         if any(heal in spell.possibly for spell in _side_quorate(test, side, fault, heal)):
             winners.append(side)
     if len(winners) != 1:

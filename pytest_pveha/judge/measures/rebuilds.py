@@ -201,7 +201,10 @@ def _extrapolated(counts: Sequence[Seen], begin: float) -> tuple[float, float]:
 
 
 def judge_estimate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Estimate the seconds to rebuild the claim's ``work_bytes``, at the rate per OSD of the test's own rebuild."""
+    """Estimate the seconds to rebuild the claim's ``work_bytes``, at the rate per OSD of the test's own rebuild.
+
+    The test's rebuild copied ``bytes`` to ``receivers`` OSDs. The estimated one has ``work_receivers`` OSDs.
+    """
     del subject
     test_bytes = integer(params.get("bytes")) or 0
     test_receivers = integer(params.get("receivers")) or 0
@@ -297,11 +300,11 @@ class Writes:
         """
         fastest: Counter[int] = Counter()
         left_to_take = self.took.total() - self.took.total() // 100
-        for step, count in sorted(self.took.items()):
+        for step, count in sorted(self.took.items()):  # ``took`` counts the writes in buckets of latency
             middle = sum(latency.span(step)) // latency.STEP  # in twentieths of a millisecond
             fastest[middle] = min(count, left_to_take)
             left_to_take -= fastest[middle]
-        # ``mean_of`` expects hundredths of a second, which are 200 of our units
+        # ``mean_of`` takes each unit for 10 ms, which is 200 times ours
         mean, error = mean_of(fastest)
         return mean / 200, error / 200
 
@@ -311,7 +314,7 @@ class Writes:
         rank = (all_writes * percent + 99) // 100  # rounded up
         # a write that still hangs took at least a second, and has no upper bound
         lower_bounds, upper_bounds = [(SECOND, self.hung)], []
-        for step, count in self.took.items():
+        for step, count in self.took.items():  # ``took`` counts the writes in buckets of latency
             shortest, longest = latency.span(step)
             lower_bounds.append((shortest, count))
             upper_bounds.append((longest, count))
@@ -322,7 +325,7 @@ class Writes:
 
 
 def _ranked(counts: Sequence[tuple[int, int]], rank: int) -> int | None:
-    """Return the value at that rank, counted from 1; None if there are fewer."""
+    """Return the value at that rank, counted from 1, of pairs of a value and its count; None if there are fewer."""
     passed = 0
     for value, count in sorted(counts):
         passed += count

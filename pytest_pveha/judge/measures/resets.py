@@ -110,6 +110,7 @@ def judge_reset_after_last_feed(test: TestFacts, subject: str, params: Mapping[s
     if not feeds:
         raise Inconclusive(f"when the LRM of {node} fed its watchdog last was not seen")
     last = max(feeds, key=lambda seen: seen.high)
+    # the feed came up to ``STAMP_AFTER_FEED`` before the status
     return _until_death(test, node, last.low - STAMP_AFTER_FEED, last.high)
 
 

@@ -46,7 +46,7 @@ def judge_service_downtime(test: TestFacts, subject: str, params: Mapping[str, A
     for name, streaks in probes.items():
         _require_response_at(test, name, streaks, first_begin)
 
-    # True or False selects the periods with or without too few members; None selects all
+    # True selects the periods in which the faults left the service too few members, False the others, and None all
     with_too_few = params.get(OVERWHELMED)
     downtimes = []
     for since, until in all_periods:

@@ -121,6 +121,7 @@ def median_of(spread: Counter[int]) -> Median:
 
     Within three standard deviations the true median is between the answers with the ranks (n ∓ 3√n)/2, whatever the
     distribution is.
+    A step is a bucket of response times. ``_at`` returns the step of a rank, and ``span`` that step's bounds (ns).
     """
     count = spread.total()
     margin = DEVIATIONS * sqrt(count) / 2
@@ -131,7 +132,7 @@ def median_of(spread: Counter[int]) -> Median:
 
 
 def _at(spread: Counter[int], rank: int) -> int:
-    """Return the step of the answer with that rank, which counts from 1."""
+    """Return the bucket of response times that has the answer with that rank. ``spread`` counts answers by bucket."""
     left = max(1, rank)
     for steps in sorted(spread):
         left -= spread[steps]
@@ -141,7 +142,10 @@ def _at(spread: Counter[int], rank: int) -> int:
 
 
 def answer_ratio(before: tuple[int, int, int], after: tuple[int, int, int]) -> Measured:
-    """Return how many times as long answers take, from two results of ``median_of``."""
+    """Return how many times as long answers take, from two results of ``median_of``.
+
+    A time below ``QUICK`` (10 ms) counts as that, because nobody notices a difference there.
+    """
     old, new = Median(*before), Median(*after)
     medians = f"half of the responses within {_ms(old.value)} before, {_ms(new.value)} after"
 

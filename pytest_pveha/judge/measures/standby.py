@@ -35,6 +35,7 @@ def judge_takeover_time(test: TestFacts, subject: str, params: Mapping[str, Any]
     parts = [*operator_steps, *restores]
     total = sum_of(parts)
     if total.high is None:
+        # a part without a reason is a restore that was seen not to end in time (``censored``)
         why_untimed = "; ".join(part.about for part in parts if part.high is None and part.about)
         return replace(total, censored=not why_untimed, about=why_untimed)
     about = f"its own restore took {length(restores[-1].high or 0)}"
@@ -44,7 +45,10 @@ def judge_takeover_time(test: TestFacts, subject: str, params: Mapping[str, Any]
 
 
 def _turns_until(test: TestFacts, subject: str) -> list[Measured]:
-    """Return the durations of the runbook's steps that the guest has to wait for, and last that of its own step."""
+    """Return the durations of the runbook's steps that the guest has to wait for, and last that of its own step.
+
+    A turn is one guest's step. Its checks may pass (``back``) after it has ``ended``, if the guest needs a later one.
+    """
     own_turn = next((turn for turn in test.turns if turn.guest == subject), None)
     if own_turn is None or own_turn.back is None or own_turn.ended is None:
         raise Inconclusive(f"the test didn't take {subject} over")
@@ -59,9 +63,10 @@ def _turns_until(test: TestFacts, subject: str) -> list[Measured]:
 
 
 def _turn(test: TestFacts, turn: TakeoverTurn, delay: float) -> Measured:
-    """Return how long one guest's step in the runbook took, including the ``delay`` (s) after its start.
+    """Return how long one guest's step in the runbook took, including the ``delay`` (s) after the guest's start.
 
-    Only the upper bound includes our own preparations, and the wait for a guest that didn't work yet.
+    The step lasts from the request for the restore until the guest works and its delay is over. Only the upper bound
+    includes our own preparations, and our wait for a guest that didn't work by the end of its step.
     """
     fault = next((fault for fault in reversed(test.faults) if fault.restores == turn.guest), None)
     if fault is None or fault.after is None or turn.began is None or turn.ended is None:
@@ -88,7 +93,10 @@ def _restores_of_tier(test: TestFacts, subject: str) -> list[Measured]:
 
 
 def _until_next(test: TestFacts, sid: str, params: Mapping[str, Any]) -> Measured:
-    """Return the time from the request for the guest's restore until it works, and its delay is over."""
+    """Return the time from the request for the guest's restore until it works, and its delay is over.
+
+    The next guest waits for ``delay`` seconds from the condition (mark) that ``delay_from`` names.
+    """
     until_it_works = judge_restore_time(test, sid, params)
     delay = real(params.get("delay"))
     if not delay or until_it_works.high is None:

@@ -52,6 +52,7 @@ def lost_span(guests: Iterable[HasSid]) -> Measure:
 def judge_worst_lost_span(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the greatest age of the guest's replica: its schedule's longest interval plus a run's duration."""
     del params
+    # the run has worked that age out from the replication job, and recorded it in seconds
     lags = test.told(f"replica_lag/{subject}")
     if lags and lags[0].new == "inf":  # the age has no limit; a year stands for that, and misses any RPO
         return Measured(None, _YEAR, None, "s", about=lags[0].source)
@@ -238,14 +239,17 @@ def failed_reads(storage: ReadableStorage) -> Measure:
 
 
 def judge_restarts(test: TestFacts, subject: str, params: Params) -> Measured:
-    """Return how often the guest's process was seen to start since the fault. Each start counts once."""
+    """Return how often the guest's process was seen to start since the fault. Each start counts once.
+
+    Raises Inconclusive unless the claim's nodes were still asked after the heal.
+    """
     begin = _require_watched_since_fault(test, params)
-    begun = {
+    distinct_starts = {
         (seen.what, seen.low)
         for seen in test.told(seen_name("process_start", subject))
         if seen.high > begin and seen.low > begin - SECOND  # a start is calculated from an age in whole seconds
     }
-    return counted(len(begun), len(begun))
+    return counted(len(distinct_starts), len(distinct_starts))
 
 
 @Definition(

@@ -49,6 +49,7 @@ def judge_not_before_death(test: TestFacts, subject: str, params: Mapping[str, A
     if not fault.ends_feeding:
         raise Inconclusive(f"when the victim of a {fault.type} fed its watchdog last is not known")
     victim = victim_of(test, params)
+    # the bounds of the moment at which its watchdog has surely reset the victim
     dead_low = effect_low - LRM_ROUND + MUX_TIMEOUT + HARDWARE_TIMEOUT
     dead_high = effect_high + MUX_TIMEOUT + HARDWARE_TIMEOUT
     start_low, start_high = _new_start(test, subject, effect_high, victim)
@@ -145,6 +146,7 @@ def judge_half_alive(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     guests = strings(params.get("guests"))
     if not guests:
         raise Inconclusive("the claim names no guest")
+    # the fault may silence the API of a node that lives on, so that silence shows no death
     death = death_if_seen(test, node, by_api=False)
     lived_until = max(_last_seen_alive(test, node), death.low if death else 0)
     sure_count = possible_count = 0

@@ -226,6 +226,9 @@ def judge_data_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) ->
 
     The lower bound reaches only to the last write that we had read back. With ``copy`` in the parameters, it is the age
     of that copy's last write when the copy was checked.
+
+    A life is one boot of the guest. The check has the uptimes of the last surviving write (``kept_ack``) and of the
+    last one that we read back (``last_ack``). ``life.ours`` turns an uptime into bounds on our clock.
     """
     copy = text(params.get("copy"))
     check = _worst_check(test, subject, copy)
@@ -371,12 +374,13 @@ def _end_of_life(test: TestFacts, subject: str, life: Life, later: Life) -> int 
     _, next_wrote_by = later.ours(later.first_ack)
     if next_wrote_by <= last.answered:
         return None  # both lived at the same time
-    stays = []
+    process_spans = []
     for node in {node_in(seen.what) for seen in test.told(seen_name("process", subject))}:
-        stays += [stay.possibly for stay in ran_on(test, subject, node, last.asked, next_wrote_by)]
-    process_end = max((end for start, end in stays if start <= last.answered), default=next_wrote_by)
+        process_spans += [stay.possibly for stay in ran_on(test, subject, node, last.asked, next_wrote_by)]
+    # the end of the process that ran at this boot's last reading
+    process_end = max((end for start, end in process_spans if start <= last.answered), default=next_wrote_by)
     # a process that began before the other's end may be the same life after a live migration
-    may_have_migrated = any(last.answered < start <= process_end for start, _ in stays)
+    may_have_migrated = any(last.answered < start <= process_end for start, _ in process_spans)
     return next_wrote_by if may_have_migrated else process_end
 
 
@@ -390,7 +394,7 @@ def _longest_finished_gap(reading: WritesReading, drift: tuple[int, int], life: 
     for start, stop in reading.long:
         if life.seen and life.ours(stop)[1] >= begin:  # by our clock, the gap may have ended after ``begin``
             gap = max(gap, stop - start)
-    least_drift, most_drift = drift
+    least_drift, most_drift = drift  # how much further our clock advanced than the guest's
     if least_drift > SECOND:  # the guest was frozen for so long, which its own clock didn't count
         return Measured(None, seconds_down(max(least_drift, gap)), seconds_up(gap + most_drift + STEP), "s")
     # a jump of the guest's clock can only shorten the true gap, and a freeze only lengthen it
@@ -439,7 +443,8 @@ def _drift(readings: list[WritesReading], index: int) -> tuple[int, int]:
 def _clock_offset(readings: list[WritesReading]) -> tuple[int, int]:
     """Return by how much our clock is ahead of the guest's at the first of these readings: least and greatest (ns).
 
-    The other readings narrow the bounds as long as they agree. Those with a quick answer are the most exact.
+    The guest read its uptime, rounded down to a ``STEP``, between our question and its answer. The nearest other
+    readings narrow the bounds as long as they agree, with an allowance for the clocks' different rates (``slew``).
     """
     first_uptime = readings[0].uptime or 0
     low, high = -NEVER, NEVER
@@ -455,7 +460,10 @@ def _clock_offset(readings: list[WritesReading]) -> tuple[int, int]:
 
 
 def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how many pairs of the guest's boots ("lives") overlapped: one still wrote after the next had begun."""
+    """Return how many pairs of the guest's boots ("lives") overlapped: one still wrote after the next had begun.
+
+    The lower bound counts the pairs that surely did, and the upper one those that may have.
+    """
     del params
     lives = [life for life in lives_of(test, subject) if life.first_ack is not None]
     if not lives:
@@ -575,7 +583,10 @@ def _slower(
 
 
 def write_ratio(before: tuple[float, float], after: tuple[float, float], word: str = "after") -> Measured:
-    """Return how many times as long writes take, from two results of ``mean_of``."""
+    """Return how many times as long writes take, from two pairs of a mean write time and its error (s).
+
+    ``word`` names the later time in the remark.
+    """
     (old, old_error), (new, new_error) = before, after
     value = new / old if old else None
     low = max(0.0, new - new_error) / (old + old_error)
@@ -645,7 +656,7 @@ def _percentile(spread: Counter[int], part: float) -> float:
         writes_left -= spread[value]
         if writes_left <= 0:
             break
-    return (value + 1) / 100
+    return (value + 1) / 100  # the values are rounded down, so take the upper end
 
 
 def _require_checks(test: TestFacts, subject: str, begin: int) -> Sequence[LedgerCheck]:

@@ -52,6 +52,7 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         was_surely_late = least > rto
         if was_surely_late and (doubt := own_silences.doubt_about(test, sid)):
             doubts.append(doubt)  # the silence may be the guest's own doing
+        # if other people's tasks held it up meanwhile, its lateness is only a doubt
         elif was_surely_late and not touches(longest.period.surely, history.held_up_by_others(test, sid)):
             yield Breach(sid, 1, f"it didn't respond for at least {least:.0f} s, and its RTO is {rto:g} s")
         elif most > rto:

@@ -105,12 +105,13 @@ def _faults_that_hit(test: TestFacts, sid: str) -> list[int]:
         if fault.before is None or fault.trial or _left_on_request(test, sid, fault.before, fault.down):
             continue
         end = fault.heal_at or NEVER
-        if not set(fault.down).isdisjoint(scene.nodes(test)):
+        if not set(fault.down).isdisjoint(scene.nodes(test)):  # it takes nodes down
             places = {scene.running(test)[sid], *history.places(test, sid, until=end)}
             is_costly = not places.isdisjoint({*fault.down, *reset_unplanned})
         elif fault.proves == "guest-killed":
             is_costly = sid in fault.down
         else:
+            # any other fault explains an outage, unless HA moved the guest meanwhile
             is_costly = not touches((fault.before, end), history.moves(test, sid))
         if is_costly:
             injections.append(fault.before)
@@ -123,6 +124,7 @@ def _left_on_request(test: TestFacts, sid: str, since: int, nodes: Sequence[str]
     if not ends:
         return False
     end = min(ends, key=lambda end: end.low)
+    # an end that is known so exactly was seen by a living node, because no node reboots that fast
     node_outlived_it = end.high - end.low <= WHILE_ALIVE
     if history.node_of(end) not in nodes or not node_outlived_it:
         return False

@@ -67,6 +67,8 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
 def _double_runs_of(test: TestFacts, sid: str, stays: Mapping[str, list[Span]]) -> Iterator[Breach]:
     """Yield a breach for each second node that ran the guest outside a move.
 
+    A node that takes no part in a move is a breach too. Raises Inconclusive if an unread task may have moved it.
+
     Args:
         stays: when its process surely ran on each node.
     """

@@ -26,7 +26,10 @@ KEEPS_REBOOTING: Final = define(
 
 
 def unsteady(test: TestFacts, sid: str) -> Finding | None:
-    """Return the finding if the VM was halted, or rebooted more often than people would."""
+    """Return a finding if QEMU halted the VM, or if it rebooted from inside more often than an update would need.
+
+    What was asked for doesn't count. Nor does a halt in a test whose fault was meant to hold guests up (``hung``).
+    """
     requests = history.asked_for(test, sid)
     halts = [seen for seen in test.told(f"halts/{sid}") if not touches(seen.span, requests)]
     if halts and not any(fault.hung for fault in test.faults):
