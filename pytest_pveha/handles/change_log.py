@@ -64,16 +64,22 @@ class ChangeLog:
         self._title = f"# What {by} changed, and which calls failed\n"
         self._lock = threading.RLock()
         self._files: dict[Path, int] = {}
-        """Each file with its size before our part."""
+        """Each file to which we write the list → its size before our part."""
         self._under_way: dict[int, Call] = {}
+        """The changes that were sent and have no result yet, by ``id(call)``."""
         self._changes: list[_Entry] = []
         self._latest_changes: dict[_Key, _Entry] = {}
+        """(Target, request, result) → the newest entry of that change, which counts its repeats."""
         self._failed_reads: dict[_Key, _Entry] = {}
         self._unlisted_reads = 0
+        """How many failed reads came after ``_failed_reads`` was full."""
         self._tasks = OurTasks()
         self._bmcs: dict[str, Mapping[str, str]] = {}
+        """Each BMC's name → the identity that it reported, such as model and firmware."""
         self._targets: set[str] = set()
+        """Every node, BMC or other target that a call has gone to."""
         self._restore = ExitStack()
+        """Takes our logging wrappers off other packages' drivers at ``close``."""
         self._log_foreign_drivers()
         transcript.listener = self
 
@@ -105,6 +111,7 @@ class ChangeLog:
             self._follow_tasks(call)
         if not (call.changes or call.failed):
             return
+        # repeats of a call get the same key, although their ``timeout N`` differs
         key = (call.target, _TIME_LIMIT.sub("", call.request), _TIME_LIMIT.sub("", call.result))
         with self._lock:
             if call.changes:
@@ -139,7 +146,10 @@ class ChangeLog:
             in_parallel(self._site.nodes, ask)
 
     def close(self) -> list[str]:
-        """Stop listening, and write the folded list. Return a warning for each file that can't be written."""
+        """Stop logging calls, and rewrite our part of each file with repeats counted in one entry.
+
+        Returns a warning for each file that can't be written.
+        """
         transcript.listener = None
         self._restore.close()
         with self._lock:

@@ -67,7 +67,10 @@ def showing(stored: str, lines: Iterable[str], whole: str = "") -> str:
 
 
 def digested(values: Mapping[str, str], file: str = "") -> dict[str, str]:
-    """Return each setting's digest. The stored digest leaves out lines that may hold a secret.
+    """Return a hash of each setting's value, for comparing configurations without storing them.
+
+    The journal gets the hash of the lines that can't hold a secret, with the suffix ``PARTIAL`` if any were left out.
+    In memory the result also has the whole value's hash, and the lines known to be public, which reports may quote.
 
     ``file`` is the file that has these settings. Without it, the keys are paths of whole files, or a guest's keys.
     """

@@ -51,7 +51,7 @@ class Place:
         return resolve
 
     def login_file(self, reference: SecretRef | None, form: str = "") -> Callable[[], str]:
-        """Return a function that gives the text of a login's file; messages never show that text, nor a word of it.
+        """Return a function that gives the text of a credentials file. Messages never show it, nor a word of it.
 
         Args:
             reference: the source of the whole text, or of the line that replaces ``{}`` in ``form``.

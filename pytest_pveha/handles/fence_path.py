@@ -90,9 +90,11 @@ class FencePath:
         self._variant = 0
 
     def power_state(self, seconds: int) -> BmcReply:
-        """Return what the BMC says about the power. The peer gives up after that many seconds.
+        """Ask the BMC from the peer node whether the machine is on. The peer gives up after that many seconds.
 
-        It tries the variants of the command while the BMC rejects them, and remembers the last one for later commands.
+        The command has variants, such as one for each cipher suite. We try the next unless there is an answer, or
+        another try is useless: no response, a missing tool or a refused login. Later commands use the last variant
+        tried.
         """
         first, *others = self._commands.status
         reply, self._variant = self._ask_power(first, seconds), 0
@@ -234,7 +236,11 @@ def _error_text(err: str) -> str:
 
 
 def _least_seconds(out: str, status: int, seconds: int, round_trip_ns: int) -> float:
-    """Return the seconds between the node's two dates, at most those that passed here: its clock may have been set."""
+    """Return a lower bound for the seconds that a node's command took; 0 if it is unknown.
+
+    ``out`` has the output of ``date`` before and after the command. The node's clock may have been set in between, so
+    our own round trip limits the result. A command that timed out took its whole limit, ``seconds``.
+    """
     if status == TIMED_OUT:
         return float(seconds)
     dates = [float(date) for date in _DATES.findall(out)]

@@ -42,6 +42,7 @@ class AlertCommand:
         return [self._alert(number, line.strip()) for number, line in lines if line.strip()]
 
     def _alert(self, number: int, line: str) -> Alert:
+        """Parse a line that the alerts' command printed: the start, a space, the name, and more text after a tab."""
         try:
             start, text = line.split(maxsplit=1)
             started = float(start) if _EPOCH.fullmatch(start) else epoch_seconds(start)
@@ -51,9 +52,10 @@ class AlertCommand:
                 f"like 2026-03-07T19:00:00Z), a space and its name"
             ) from None
         name = text.partition("\t")[0].strip()
-        return Alert(name, name, text, started)
+        return Alert(name, name, text, started)  # the name is also its id
 
     def _output(self) -> str:
+        """Run the site's command that lists open alerts, and return its output. SiteError if it fails."""
         try:
             ended = run_command(self.words, self.clock.deadline(self.timeout), folder=self.folder, children="kill")
         except OSError as error:

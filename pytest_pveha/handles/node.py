@@ -152,7 +152,7 @@ def _boot_id(node: str, text: str) -> str:
 
 
 def _processes(node: str, result: CommandResult) -> Processes:
-    """Parse the node's boot id, and the output of ``ps`` that follows it."""
+    """Parse the node's boot id and the output of ``ps`` that follows it into each guest process's age in seconds."""
     boot_line, *rest = _lines(good(node, _PS, result).stdout)
     ages, waiting = dict[str, int](), set[str]()
     for line in rest:
@@ -163,7 +163,7 @@ def _processes(node: str, result: CommandResult) -> Processes:
                 sid = f"{kind}:{guest['id']}"
                 # while a guest starts, its process forks children that have the same command line
                 ages[sid] = max(int(process["age"]), ages.get(sid, 0))
-                if _WAITS.search(process["args"]):
+                if _WAITS.search(process["args"]):  # QEMU was started paused (-S), and not for an incoming migration
                     waiting.add(sid)
     return Processes(ages, _boot_id(node, boot_line), result.asked_at, result.answered_at, frozenset(waiting))
 

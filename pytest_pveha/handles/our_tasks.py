@@ -47,7 +47,11 @@ class OurTasks:
         self._queued[number] = since
 
     def learn(self, call: Call) -> list[RecentTask | FailureLog]:
-        """Return what that call newly shows: tasks of ours that have ended, or the log of one that has failed."""
+        """Follow our Proxmox tasks through an API call that has ended, and return what it newly shows.
+
+        A call that starts a task, or has HA queue a migration, is remembered. A list of tasks gives those of ours that
+        have ended. A failed task's log gives its last lines, once.
+        """
         if call.protocol != "api" or call.failed:
             return []
         if call.result == TASK_STARTED:

@@ -27,8 +27,9 @@ class SiteParts:
         try:
             return self._ceph.status().osds > 0
         except ProtocolError as error:
-            is_removed = _NO_CONFIGURATION in str(error) and bool(self._enabled)  # our token may see no storage
-            if has_none(error) or is_removed:
+            # Ceph's packages are left, but not its monitors. Believe that only if our token sees any storage at all.
+            is_removed = _NO_CONFIGURATION in str(error) and bool(self._enabled)
+            if has_none(error) or is_removed:  # ``has_none``: the error says that the node has no Ceph
                 return False
             raise
 

@@ -136,14 +136,14 @@ class Journal:
     def _take_file(self, path: Path, clock: Clock, by: str | None, descriptor: int) -> None:
         """Initialise the writer for an open file, and lock the file. Raises SiteBusy if there is another writer."""
         self.path = path
-        self.by = by
+        self.by = by  # the writer's name, which each line gets
         self._clock = clock
         self._lock = threading.RLock()
         self._descriptor: int | None = descriptor
-        self._size = 0
+        self._size = 0  # bytes of the complete lines
         self._last: Line | None = None
-        self._prev = FIRST
-        self._mono_offset = 0
+        self._prev = FIRST  # the last line's hash, which the next line holds
+        self._mono_offset = 0  # ns added to the clock, so that a reboot doesn't set the times back
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -795,6 +795,11 @@ class Samples(LineData):
 
     @property
     def is_sound(self) -> bool:
+        """Whether the line names its probe and subject, and has a known answer and moments in a possible order.
+
+        ``first`` and ``last`` are when the first and the last question were sent, ``…_end`` when each ended, and
+        ``first_out`` by when an unanswered first one had left.
+        """
         return (
             bool(self.probe and self.subject)
             and self.answer in ("good", "bad", "unknown")

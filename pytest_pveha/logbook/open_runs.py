@@ -82,10 +82,10 @@ def open_changes(lines: Iterable[Line]) -> list[ChangeLine]:
 
 
 def awaited_node(changes: Sequence[ChangeLine]) -> str:
-    """Return the node that waits for its proof after an update, if that explains all these open changes; else empty.
+    """Return the updated node that is kept empty until it passes its tests, if all open changes serve that; else empty.
 
-    Such changes are moves of its guests to other nodes, its maintenance mode, and settings that keep HA from moving
-    guests back.
+    One change must mark the node as ``Unproven``. The others may be moves of its guests to other nodes, its maintenance
+    mode, and settings that keep HA from moving guests back.
     """
     # the node that each change is about: a moved guest's home, or the node that a mode or setting protects
     nodes = set()

@@ -149,6 +149,7 @@ def _is_default(value: object, default: object) -> bool:
 
 
 def _plain(value: object) -> object:
+    """Return the value as data for JSON: models and findings become objects, and tuples become lists."""
     if isinstance(value, Shape | Finding):
         return value.to_json()
     if isinstance(value, list | tuple):
@@ -167,7 +168,7 @@ def _schema(hint: Any, salvage: bool) -> CoreSchema:
     """Return pydantic's schema for a type hint. With ``salvage``, it skips or replaces damaged parts."""
     origin, type_args = get_origin(hint), get_args(hint)
     if origin is Annotated:
-        if type_args[-1] == "word":
+        if type_args[-1] == "word":  # a text, to which any other value is converted
             return schema.union_schema([_TEXT, schema.no_info_plain_validator_function(_word)], mode="left_to_right")
         return _schema(type_args[0], salvage)
     if origin in (Union, UnionType):

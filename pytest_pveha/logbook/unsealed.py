@@ -40,7 +40,7 @@ class UnsealedRun:
 
     @classmethod
     def from_json(cls, stored: Mapping[str, Any]) -> UnsealedRun:
-        """Raises LookupError or TypeError if something else wrote it."""
+        """Parse a stored entry of a run that lacks its seal. LookupError or TypeError if something else wrote it."""
         run = cls(**stored)
         return replace(
             run,
@@ -62,7 +62,8 @@ class UnsealedRuns:
     def add(self, run: UnsealedRun) -> None:
         """Register this process's run, and lock its entry until ``remove`` or the process's end. Raises OSError."""
         private_directory(self.state_dir)
-        for untold in self.state_dir.glob(f"*{_UNTOLD}"):  # a new run makes the advice on how to go on obsolete
+        # these entries are of sealed runs, kept only to tell the user how to go on; a new run makes that obsolete
+        for untold in self.state_dir.glob(f"*{_UNTOLD}"):
             untold.unlink()
         entry = self._entry(run.folder)
         draft = entry.with_suffix(".new")
@@ -75,9 +76,9 @@ class UnsealedRuns:
         """Return the runs whose process has ended and whose folder is still there, oldest first."""
         runs = []
         for entry in sorted([*self.state_dir.glob(f"*{_UNSEALED}"), *self.state_dir.glob(f"*{_UNTOLD}")]):
-            if being_written(entry):
+            if being_written(entry):  # a run that is alive holds a lock on its entry
                 continue
-            # Such a run stays unsealed, as the runs of earlier versions do, and the record names it.
+            # a run with an unreadable entry stays unsealed, and the acceptance record names it
             with suppress(OSError, ValueError, LookupError, TypeError):
                 runs.append(UnsealedRun.from_json(json.loads(entry.read_bytes())))
         return [run for run in runs if run.folder.is_dir()]

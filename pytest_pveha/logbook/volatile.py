@@ -26,7 +26,10 @@ _RUN_ID: Final = re.compile(r"[0-9a-f]{8}")
 
 
 def canonical(lines: Iterable[Line]) -> bytes:
-    """Return what the same seed must give again: the journal without chain, volatile keys, ports and the run's id."""
+    """Return the journal's bytes without what differs between two simulated runs of the same seed.
+
+    That is the hash chain, keys that depend on the machine or the person, port numbers and the run's id.
+    """
     lines = list(lines)
     run_id = next((opened.run for _, opened in of_kind(lines, RunOpen)), "")
     volatile_texts = re.compile(

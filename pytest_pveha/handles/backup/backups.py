@@ -102,9 +102,11 @@ class Contents:
         return is_replaced(identity_of(self.settings), identity_of(guest)) or self.is_surely_of_another(guest)
 
     def is_surely_of_another(self, guest: Mapping[str, str]) -> bool:
-        """Return whether the backup is certainly another guest's: the uids differ, or else no identifying mark agrees.
+        """Return whether this backup is certainly not of the guest with that configuration.
 
-        Another uid proves nothing if the guest got it after the backup: an older node may have dropped the first.
+        If both have a uid (in ``meta``, since PVE 9.3), that decides. But another uid proves nothing if the guest got
+        it after the backup: an older node may have dropped the first. Then, or without uids, both must have identifying
+        marks, such as MAC addresses, and share none.
         """
         saved_uid, _ = identity(self.settings.get("meta", ""))
         uid, uid_since = identity(guest.get("meta", ""))
@@ -153,7 +155,8 @@ class Backups:
         """
         if sid and is_planning() and self.shared(deadline):  # a plan asks for each guest: list them all once
             key = self._api, self.block.storage
-            once_per_plan((*key, node), lambda: self._listed(node, deadline, sid))  # only to raise if that fails there
+            # all nodes share that one list, so ask each node once, only to raise if it can't read the storage
+            once_per_plan((*key, node), lambda: self._listed(node, deadline, sid))
             by_number = once_per_plan(key, lambda: self._by_number(node))
             if by_number is not None:
                 return tuple(by_number.get(GuestId.of(sid).number, ()))

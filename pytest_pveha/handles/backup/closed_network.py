@@ -59,7 +59,7 @@ def joined(settings: Mapping[str, str], network: ClosedBridges) -> dict[str, str
     changes = {key: settings[key] for key in ("name", "hostname") if key in settings}
     for key, options in connected_nics(settings).items():
         options["bridge"] = network.names[options["bridge"]]
-        options.pop("firewall", None)
+        options.pop("firewall", None)  # with it, PVE would put another bridge in between
         if "dhcp" in (options.get("ip"), options.get("ip6")):  # the node itself would wait for a lease
             options.pop("host-managed", None)
         changes[key] = ",".join(f"{name}={value}" if value else name for name, value in options.items())
@@ -77,11 +77,12 @@ def links(node: Node) -> dict[str, JsonObject]:
 
 
 def create(node: Node, name: str, mtu: int, deadline: Deadline, *, vlan_aware: bool) -> None:
-    """Create a closed bridge. It is down until it is cut off from its node."""
+    """Create a bridge that exchanges no packets with its node. It comes up only with IPv6 and ARP off."""
     options = ["mcast_snooping", "0"]
     if vlan_aware:
         options += ["vlan_filtering", "1"]
     node.act(deadline, "ip", "link", "add", "name", name, "type", "bridge", *options)
+    # reverse path filter on, IPv6 off
     node.act(deadline, "sysctl", "-e", "-w", *(f"{key}=1" for key in _sysctls(name)))
     node.act(deadline, "ip", "link", "set", "dev", name, "mtu", str(mtu), "arp", "off", "up")
 
@@ -92,7 +93,10 @@ def removal(name: str) -> tuple[str, ...]:
 
 
 def leaks(node: Node, network: ClosedBridges) -> list[str]:
-    """Say why the kernel doesn't show the network as closed; empty if it does."""
+    """Return each reason why the restored copies' bridges aren't sealed off from the node and other networks.
+
+    Only the copies' NICs may be on them, and the node must take no packets from them. Empty means that this holds.
+    """
     node_links, bridges = links(node), sorted(network.names.values())
     numbers = {GuestId.of(sid).number for sid in network.copies}
     reasons = [f"bridge {name} is missing" for name in bridges if name not in node_links]

@@ -218,6 +218,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
         "--since", str(since), "--output-format", "json",
     )  # fmt: skip
     is_our_restore = piped(list_restores, quote("grep", "-qF", _end_of_upid(sid, user)))
+    # drop the lines ``unusedN`` first: they may name volumes that aren't ours, which ``destroy`` would free
     destroy = (quote(*_delete_keys_command(UNUSED, conf)), quote(tool, "destroy", number))
     stop = ignoring_errors(quote(tool, "stop", number))
     is_locked, is_tagged = (quote("grep", "-qs", text, conf) for text in ("^lock: create", f"^tags:.*{tag}"))

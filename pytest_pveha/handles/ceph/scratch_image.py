@@ -61,8 +61,9 @@ class ScratchImage:
         self.pool = pool
         self.name = name
         self.lease = f"{kept}.lease"
-        """The writer ends when this file is removed."""
+        """The path of a file on the node. The program that writes to the image ends when that file is removed."""
         self._kept = kept
+        """The path, without an ending, of that program's files on the node."""
 
     def start(self, node: Node, deadline: Deadline, **load: float) -> None:
         """Create the image, and leave the writer running on the node.
@@ -75,7 +76,10 @@ class ScratchImage:
         _run(node, deadline, "start", {"pool": self.pool, "image": self.name, "kept": self._kept, **load})
 
     def read(self, node: Node, skip: int, deadline: Deadline) -> Logged:
-        """Return the log without its first ``skip`` lines, and renew the lease."""
+        """Return the writer's timings and errors after the first ``skip`` lines of its log.
+
+        Reading renews the lease that keeps the writer running.
+        """
         text, answered = _run(node, deadline, "read", {"kept": self._kept, "skip": skip})
         where = f"node {node.name}: the log of {self.name}"
         body = an_object(_json(text, where), where)
@@ -89,7 +93,7 @@ class ScratchImage:
                 if "error" not in row.values
             ),
             errors=tuple(row.word("error")[:200] for row in rows if "error" in row.values),
-            ahead=answered - body.count("now"),
+            ahead=answered - body.count("now"),  # our monotonic clock minus the node's (ns)
         )
 
     def exists(self, node: Node, deadline: Deadline) -> bool:

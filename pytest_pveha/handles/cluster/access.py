@@ -50,7 +50,7 @@ def privileges_on(api: PveApi, paths: Iterable[str], listed: Collection[str]) ->
     if visible_guests := [path for path in wanted if _is_listed(path, listed)]:
         known = dict(once_per_pass((api, _tree), lambda: _tree(api)))
         on_vms = known.get("/vms")  # privilege → whether it propagates to the paths below
-        if on_vms and all(on_vms.values()):
+        if on_vms and all(on_vms.values()):  # otherwise each guest is asked about below
             known = dict.fromkeys(visible_guests, on_vms) | known
     unknown = [path for path in wanted if path not in known]
     if len(unknown) > AT_ONCE:  # a few aren't worth threads

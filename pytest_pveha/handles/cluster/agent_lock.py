@@ -26,7 +26,10 @@ class AgentLock:
 
 
 def read_agent_lock(member: Node, of: str) -> AgentLock | None:
-    """Ask the member for the lock of that node; None if there is no such lock."""
+    """Ask ``member`` when the node ``of`` last renewed its HA agent lock; None if there is no such lock.
+
+    The result also has the seconds for which the member's pmxcfs has run.
+    """
     renewal = whatever_printed("stat", "-c", "%Y", f"/etc/pve/priv/lock/ha_agent_{of}_lock")
     answers = member.ask_all(None, renewal, _PMXCFS_AGE)
     renewed, ages = answers.of(renewal).strip(), answers.of(_PMXCFS_AGE).split()

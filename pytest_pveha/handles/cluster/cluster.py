@@ -499,8 +499,9 @@ class Cluster:
         path = "/cluster/resources"
         reply = self._api.get(path, deadline=deadline, type="vm")
         if (last := self._last_parsed.get(_parse_guests)) is not None:
+            # If the rows are unchanged, file the cached guests under the new reply, so that ``_parsed`` reuses them.
+            # Nodes report every ten seconds, and comparing the rows costs far less than parsing them.
             last_reply, guests = last
-            # nodes report every ten seconds, and comparing the rows costs far less than parsing them
             if last_reply is not reply and last_reply.value == reply.value:
                 self._last_parsed[_parse_guests] = reply, guests
         return dict(self._parsed(_parse_guests, reply, path))

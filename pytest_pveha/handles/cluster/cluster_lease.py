@@ -76,7 +76,7 @@ class ClusterLease:
             with contextlib.suppress(SiteError), self._clock.shielded():
                 self.give_back()
             raise
-        self._may_be_ours = False
+        self._may_be_ours = False  # the lease has our name now, so a nameless one would be another run's
 
     def _take(self) -> None:
         """Try the nodes in turn until one has created the lease."""
@@ -95,7 +95,8 @@ class ClusterLease:
     def _take_on(self, node: Node) -> None:
         """Create the lease's directory and its file ``holder`` on that node. Raises SiteBusy if another run holds it.
 
-        An attempt that is cut short may leave the directory without a holder. The next attempt then replaces it.
+        The holder is ``UNKNOWN`` if the directory lacks that file. If our own earlier attempt was cut short, and so may
+        have left it like that (``_may_be_ours``), we replace it. We also try again if the lease has just vanished.
         """
         text = self._holder_json(node)
         try:

@@ -88,9 +88,11 @@ _LOGGED = re.compile(rf"^([0-9.]+) \S+ qm(?:\[[0-9]+\])?: <(\S+)> {_SET.pattern}
 def read(
     node: Node, deadline: Deadline | None = None, *, proxmox: bool, files: bool
 ) -> tuple[dict[str, str] | None, dict[str, dict[str, str]] | None]:
-    """Return the state of the node's items, and if asked for, the cluster's files, in one request.
+    """Read the node's configuration in one request, for a later comparison. Return two parts; None for an unread one.
 
-    None stands for what couldn't be read. A file is a mapping from each of its settings to a digest of the value.
+    The first maps the node's watched files, mounts and enabled units to their states. The second, only with ``files``,
+    maps each file in /etc/pve to its settings, and these to digests of their values. With ``proxmox``, the node's
+    corosync.conf is compared with the one in /etc/pve.
     """
     readings = [_OWN_COROSYNC, _FSTAB, _MOUNTS, _UNIT_FILES, _UNITS, *_TEXTS.values()]
     if proxmox:
@@ -193,7 +195,7 @@ def digests(text: str) -> dict[str, dict[str, str]]:
             by_file[f"{'ct' if guest[1] == 'lxc' else 'vm'}:{guest[2]}"] = digested(_guest_settings(lines))
         elif name.endswith(".cfg") and name not in _FILES_OF_USERS:
             by_file[name] = digested(_blocks(lines), name)
-        elif name not in _FILES_OF_USERS:
+        elif name not in _FILES_OF_USERS:  # any other file counts as one setting without a name
             by_file[name] = digested({"": "\n".join(lines)}, name)
     return by_file
 
@@ -202,6 +204,7 @@ def _guest_settings(lines: Iterable[str]) -> dict[str, str]:
     """Return the guest's settings at its next start: changes that wait for it included, snapshots left out."""
     sections = _sections(lines)
     pending = sections.get("[PENDING]", {})
+    # the pending key ``delete`` lists the settings that the next start removes
     to_delete = {name.strip().lstrip("!") for name in pending.pop("delete", "").split(",")}
     settings = without_identity({key: value for key, value in sections[""].items() if key not in to_delete} | pending)
     # a disk becomes two settings: what describes its volume, and its other options
@@ -210,6 +213,7 @@ def _guest_settings(lines: Iterable[str]) -> dict[str, str]:
         settings[key] = ",".join([volume, *sorted(filter(_OF_VOLUME.match, options))])
         if others := sorted(option for option in options if not _OF_VOLUME.match(option)):
             settings[f"{key}{OPTIONS}"] = ",".join(others)
+    # leave out notes, and the keys that come and go with tasks, snapshots and suspends
     return {
         key: value for key, value in settings.items() if key not in _TRANSIENT_KEYS and not key.startswith(_RUNNING)
     }
@@ -221,13 +225,13 @@ def _sections(lines: Iterable[str]) -> dict[str, dict[str, str]]:
     The values of a repeated key are joined by line ends.
     """
     sections: dict[str, dict[str, str]] = {"": {}}
-    section = ""
+    heading = ""
     for line in lines:
         if line.startswith("["):
-            section = "[PENDING]" if line.strip() in _PENDING else line.strip()
+            heading = "[PENDING]" if line.strip() in _PENDING else line.strip()
         elif not line.startswith("#") and ":" in line:
             key, _, value = line.partition(":")
-            settings = sections.setdefault(section, {})
+            settings = sections.setdefault(heading, {})
             settings[key] = f"{settings[key]}\n{value.strip()}" if key in settings else value.strip()
     return sections
 
@@ -255,17 +259,20 @@ def _blocks(lines: Iterable[str]) -> dict[str, str]:
 
 
 def writes(node: Node, since: float, deadline: Deadline) -> list[ChangeRequest]:
-    """Return who changed something since then, by the node's access log, its journal and the cluster's log."""
+    """Return the change requests since that time (epoch s), each with its user, its time and its API path.
+
+    They come from pveproxy's access log, from ``qm set`` in the node's journal, and from the cluster's log.
+    """
     journal = printed("journalctl", "-o", "short-unix", "--no-pager", "--since", f"@{int(since)}", "-t", "qm")
     answers = node.ask_all(deadline, *_LOGS, journal, _CLUSTER_LOG)
     requests = []
     for line in (line for log in _LOGS for line in answers.of(log)):
-        if request := _REQUEST.match(line):
+        if request := _REQUEST.match(line):  # groups: user, time, path
             with suppress(ValueError):
                 at = datetime.strptime(request[2], "%d/%m/%Y:%H:%M:%S %z").timestamp()
                 requests.append(ChangeRequest(request[1], at, request[3]))
     with suppress(SiteError):
-        qm_lines = map(_LOGGED.match, answers.of(journal).split("\n"))
+        qm_lines = map(_LOGGED.match, answers.of(journal).split("\n"))  # groups: time, user, VMID, options
         requests += [_qm_set_request(line[2], float(line[1]), line[3], line[4]) for line in qm_lines if line]
     with suppress(SiteError):
         requests += _cluster_log_requests(answers.of(_CLUSTER_LOG))
@@ -277,9 +284,10 @@ def itemised(writes: Sequence[ChangeRequest]) -> list[ChangeRequest]:
 
     The access log has only a request's path, which would explain any change of that guest.
     """
-    detailed = [write for write in writes if write.items]
+    detailed = [write for write in writes if write.items]  # ``items`` are the names of the changed settings
 
     def has_details(request: ChangeRequest) -> bool:
+        """Return whether a detailed entry has the same VM and user, and about the same time."""
         vm = re.fullmatch(r"/nodes/[^/]+(/qemu/[0-9]+/config)", request.path)
         return vm is not None and any(
             line.path.endswith(vm[1]) and line.who == request.who and _EARLIEST <= request.at - line.at <= _LATEST
@@ -290,11 +298,11 @@ def itemised(writes: Sequence[ChangeRequest]) -> list[ChangeRequest]:
 
 
 def _cluster_log_requests(text: str) -> Iterator[ChangeRequest]:
-    """Yield what .clusterlog says of changed VMs; nothing if it isn't as expected."""
+    """Yield a change request for each ``update VM`` in the JSON of /etc/pve/.clusterlog. Stop at a malformed row."""
     try:
         rows = json.loads(text)["data"]
         for row in rows:
-            if changed := _SET.match(row["msg"]):
+            if changed := _SET.match(row["msg"]):  # groups: VMID, options
                 yield _qm_set_request(str(row["user"]), float(row["time"]), changed[1], changed[2])
     except (ValueError, KeyError, TypeError):
         return

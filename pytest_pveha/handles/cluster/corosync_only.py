@@ -128,6 +128,7 @@ class BareCluster(Cluster):
     def _seen_by(self, node: Node, deadline: Deadline | None) -> Membership:
         """Return quorum and members as that node's corosync sees them. ProtocolError if another node answers there."""
         clock = self._clock
+        # ``asked`` is when the node was really asked, which is earlier if the answers were cached
         asked, (keys, quorate) = as_of(clock, lambda: (cmap(node, deadline), corosync.quorum(node, deadline).quorate))
         names = [row.name("name") for row in nodelist(keys) if row.word("nodeid") == _own_id(keys)]
         if names != [node.name]:

@@ -64,14 +64,14 @@ def stays(rules: Rules, nodes: Collection[str], sid: str) -> frozenset[str]:
 
 
 def failback_to_lift(rules: Rules, nodes: Collection[str], sid: str, target: str) -> str:
-    """Return the service's present ``failback`` setting if we must switch it off to keep the service on the target.
+    """Return the service's ``failback`` setting if we must switch it off so that HA leaves it on the target.
 
-    The result is ``default`` if the setting is absent, and empty if it makes no difference. Each service has the
-    setting since PVE 9; before, a whole group had it. A service with a resource affinity moves with the others. Source:
-    pve-ha-manager 5.2, Manager.pm, select_service_node; measured.
+    That is ``default`` if the setting is absent. It is empty if HA leaves the service there anyway, or the setting
+    can't help: before PVE 9 (``rules.rules`` is None) or in a group, only the whole group has it, and a service with a
+    resource affinity moves with the others. Source: pve-ha-manager 5.2, Manager.pm, select_service_node; measured.
     """
     resource = rules.resources.get(sid, {})
-    alone = not any(sid in sids for _, sids in company(rules))
+    alone = not any(sid in sids for _, sids in company(rules))  # it is in no resource affinity
     if target in stays(rules, nodes, sid) or rules.rules is None or resource.get("group") or not alone:
         return ""
     return resource.get("failback", "default")
@@ -92,7 +92,7 @@ def rightful(rules: Rules, online: Iterable[str]) -> dict[str, frozenset[str]]:
     PVE Administration Guide, "Node Affinity Rules", "Resource Affinity Rules" and "Groups".
     """
     online_nodes, allowed = frozenset(online), {}
-    with_affinity = {sid for _, sids in company(rules) for sid in sids}
+    with_affinity = {sid for _, sids in company(rules) for sid in sids}  # services with a resource affinity
     for sid, nodes, strict in _node_bindings(rules):
         ranked = {name: priority for name, priority in _priorities(nodes).items() if name in online_nodes}
         if not ranked:
@@ -128,13 +128,14 @@ def apart(rules: Rules) -> dict[str, frozenset[str]]:
 
     Source: pve-ha-manager 5.2, Rules/ResourceAffinity.pm, create_implicit_negative_resource_affinity_rules.
     """
-    bundles = {sid: bundle for bundle in together(rules) for sid in bundle}
+    # service → all that are kept together with it
+    bundle_of = {sid: bundle for bundle in together(rules) for sid in bundle}
     kept_from: dict[str, set[str]] = {}
-    for positive, sids in company(rules):
+    for positive, sids in company(rules):  # each resource affinity
         if positive:
             continue
         for sid in sids:
-            for member in bundles.get(sid, (sid,)):
+            for member in bundle_of.get(sid, (sid,)):
                 kept_from.setdefault(member, set()).update(sids - {sid})
                 for rival in sids - {sid}:
                     kept_from.setdefault(rival, set()).add(member)
@@ -186,7 +187,7 @@ def places_after(rules: Rules, nodes: Collection[str], left: str) -> dict[str, f
     places = {}
     for sid in rules.resources:
         if sid in bundled:
-            places[sid] = homes_of[sid] or frozenset(nodes)
+            places[sid] = homes_of[sid] or frozenset(nodes)  # the preferred nodes of its node affinity, or else any
         else:
             places[sid] = frozenset([left]) if _fails_back(rules, sid) else frozenset(nodes)
     return places
@@ -221,6 +222,7 @@ def kept_away(rules: Rules, nodes: Collection[str], preferred: Mapping[str, str]
     homes_of = homes(rules, nodes)
     reasons = {}
     for sid in sorted({sid for sid, _, _ in _node_bindings(rules)} & preferred.keys() & homes_of.keys()):
+        # a service's homes are the nodes to which HA moves it back; it has none if its failback is off
         if preferred[sid] not in homes_of[sid]:
             reasons[sid] = (
                 f"its rule wants it on {', '.join(sorted(homes_of[sid]))}" if homes_of[sid] else "its failback is off"

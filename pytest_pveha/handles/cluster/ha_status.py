@@ -98,9 +98,10 @@ class Manager:
         if lrm is None:
             return False
         if self.idle:
+            # ``silence`` is the age of the master's timestamp by our clock
             our_time = self.timestamp + self.silence
             return abs(our_time - lrm.timestamp) <= FRESH
-        if self.silence > FRESH:
+        if self.silence > FRESH:  # the master's own status is stale
             return False
         return abs(self.timestamp - lrm.timestamp) <= FRESH
 

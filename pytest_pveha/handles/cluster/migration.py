@@ -95,14 +95,14 @@ def known_by_file(node: Node, deadline: Deadline | None = None) -> bool:
 
 
 def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]:
-    """Return for each other node why this one can't log in there and send full packets; empty if it can.
+    """Try the SSH login of a migration to each other node. Return why each fails; an empty text if it works.
 
     Changes nothing. A VM's migration reads the first line that the login prints (pve-guest-common 6.0.2, PVE/Tunnel.pm,
     fork_ssh_tunnel), so a greeting makes it fail. Where a switch port accepts only smaller packets than the cards send,
     the login itself may still work: OpenSSH's packets fit into 2000 bytes, not into 1500 (seen with 9.2).
 
     Args:
-        ways: each other node → its address, and whether it is ``known_by_file``.
+        ways: each other node → its address, and whether /etc/pve has a file with its host keys.
     """
     lines = [_login(other, at, by_file=by_file) for other, (at, by_file) in ways.items()]
     return dict(zip(ways, map(_why_login_failed, node.run_each(lines) if lines else ()), strict=True))
@@ -111,10 +111,14 @@ def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]
 def refusals_and_forwarding(
     node: Node, ways: Mapping[str, tuple[str, bool]], own_address: str
 ) -> tuple[dict[str, str], list[str]]:
-    """Return the ``refusals``, and a sentence for each setting of this node's sshd that blocks a live migration to it.
+    """Check in one request what would block migrations from and to this node. Return two results.
 
-    Both take one request. An sshd that doesn't print its settings forbids nothing. It is asked about each connection,
-    because a Match block may allow the nodes what it forbids others (sshd(8), -C).
+    The first maps each other node to why an SSH login there fails; an empty text if it works. The second has a sentence
+    for each setting of this node's sshd that forbids forwarding a socket. sshd is asked about each peer, because a
+    Match block may allow the nodes what it forbids others (sshd(8), -C). An sshd that prints no settings forbids
+    nothing.
+
+    ``ways`` maps each other node to its address, and to whether /etc/pve has a file with its host keys.
     """
     logins, sshd_queries = [], []
     for other, (address_there, by_file) in ways.items():
@@ -152,7 +156,10 @@ def _login(other: str, at: str, *, by_file: bool) -> ShellLine:
 
 
 def _why_login_failed(result: CommandResult) -> str:
-    """Return why the test login of ``_login`` shows that a migration would fail; empty if all bytes arrived."""
+    """Return why a test login to another node shows that a migration would fail; empty if it worked.
+
+    The login pipes ``BULK`` bytes into ``wc -c`` there, under ``timeout``. So it must print exactly that number.
+    """
     if result.exit_status == 0:
         answer = result.stdout.decode(errors="replace").strip()
         if answer != BULK and answer.endswith(BULK):

@@ -93,6 +93,7 @@ class LinkStats:
             return None
         # knet's window of samples grows up to its limit; from then on, each ping dilutes the older ones
         while_growing = min(answered, self.samples - before.samples)
+        # the share of the present average that still comes from the earlier one
         old_weight = (
             before.samples / (before.samples + while_growing) * math.pow(1 - 1 / self.samples, answered - while_growing)
         )
@@ -117,8 +118,10 @@ class Stats:
         An idle node sends only the token, to the next node. For the others, the links with the same number count.
         """
         known = sorted(self.links.keys() & before.links.keys())
+        # links that have sent data since
         busy = {key for key in known if self.links[key].data > before.links[key].data}
         busy_peers, busy_numbers = {peer for peer, _ in busy}, {number for _, number in busy}
+        # a peer to which nothing was sent would have been reached over the same link numbers as the others
         standing_by = {(peer, number) for peer, number in known if peer not in busy_peers and number in busy_numbers}
         return sorted(busy | standing_by)
 
@@ -130,7 +133,8 @@ def stats(node: Node, deadline: Deadline | None = None) -> Stats:
     try:
         rows = {link: [keys[name] for name in _OF_LINK] for link, keys in link_keys(text).items()}
         links = {link: LinkStats(bool(connected), *counts) for link, (connected, *counts) in rows.items()}
-        wait, lost, retransmits = (totem[name] for name in _OF_TOTEM)
-        return Stats(links, wait % _TOKEN_CLOCK_WRAP, lost, retransmits)
+        token_wait, tokens_lost, retransmits = (totem[name] for name in _OF_TOTEM)
+        # before corosync 3.1.9, the wait grows by 2**32 ms with every 49.7 days of uptime
+        return Stats(links, token_wait % _TOKEN_CLOCK_WRAP, tokens_lost, retransmits)
     except KeyError as error:
         raise ProtocolError(f"node {node.name}: `corosync-cmapctl -m stats` lacks {error.args[0]}") from None

@@ -39,12 +39,13 @@ def longest_interval(api: PveApi, schedule: str, deadline: Callable[[], Deadline
     The hour that daylight saving time adds to one night of the year isn't counted. Neither are the seconds of a time,
     because pvescheduler starts jobs once a minute.
     """
+    # the API lists a schedule's next runs; we ask it about the days and about the times of a day separately
     parts = _EVENT.fullmatch(schedule.strip().removesuffix("UTC").strip())
     assert parts is not None
     days, times = parts["days"].strip(), ":".join(parts["times"].split(":")[:2])
     runs_of_a_day = [0]  # a schedule without times runs once on each of its days
     if times:
-        # the node's own midnight, because schedules are in its time zone
+        # the node's own midnight on a day without a clock change, because schedules are in its time zone
         midnight = _page(api, "00:00", deadline(), _PLAIN_DAY)[:1]
         runs = _runs(api, times, deadline, midnight[0] - 1, DAY) if midnight else []
         runs_of_a_day = [run for run in runs if run < midnight[0] + DAY]

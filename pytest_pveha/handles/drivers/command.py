@@ -79,9 +79,12 @@ class CommandPdu:
         variables: Sequence[str] = (),
     ) -> None:
         self.from_nodes = from_nodes
+        """The commands by which other nodes can switch these outlets, if the inventory has any."""
         self._variables = variables
+        """The names of the environment variables with the PDU's login."""
         self._node = node
         self._commands = commands
+        """``on``, ``off`` and perhaps ``status`` → the words of that command on this machine."""
         self._timeout = timeout
         self._clock = clock
 

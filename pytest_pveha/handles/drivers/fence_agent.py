@@ -171,24 +171,28 @@ class AgentPower(PowerOnly):
         super().__init__(program)
         self._node = node
         self._plugs = plugs
+        """The node's outlets or its name at the device; empty if the agent needs none."""
         self._options = options
         self._secrets = secrets
+        """Each secret option's name → a function that returns its value."""
         self._timeout = timeout
         self._clock = clock
         self._metadata_checked = False
+        """Whether we have compared our actions and options with those that the agent lists."""
 
     def power_state(self, deadline: Deadline) -> PowerReading:
         """Return whether the machine has power. With several outlets, it has if any of them is on."""
         self._check_metadata(deadline)
         asked = self._clock.now()
         powered, errors = [], []
+        # one call of the agent for each outlet; ``head`` has its input lines action= and plug=
         for plug, head in zip(self._plugs or [""], self._input_heads("status"), strict=True):
             try:
                 if self._act("status", head, deadline, good=(0, OFF)) != OFF:
                     powered.append(plug)
             except SiteError as error:
                 errors.append(error)
-        if errors and not powered:
+        if errors and not powered:  # an outlet that we couldn't read may be on
             raise errors[0]
         not_seen_on = tuple(plug for plug in self._plugs if plug not in powered) if len(self._plugs) > 1 else ()
         return PowerReading(bool(powered), asked, self._clock.now(), self.program, not_seen_on)
@@ -202,8 +206,9 @@ class AgentPower(PowerOnly):
         """
         if command not in _ACTIONS:
             raise ProtocolError(f"{self._who} can't press the power button; fence agents only switch power")
-        if command != "on":  # nothing may keep us from healing
+        if command != "on":  # this check may raise, and must never prevent a power-on
             self._check_metadata(deadline)
+        # each ``input_head`` is one call of the agent; a reboot of several outlets is all off, then all on
         action, errors = _ACTIONS[command], list[SiteError]()
         for input_head in self._input_heads(action):  # one dead outlet must not keep the others off
             # a machine boots on one of its outlets, so nobody would notice one that stays off after a reset
@@ -226,6 +231,7 @@ class AgentPower(PowerOnly):
         agent = quote(self.program)
 
         def command(action: str, also_good: str = "") -> tuple[tuple[str, ...], ...]:
+            """Return the action's only command. ``also_good`` is shell code that accepts another exit status."""
             # printf is built into the shell, so no process has the options as arguments
             heads = (quote("printf", r"%s\n", *head.splitlines()) for head in self._input_heads(action))
             calls = (f'{head} "$options" | {agent}' for head in heads)
@@ -238,7 +244,7 @@ class AgentPower(PowerOnly):
             reset=command("reboot"),
             status=command("status", f" || test $? = {OFF}"),
             off=command("off"),
-            tells=(),
+            tells=(),  # no commands that identify the device
             secret=self._option_lines(),
             program=self.program,
         )

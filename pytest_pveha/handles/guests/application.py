@@ -112,8 +112,9 @@ class Client:
             SiteError: the program couldn't ask.
         """
         program = Path(self.words[0]).name
+        # if the guest has got new addresses (``moved``: old → new), use those
         arguments = [_IPV4.sub(lambda found: self.moved.get(found[0], found[0]), word) for word in self.words[1:]]
-        with self._next:
+        with self._next:  # the second lock keeps a caller who repeats without a pause from starving another
             self._running.acquire()
         try:
             deadline = clock.deadline(self.timeout)

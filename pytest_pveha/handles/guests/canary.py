@@ -113,12 +113,12 @@ class Canary:
         self._tag = f"{TAG}{run}"
 
     def start(self, deadline: Deadline) -> WriterStatus:
-        """Start the writer in the guest's present incarnation; ``word`` of the result is the type of the file system.
+        """Start the program that appends numbered writes to a file in the guest, and return its status.
 
-        Raises:
-            ProtocolError: the folder is on a file system that loses its content at a boot, or the program can't run
-                there.
+        The status's ``word`` is the type of that file's file system. Raises ProtocolError if that loses its content at
+        a boot, or if the program can't run there.
         """
+        # it writes every ``PAUSE`` seconds, and ends if nobody has read for ``LEASE`` seconds
         status, _ = self._run(deadline, "start", str(LEASE), str(PAUSE))
         if status.word in VOLATILE:
             self.stop(deadline)
@@ -145,7 +145,10 @@ class Canary:
             self._run(deadline, "stop")
 
     def _run(self, deadline: Deadline, verb: str, *words: str) -> tuple[WriterStatus, str]:
-        """Run that verb of the ledger's program in the guest; return its status line and the rest of its output."""
+        """Run a subcommand of our script that writes and reads the canary's file (the ledger) in the guest.
+
+        Returns its parsed status line and the rest of its output.
+        """
         call = ("/bin/sh", "-s", "--", verb, self._folder, self._tag, *words)
         try:
             ran = self._inside.run(deadline, *call, input=PROGRAM, reads=verb in ("tail", "digest"))
@@ -179,10 +182,11 @@ def said(sid: str, ran: ProgramResult) -> tuple[WriterStatus, str]:
 
 
 def parse(text: str, offset: int = 0, before: str = "0") -> list[Write]:
-    """Parse a part of the ledger that begins at byte ``offset``, after the line whose hash is ``before``.
+    """Parse a part of the ledger, the file in which a canary guest logs numbered writes in a hash chain.
 
-    Lines that aren't ours (torn by a crash, or written by another program) are left out, and so is a last line without
-    its end. ``linked`` of the next line tells whether one is missing.
+    The part begins at byte ``offset``, after the line whose hash is ``before``. Torn or foreign lines are left out, and
+    so is a last line without its end. A write is ``linked`` if its hash follows from the line before, so that none is
+    missing between them.
     """
     writes = []
     for row in text.split("\n")[:-1]:
@@ -190,6 +194,8 @@ def parse(text: str, offset: int = 0, before: str = "0") -> list[Write]:
         match = _LINE.fullmatch(row)
         if match is None:
             continue
+        # ``incarnation`` names the guest's boot; ``begun`` is its uptime at this write, and ``ack`` its uptime when the
+        # write before was synced
         number, incarnation, begun, wall, ack, line_hash = match.groups()
         body = row.rpartition(" ")[0]
         linked = hashlib.sha256(f"{before} {body}".encode()).hexdigest() == line_hash

@@ -148,6 +148,7 @@ class Guests(tuple[Guest, ...]):
     def __getitem__(self, key: slice) -> tuple[Guest, ...]: ...
 
     def __getitem__(self, key: str | SupportsIndex | slice) -> Guest | tuple[Guest, ...]:
+        """Return a guest by its service id, VMID or position, or a slice of them. UsageError for an unknown id."""
         if isinstance(key, int) and key >= max(len(self), _LOWEST_VMID):  # it is a VMID, not a position
             key = next((guest.sid for guest in self if guest.vmid == key), str(key))
         if not isinstance(key, str):
@@ -189,6 +190,11 @@ class Stranded(Guests):
         homes: Mapping[str, str] = MappingProxyType({}),
         guarding: Iterable[str] = (),
     ) -> Stranded:
+        """Return the tuple of guests on one side of a network cut.
+
+        ``homes`` maps each service id to its node before the cut. ``guarding`` are that side's nodes with an active
+        LRM.
+        """
         stranded = super().__new__(cls, members)
         assert isinstance(stranded, Stranded)
         stranded.homes = {sid: homes[sid] for sid in stranded.sids}

@@ -205,7 +205,7 @@ def _drive(key: str, value: str) -> Drive | None:
         return None
     storage = "" if volume.startswith("/") else volume.partition(":")[0]
     is_medium = options.get("media") == "cdrom"
-    if key.startswith("mp"):
+    if key.startswith("mp"):  # vzdump saves a container's mount point only on request, and never a path of the node
         backed_up = bool(storage) and options.get("backup", "0") not in _OFF
     else:
         backed_up = options.get("backup", "1") not in _OFF
@@ -216,6 +216,7 @@ def _drive(key: str, value: str) -> Drive | None:
         medium=is_medium,
         replicated=options.get("replicate", "1") not in _OFF,
         shared=options.get("shared") == "1",
+        # PVE generates a cloud-init drive at the start
         made_anew=is_medium and _CLOUD_INIT.fullmatch(volume) is not None,
         backed_up=backed_up,
         unsafe=options.get("cache") == "unsafe",
@@ -259,6 +260,7 @@ def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], .
         huge_pages=config.get("hugepages", ""),
         mtus=frozenset((nic.link.bridge, nic.mtu) for nic in bridged if nic.mtu is not None),
         cpu_limit=_cpu_limit(config) or _count(config, "cores", 0),
+        # these prevent a live migration
         not_live=tuple(key for key in ("amd-sev", "intel-tdx", "ivshmem") if config.get(key)),
         vnc_clipboard="clipboard=vnc" in config.get("vga", "").split(","),
         links=_link_mtus(connected),

@@ -150,7 +150,7 @@ def _of_arguments(arguments: str, *, hooked: bool) -> Iterator[HostPath]:
             or parts[0] in _CREATE_THEIR_FILE
             or any(map(_NEEDS_NO_PEER.fullmatch, parts))
         ):
-            continue
+            continue  # QEMU creates this file or socket itself, or starts without it
         socket = parts[0] == "socket" or parts[0].startswith("unix:")
         for match in filter(None, map(_PATH.fullmatch, parts)):
             yield HostPath(match[1], "args", by_hook=hooked and (socket or match[1].startswith(_VOLATILE)))
@@ -170,6 +170,7 @@ def _of_lxc(key: str, value: str, hooks: str) -> Iterator[HostPath]:
             and "ro" not in mount_options
             and not f"{source}/".startswith(_SYSTEM)
         )
+        # the container starts without an optional mount, so that matters only if it may hold data
         if source.startswith("/") and (holds_data or "optional" not in mount_options):
             yield HostPath(
                 source, key, holds_data, optional="optional" in mount_options, by_hook=_made_by(hooks, source)

@@ -70,6 +70,7 @@ def listening_ports(inside: Inside, deadline: Deadline, *, windows: bool) -> fro
         ports = {int(port) for port in _WINDOWS_LISTENS.findall(ran.out)}
     else:
         tables = ("/proc/net/tcp", "/proc/net/tcp6")
+        # the heading, and sockets in state 0A (LISTEN)
         ran = run_program(inside, deadline, "grep", "-hE", "local_address|:0000 0A ", *tables)
         if "local_address" not in ran.out:  # its exit code doesn't tell, because IPv6 may be off
             raise CannotRun(f"{inside.sid} has no /proc/net/tcp")

@@ -64,7 +64,7 @@ def files(node: Node, deadline: Deadline | None = None) -> dict[str, str]:
         good(node.name, line, result)
     lines: dict[str, list[str]] = {}
     for row in result.stdout.decode(errors="replace").split("\n"):
-        if named := _LINE.match(row.removeprefix(folder)):
+        if named := _LINE.match(row.removeprefix(folder)):  # groups: folder (lxc or qemu-server), VMID, line
             lines.setdefault(f"{'ct' if named[1] == 'lxc' else 'vm'}:{named[2]}", []).append(named[3])
     return {sid: "\n".join(text) for sid, text in lines.items()}
 

@@ -28,7 +28,10 @@ _AFTER_KILL = 90
 
 
 def power_offs(node: Node, since: float, deadline: Deadline | None = None) -> list[tuple[str, int]]:
-    """Return the VMID and the time of each power-off since then, in epoch seconds of the node's clock.
+    """Return (VMID, time) for each guest that powered itself off since then, in epoch seconds of the node's clock.
+
+    For a VM, the arguments of qmeventd's ``qm cleanup`` show that. For a container, its unit ends successfully; that
+    doesn't count shortly after an OOM kill in it, which ends the unit in the same way.
 
     Raises:
         SiteError: the node doesn't answer.
@@ -36,8 +39,8 @@ def power_offs(node: Node, since: float, deadline: Deadline | None = None) -> li
     programs = ("-t", "qmeventd", "-t", "systemd", "-t", "kernel")
     fields = "--output-fields=MESSAGE,_CMDLINE,_PID"
     words = ("--no-pager", "-q", "-o", "json", fields, *programs, "--since", f"@{int(since)}")
-    vm_ends: dict[tuple[str, int], int] = {}
-    oom_kills: dict[str, int] = {}
+    vm_ends: dict[tuple[str, int], int] = {}  # (VMID, process id of the cleanup) → time
+    oom_kills: dict[str, int] = {}  # VMID → time of its last OOM kill
     container_ends = []
     for line in node.command(deadline, "journalctl", *words).split("\n"):
         with suppress(ValueError, TypeError, KeyError):  # a line without these fields proves nothing

@@ -26,6 +26,7 @@ class Counts:
 
 
 def counts(status: JsonObject) -> Counts:
+    """Parse QEMU's counters in a VM's full status. Without a balloon driver or block statistics, theirs are None."""
     balloon = status.part("ballooninfo")
     return Counts(
         age=status.count("uptime"),

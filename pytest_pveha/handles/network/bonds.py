@@ -145,9 +145,11 @@ def parse_bond(node: str, name: str, text: str) -> Bond:
             lacp=lacp,
             up=_value(head, "MII Status") == "up",
             members=tuple(_member(part, lacp=lacp) for part in member_parts),
+            # whether the bond monitors its links at all
             watched=any(float(_value(head, f"{way} Polling Interval (ms)", "0")) > 0 for way in ("MII", "ARP")),
             rate=_value(head, "LACP rate") if lacp else "",
             aggregator=int(_value(aggregator_part, "Aggregator ID")) if lacp and aggregator_part else None,
+            # with LACP: whether a switch answers
             partner=not lacp or _value(aggregator_part, "Partner Mac Address", _NOBODY) != _NOBODY,
         )
     except (KeyError, ValueError) as error:
@@ -165,6 +167,7 @@ def _member(text: str, *, lacp: bool) -> Member:
     link = _value(text, "MII Status")
     # our own end's state comes before the partner's; if it isn't shown, the port counts as in use
     state = int(_value(text.partition("details partner lacp pdu:")[0], "port state", str(_IN_USE)))
+    # ``agreed``: LACP has put the port to use, by the bits of its state
     return Member(
         name, up=link == "up", aggregator=aggregator, agreed=not lacp or state & _IN_USE == _IN_USE, link=link
     )

@@ -132,6 +132,7 @@ def _compared(
         next_names: each NIC's present name → its next name, which is empty if it is uncertain.
         hooks_add_ports: whether the configuration has a command that may add a NIC to a bridge or bond.
     """
+    # every name that a NIC has now or after the boot
     known_names = set(next_names.values())
     for nic in nics:
         known_names.update([nic.name, *nic.altnames])
@@ -144,6 +145,7 @@ def _compared(
         if nic_now is None and card in known_names:  # a NIC will get this name at the boot
             continue
         ports_now = [nic.name for nic in nics if nic.master == parent]
+        # none of its configured NICs exists, yet it has a port: somebody added that by hand, and the boot loses it
         if is_predictable and parent not in parents_with_nic and ports_now:
             report.by_hand.append(
                 f"{parent} is configured with {card}, which doesn't exist, and works with {ports_now[0]}"
@@ -166,11 +168,12 @@ def next_name(nic: NodeNic, own: list[NamingRule], present: Collection[str], *, 
     """Return the name that the next boot gives the NIC; empty if that is uncertain.
 
     Args:
-        own: the site's rules and .link files, as ``pins`` orders them.
+        own: the site's udev rules and .link files that name NICs, each before those that it overrules.
         present: the names of the node's NICs.
         same_scheme: whether the next boot has the same kernel options for names as the last.
     """
     for pin in own:
+        # it applies if it has the NIC's MAC address, udev uses its file now, or it gives the present name without a MAC
         if nic.address in pin.addresses or pin.file == nic.file or (pin.name == nic.name and not pin.addresses):
             return pin.name
         # a udev rule that we can't match to any NIC may be about this one
@@ -181,7 +184,7 @@ def next_name(nic: NodeNic, own: list[NamingRule], present: Collection[str], *, 
     # from here on, udev's default policy decides
     if not same_scheme:
         return ""
-    if _GIVEN_BY_KERNEL.fullmatch(nic.name):
+    if _GIVEN_BY_KERNEL.fullmatch(nic.name):  # such as eth0: udev renames nothing here
         return nic.name
     return next((nic.names[policy] for policy in _DEFAULT_POLICY if policy in nic.names), "")
 
@@ -225,6 +228,7 @@ def _ask_udev(node: Node, nics: list[NodeNic], deadline: Deadline) -> list[NodeN
     """Return these NICs with the names that udev's policies give each, and the .link file that applies to it."""
 
     def ask(*words: str) -> list[dict[str, str]]:
+        """Run the command for each NIC, and return the variables ID_NET_… that each call prints."""
         readings = [whatever_printed(*words, f"/sys/class/net/{nic.name}") for nic in nics]
         answers = node.ask_all(deadline, *readings)
         return [dict(re.findall(r"\b(ID_NET_\w+)=(\S+)", answers.of(each))) for each in readings]

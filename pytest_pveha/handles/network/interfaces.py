@@ -47,9 +47,11 @@ def by_file(output: str) -> dict[str, str]:
 def with_sourced(node: Node, interfaces: str, deadline: Deadline) -> str:
     """Return the text of /etc/network/interfaces, followed by the files that it or one of them sources."""
     files, to_scan = {NETWORK: interfaces}, [NETWORK]
-    for path in to_scan:
+    for path in to_scan:  # the list grows by each sourced file
+        # ``directory`` is empty for ``source``, and set for ``source-directory``
         for directory, named in _SOURCE.findall(files[path]):
             pattern = posixpath.normpath(posixpath.join(posixpath.dirname(path), named, "*" if directory else ""))
+            # the deepest folder before any wildcard
             folder = posixpath.dirname(re.split(r"[*?\[]", pattern)[0])
             reading = lines_below(f"--include={posixpath.basename(pattern)}", folder)
             for sourced, text in sorted(by_file(node.ask_all(deadline, reading).of(reading)).items()):
@@ -113,13 +115,13 @@ def _needed_links(stanzas: _Stanzas) -> dict[str, str]:
     needed: dict[str, str] = {}
     started = list(stanzas.started)
     for iface in started:  # the list grows: an interface's ports are started too, and may have ports
-        options, base = stanzas.options.get(iface, {}), _base_link(iface)
+        options, base = stanzas.options.get(iface, {}), _base_link(iface)  # the base of eno1.30 is eno1
         if "address" in options or {"static", "dhcp"}.intersection(options.get("iface", ())):
             needed.setdefault(base, "its own address" if base == iface else iface)
-        for option in _MASTERS:
+        for option in _MASTERS:  # options that name the bond or bridge above this link
             if masters := options.get(option):
                 needed.setdefault(base, masters[0])
-        for option in sorted(_PORTS & options.keys()):
+        for option in sorted(_PORTS & options.keys()):  # options that list the links below it
             if _PATTERNS.intersection(options[option]):  # a pattern names no certain port
                 continue
             links_below = []
@@ -140,10 +142,10 @@ def _base_link(link: str) -> str:
 
 
 def _is_created_at_start(given: dict[str, list[str]]) -> bool:
-    """Return whether the network's start makes the link with these options. An ``OVSPort`` is a NIC."""
+    """Return whether a stanza of interfaces(5) with these options creates a virtual link, and so names no NIC."""
     return (
-        not _MADE.isdisjoint(given)
-        or given.get("ovs-type", ["OVSPort"]) != ["OVSPort"]
+        not _MADE.isdisjoint(given)  # an option of a bridge, bond, VLAN or the like
+        or given.get("ovs-type", ["OVSPort"]) != ["OVSPort"]  # only an OVSPort is a NIC
         or not {"ppp", "tunnel", "v4tunnel", "loopback"}.isdisjoint(given["iface"])
-        or ("bond-mode" in given and "bond-master" not in given)
+        or ("bond-mode" in given and "bond-master" not in given)  # a bond, not one of its members
     )

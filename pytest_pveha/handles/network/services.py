@@ -98,9 +98,9 @@ def reported(reply: object) -> frozenset[str]:
 
 
 def cards(reply: object, where: str) -> Cards:
-    """Return a guest's own list of its network cards, without those that have no MAC address, such as ``lo``.
+    """Parse a guest's own list of its NICs into (name, MAC address) → IP addresses. Leave out those without a MAC.
 
-    A container's card may have only ``hwaddr``, ``inet`` and ``inet6``.
+    A container's NIC may have only ``hwaddr``, ``inet`` and ``inet6``.
     """
     by_card = {}
     for card in some_rows(reply.get("result") if isinstance(reply, dict) else reply, where):

@@ -49,10 +49,10 @@ _ADJUSTED = whatever_printed("cat", "/etc/adjtime")
 
 
 def pending(node: Node, deadline: Deadline | None = None) -> tuple[bool, list[str]]:
-    """Return what waits for the next boot.
+    """Return two things that would change or stop the node's next boot.
 
-    That is whether a network change from the web interface was never applied, and the mount points that the boot
-    requires from disks that aren't mounted now.
+    The first is whether /etc/network/interfaces.new exists and differs, which the boot would apply. The second lists
+    the mount points in fstab that the boot waits for, and whose disks aren't mounted now.
     """
     answers = node.ask_all(deadline, *_NEXT_BOOT)
     return answers.of(_CHANGE) and not answers.of(_SAME), _lost_disks(answers.of(_FSTAB), answers.of(_MOUNTS))
@@ -80,6 +80,7 @@ def locked_volumes(node: Node, deadline: Deadline | None = None) -> list[str]:
     volumes = []
     for line in answers.of(_CRYPTTAB).split("\n"):
         fields = line.split()
+        # crypttab's fields: name, device, key file, options
         if len(fields) >= 2 and not fields[0].startswith("#") and _prompts(*fields[2:4]):
             volumes.append(fields[0])
     for mount in mounts(answers.of(_MOUNTS)):
@@ -200,7 +201,7 @@ def hardware_clock(node: Node, deadline: Deadline) -> int:
     replies = node.ask_all(deadline, _SYSTEM_CLOCK, _HARDWARE_CLOCK, _ADJUSTED)
     try:
         seconds, zone = replies.of(_SYSTEM_CLOCK).split()
-        utc_offset = int(zone[0] + "1") * (int(zone[1:3]) * 3600 + int(zone[3:5]) * 60)
+        utc_offset = int(zone[0] + "1") * (int(zone[1:3]) * 3600 + int(zone[3:5]) * 60)  # ``zone`` is like +0130
         ahead = int(replies.of(_HARDWARE_CLOCK)) - int(seconds)
     except ValueError as error:
         raise ProtocolError(f"node {node.name}: its clocks tell no time: {error}") from error

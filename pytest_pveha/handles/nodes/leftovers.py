@@ -45,7 +45,10 @@ class RulesAndUnits:
 
 
 def read(node: Node, deadline: Deadline | None = None) -> RulesAndUnits:
-    """Return the firewall rules and units that are on the node now."""
+    """Return our own nft tables, iptables rules and units on the node, and its other tables and iptables policies.
+
+    Ours have our tag in their names, and may be left over from a test.
+    """
     tables, rules, unit_lines = _lines(node, deadline, _TABLES, _RULES, _UNITS)
     table_names = other_tables = policies = units = None  # each stays None if its command failed
     if tables is not None:

@@ -98,7 +98,7 @@ def needed_features(cpu: str) -> frozenset[str]:
     These are the flags that it switches on, and those of its type if we know that type.
     """
     kind, wanted = cpu.partition(",")[0].removeprefix("cputype="), _flags(cpu, "+")
-    if kind in LEVELS:
+    if kind in LEVELS:  # PVE's own types, such as x86-64-v3
         return LEVELS[kind] | wanted
     variant = _VARIANT.fullmatch(kind.replace("Icelake-Client", "Icelake-Server"))
     if variant is None or variant["name"] not in _NAMED:

@@ -117,7 +117,10 @@ class Units:
     def _words(
         self, verb: str, units: tuple[str, ...], known: set[str], deadline: Deadline | None
     ) -> list[tuple[str, str]]:
-        """Return systemd's one-word answer for each unit, in the given order."""
+        """Run ``systemctl VERB`` on the units, and return (unit, its one-word answer) in the given order.
+
+        Raises ProtocolError unless each answer is in ``known``.
+        """
         result = self._look(deadline, quote("systemctl", verb, *units))
         words = result.stdout.decode(errors="replace").split("\n")[:-1]
         if len(words) < len(units) and _NO_UNIT.search(result.stderr.decode(errors="replace")):
@@ -209,12 +212,12 @@ class Units:
         self._act(deadline, all_of(quote("systemctl", "enable", f"{tag}.service"), quote("sync", _BOOT_WANTS)))
 
     def disarm(self, tag: str, deadline: Deadline) -> None:
-        """Stop and delete that timer, or that service of ``at_boots``, so that it doesn't return after a power cut.
+        """Stop and delete our timer with that tag, or our service that runs at each boot, so that no reboot revives it.
 
-        ProtocolError if the timer is still active.
+        Raises ProtocolError if the timer is still active.
         """
         timer, service = f"{tag}.timer", f"{tag}.service"
-        self._ask(deadline, quote("systemctl", "stop", timer, service))
+        self._ask(deadline, quote("systemctl", "stop", timer, service))  # ``_ask`` ignores the exit status
         files = self._disk.names(FOLDER, deadline)
         if timer in files:
             link = [f"{WANTS}/{timer}"] if timer in self._disk.names(WANTS, deadline) else []

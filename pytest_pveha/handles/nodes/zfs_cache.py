@@ -30,11 +30,13 @@ def without_cache(
     nodes_to_ask = [name for name, (total, used) in memory.items() if _may_have_cache(name, total, used, guests)]
 
     def reclaimable(node: Node) -> int:
+        """Return the bytes of the cache above its minimum size. The API doesn't show that, so assume the default."""
         if node.ssh.exists:
             return _reclaimable(node, clock.deadline(_PATIENCE))
         min_cache = memory[node.name][0] // _LEAST_SHARE
         return max(0, cluster.zfs_cache(node.name) - min_cache)
 
+    # node → bytes, without the nodes that don't answer
     cache = nodes.named(nodes_to_ask).answering(reclaimable)
     return {name: (total, max(0, used - cache.get(name, 0))) for name, (total, used) in memory.items()}
 

@@ -46,10 +46,11 @@ class _Participant:
     def __init__(self, address: Path, name: str) -> None:
         self.name = name
         self.now = 0
+        """The simulated time (mono ns) at which the site last gave this thread its turn."""
         self.asks: set[int] = set()
-        """Ports that this thread has asked about. Every grant reports on them, because the thread will ask again."""
+        """Ports of which this thread has asked whether they are silent. The site reports on them at each turn."""
         self.silence: dict[str, Any] | None = None
-        """The last report on those ports. It holds until another participant runs."""
+        """The last report on those ports. It holds until another thread has its turn."""
         self.coming: dict[int, Decided] = {}
         """File descriptor → end of a connection attempt whose answer is still on its way."""
         self.conn = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -60,7 +61,7 @@ class _Participant:
             raise _no_answer(address, error) from error
 
     def enter(self, rank: int) -> None:
-        """Say hello, and wait for the first turn."""
+        """Join the simulated site's scheduler, and wait for our first turn. At one moment, lower ranks run first."""
         try:
             self.send(op="hello", name=self.name, rank=rank, pid=os.getpid())
             self.await_grant()
@@ -75,6 +76,7 @@ class _Participant:
             raise Unreachable(_ENDED) from error
 
     def receive(self) -> dict[str, Any]:
+        """Wait for the simulated site's next message. Raises Unreachable if the site has ended."""
         try:
             raw = self.conn.recv(65536)
         except OSError as error:
@@ -111,15 +113,18 @@ class _Participant:
 
     @contextmanager
     def guard(self, deadline: int, abort: Callable[[], None], peers: Collection[int], alarm: _Alarm) -> Iterator[None]:
-        """Tell the site that the body waits for the ports ``peers``. Call ``abort`` when it reports the deadline.
+        """Bound a network call in the body by a deadline in simulated time (mono ns).
 
-        If the body fails after that, or at the deadline, the error becomes TimedOut.
+        We tell the simulated site that the body waits for the ports ``peers``, so that time can pass while they are
+        silent. At the deadline the site sends a message, at which the thread ``alarm`` calls ``abort``. If the body
+        fails then or later, its error becomes TimedOut.
         """
         self.silence = None
         self.send(op="guard", peers=list(peers), deadline=deadline)
         alarm.set(self.conn.fileno(), abort)
         failure: Exception | None = None
         fired = False
+        # lets the body ask whether the site drops a connection that it is about to open
         token = CONNECTION_IS_LOST.set(lambda: self._is_lost(abort, alarm))
         try:
             yield
@@ -140,7 +145,10 @@ class _Participant:
             raise failure
 
     def _is_lost(self, abort: Callable[[], None], alarm: _Alarm) -> bool:
-        """Ask the site whether a new connection of the guarded call gets lost. Abort the call if it has expired."""
+        """Ask the simulated site whether it drops the connection that the guarded call is about to open.
+
+        If the site reports the call's deadline first, call ``abort``, as ``alarm`` would have.
+        """
         alarm.clear(self.conn.fileno())  # otherwise the site's reply would set it off
         try:
             # An earlier version may have started this site. An unknown message would end it, but a new key doesn't.
@@ -163,9 +171,11 @@ class _Alarm:
     def __init__(self) -> None:
         self._poll = select.epoll()
         self._end = os.eventfd(0)
+        """Ends the thread when it is written to."""
         self._poll.register(self._end, select.EPOLLIN)
         self._lock = threading.Lock()
         self._set: dict[int, Callable[[], None]] = {}
+        """The descriptor of a thread's connection to the site → the function that aborts its call."""
         self._thread = threading.Thread(target=self._listen, name="alarm", daemon=True)
         self._thread.start()
 
@@ -229,14 +239,15 @@ class SiteClock:
         self._address = address
         self._epoch = epoch_utc * SECOND
         self._mine = threading.local()
+        """Holds each thread's own connection to the site's scheduler, as ``participant``."""
         self._main = _Participant(address, name)
         self._main.enter(MAIN_RANK)
         self._main_thread = threading.current_thread()
         self._mine.participant = self._main
         self._interrupted = False
-        self._waiting = False
-        self._shields = 0
-        self._spawned = 0
+        self._waiting = False  # whether the main thread sleeps
+        self._shields = 0  # how many open blocks hold interrupts back
+        self._spawned = 0  # numbers the names of new threads
         self._cpus = self._main.share_cpu()  # ``close`` restores these CPUs
         self._alarm = _Alarm()
 
@@ -293,8 +304,9 @@ class SiteClock:
         """
         me = self._me()
         new_attempts = {descriptor: port for descriptor, port in pending.items() if descriptor not in known}
+        # ``me.coming`` has the outcomes from earlier calls that weren't due yet
         outcomes = {descriptor: outcome for descriptor, outcome in me.coming.items() if descriptor in known}
-        silent, delays = me.mute(set(new_attempts.values()))  # only asks the site, and changes nothing
+        silent, delays = me.mute(set(new_attempts.values()))  # the silent ports, and port → delay (ns)
         will_answer = {descriptor for descriptor, port in new_attempts.items() if port not in silent}
         begun = me.now
         for descriptor, is_connected in _real_outcomes(will_answer).items():

@@ -177,7 +177,7 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False, for
     of_checks = [nvme.FILES, _MANAGED] if for_checks else []
     answers = node.ask_all(deadline, _DISKS, _SESSIONS, _MAPS, _POLLING, *of_lvm, *of_checks)
     disks, sessions = _Disks(node.name, answers.of(_DISKS)), answers.of(_SESSIONS)
-    by_disk = {disk: session for session in sessions for disk in session.disks}
+    by_disk = {disk: session for session in sessions for disk in session.disks}  # disk → its iSCSI session
     luns: list[Lun] = []
     if "mpath" in disks.types.values():
         try:
@@ -188,6 +188,7 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False, for
                 f"`systemctl status multipathd` there"
             ) from error
     luns += _unmapped(disks, by_disk, {path.device for lun in luns for path in lun.paths})
+    # note which LUNs hold the root file system, and where LVM bypasses multipath
     luns = [_as_used(lun, disks) for lun in luns]
     if for_checks:
         expected = {wwid: int(count) for wwid, count in _EXPECTED.findall(answers.of(_MANAGED))}
@@ -281,6 +282,7 @@ def _queueing(row: dict[str, Any], polling: str) -> tuple[float, str]:
 
     ``polling`` is the line ``polling_interval`` of multipathd's configuration.
     """
+    # multipathd shows "N chk", "N sec", "on", "off" or "-"
     number, _, unit = str(row["queueing"]).partition(" ")
     if "queue_if_no_path" not in row["features"]:
         return 0.0, "no_path_retry isn't set" if number == "-" else "no_path_retry fail"
@@ -313,10 +315,13 @@ class _Disks:
     def __init__(self, node: str, listed: str) -> None:
         """Parse the output of ``lsblk``, which has a line for each device and parent."""
         self.types: dict[str, str] = {}
+        """Each device's kernel name → its type, such as ``disk`` or ``mpath``."""
         self.whole: dict[str, tuple[str, str]] = {}
         """Disk → its WWN and its transport."""
         self._named: dict[str, str] = {}
+        """Each path in /dev → the device's kernel name."""
         self._parents: dict[str, set[str]] = {}
+        """Each device → the devices directly below it."""
         roots, volumes = [], []
         for line in filter(None, listed.split("\n")):
             if len(fields := line.split(" ")) != 7:
@@ -337,6 +342,7 @@ class _Disks:
         for name in roots:  # the list grows by every device below the root file system
             roots += self._parents.get(name, set()).difference(roots)
         self.under_root = set(roots)
+        """The device of the root file system, and all below it."""
 
     def maps_on(self, disk: str) -> list[str]:
         return [name for name, kind in self.types.items() if kind == "mpath" and disk in self._parents[name]]
@@ -361,6 +367,7 @@ def _sessions(node: str, result: CommandResult) -> tuple[IscsiSession, ...]:
     for line in good(node, _SESSIONS.line(0), result).stdout.decode(errors="replace").split("\n"):
         if (match := _FIELD.match(line)) is None:
             continue
+        # a line is either "Key: value" or "Attached scsi disk NAME"
         key, value, disk = match.groups()
         if key == "SID":
             blocks.append(_SessionBlock({**latest_fields, key: value}, disks=[]))

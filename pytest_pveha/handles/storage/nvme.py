@@ -39,7 +39,7 @@ class Controller:
 
 
 def controllers(listed: str) -> Iterator[Controller]:
-    """Yield the controllers in the output of ``FILES``. Skip any whose files are incomplete."""
+    """Yield the NVMe-oF controllers in grep's listing of their sysfs files. Skip any whose files are incomplete."""
     folders: dict[str, dict[str, str]] = {}
     for name, file, text in _LINE.findall(listed):
         folders.setdefault(name, {})[file] = text.strip()
@@ -54,6 +54,8 @@ def controllers(listed: str) -> Iterator[Controller]:
             live=files["state"] == "live",
             portal=address.get("traddr", ""),
             source=address.get("host_iface") or address.get("src_addr") or address.get("host_traddr", ""),
+            # the seconds after a lost connection at which requests fail, and the setting that says so
             patience=min(limits, default=(math.inf, "fast_io_fail_tmo off")),
+            # (device, WWID) of each namespace; the folder nvme0c1n2 is a path of the device nvme0n2
             disks=tuple((path[1] + path[2], wwid) for file, wwid in files.items() if (path := _PATH.fullmatch(file))),
         )

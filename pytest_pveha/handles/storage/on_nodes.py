@@ -16,11 +16,14 @@ _LOCALHOST = ("localhost", "127.0.0.1", "::1")
 
 
 def storages_on_nodes(storages: Iterable[Defined], nodes: Nodes, addresses: Iterable[str]) -> dict[str, str]:
-    """Return each such storage for guests' disks, with what shows that it is one. Raises SiteError.
+    """Return the storages for guests whose data the cluster's own nodes serve, other than Ceph, each with the reason.
 
     Args:
         nodes: those that can be asked over SSH.
         addresses: the names and addresses of all nodes.
+
+    Raises:
+        SiteError: a node can't be asked.
     """
     hosts = {*_LOCALHOST, *(address.lower() for address in addresses)}
     enabled = {storage.name: storage for storage in storages if not storage.disabled}
@@ -33,6 +36,7 @@ def storages_on_nodes(storages: Iterable[Defined], nodes: Nodes, addresses: Iter
             reasons[storage.name] = f"its type is {storage.type}"
         elif server and _is_node(server, hosts):
             reasons[storage.name] = f"its server {server} is a node"
+        # a folder or volume group that is only declared shared: ask the nodes what is below it
         elif not server and storage.shared_by_word and (reason := _why_on_nodes(storage, nodes, hosts)):
             reasons[storage.name] = reason
     return reasons

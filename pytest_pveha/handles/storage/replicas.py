@@ -45,6 +45,10 @@ class Replicas(Guests):
         reports: Mapping[str, JobReport] = MappingProxyType({}),
         read_at: Instant | None = None,
     ) -> Replicas:
+        """Return a tuple of replicated guests.
+
+        ``reports`` maps each service id to its replication jobs before the fault, which were read at ``read_at``.
+        """
         replicas = super().__new__(cls, members)
         assert isinstance(replicas, Replicas)
         replicas.reports = reports

@@ -118,6 +118,7 @@ def parsed(text: str) -> tuple[ReplicaSnapshot, ...]:
     """Return the replication snapshots in the output of ``zfs list -H -p -o name,creation``."""
     matches = (_SNAPSHOT.fullmatch(line) for line in text.split("\n"))
     return tuple(
+        # volume, VMID, job, start of the run, creation
         ReplicaSnapshot(match[1], int(match[2]), match[3], int(match[4]), int(match[5]))
         for match in matches
         if match is not None

@@ -73,7 +73,10 @@ class Served:
         return {node: (*self.luns.get(node, ()), *self.neighbours.get(node, ())) for node in nodes}
 
     def shared(self, nodes: Iterable[str], cut: Iterable[Server] | None = None) -> tuple[tuple[str, str], ...]:
-        """Return the neighbours' working paths on these nodes as (node, disk): all, or those that this cut takes."""
+        """Return (node, disk) of the working paths to other LUNs that fail together with this storage's.
+
+        With ``cut``, return only the paths that a firewall against these portals takes.
+        """
         portals = None if cut is None else set(cut)
         return tuple(
             (node, path.device)
@@ -138,12 +141,13 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
     # the other LUNs, mounts and storages that depend on these servers
     fails = _failing_paths(own_luns, servers, machine=machine)
     neighbours = _neighbours(sans, luns, fails)
-    paused = own_luns + _with_nodes(neighbours)
+    paused = own_luns + _with_nodes(neighbours)  # LUNs that lose any path
+    # LUNs that lose every path
     lost = own_luns + [(node, lun) for node, lun in _with_nodes(neighbours) if _loses_every_path(lun, fails)]
     hung_mounts = _mounts_from(hosts, mounted, only_nfs=not machine)
-    gives_up, gives_up_by = _first_to_give_up(hung_mounts, lost)
+    gives_up, gives_up_by = _first_to_give_up(hung_mounts, lost)  # seconds until requests fail, and where
     iscsi_portals = {(host, SERVED[ISCSI]) for host in hosts} if machine else set()
-    in_qemu = _in_qemu(defined, servers | iscsi_portals)
+    in_qemu = _in_qemu(defined, servers | iscsi_portals)  # storages whose iSCSI sessions QEMU opens itself
     hung_storages = {name, *in_qemu, *_on_luns(defined, sans, paused)}
 
     # the guests' drives that are on any of those
@@ -234,7 +238,10 @@ def _mounts_from(hosts: set[str], mounted: Mapping[str, list[Mount]], *, only_nf
 
 
 def _first_to_give_up(mounts: list[tuple[str, Mount]], luns: list[tuple[str, Lun]]) -> tuple[float | None, str]:
-    """Return after how many seconds a node first fails the requests that hang, or None for never, and who does why."""
+    """Return the seconds after which the first of these NFS mounts or LUNs fails its hanging requests, and why.
+
+    The seconds are None if all wait for ever. Each mount and LUN comes with its node's name.
+    """
     limits: list[tuple[float, str]] = []
     for node, mount in mounts:
         if mount.is_nfs and (server := storages.nfs_server(node, mount)).gives_up is not None:
@@ -291,8 +298,8 @@ def _failure_times(lun: Lun) -> Iterator[tuple[float, str]]:
 
     If multipath queues, a session's recovery_tmo only says when it gets the requests back.
     """
-    if lun.queues:
-        if not math.isinf(lun.queues):
+    if lun.queues:  # the seconds for which multipath keeps requests
+        if not math.isinf(lun.queues):  # ``outlasts`` is that minus the time that multipath takes to notice a return
             yield lun.outlasts, f"{lun} has {lun.queues_by}, and paths return late; raise no_path_retry"
         return
     unqueued = f"multipath doesn't queue for {lun}; set no_path_retry in multipath.conf"

@@ -207,6 +207,7 @@ class Storages:
         backups, with_storage = self.backups(storage.name), [node for node in nodes if storage.on(node)]
 
         def listed(node: str) -> Sequence[Backup]:
+            """Ask the node for all backups there, or for each guest's if that is faster or the only way."""
             if storage.type != PBS or not sids:
                 return backups.every(node)
             if len(sids) > 1:
@@ -216,6 +217,7 @@ class Storages:
             return [backup for sid in sids for backup in backups.every(node, sid=sid) if backup.sid == sid]
 
         def on(*nodes: str) -> list[Backup]:
+            """Return these nodes' cached lists as one, newest first."""
             lists = (
                 once_per_pass((self, storage.name, node, frozenset(sids)), partial(listed, node)) for node in nodes
             )

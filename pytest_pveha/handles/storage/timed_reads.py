@@ -67,7 +67,10 @@ def stop(node: Node, deadline: Deadline) -> None:
 
 
 def stall(node: Node, since: int, deadline: Deadline | None = None) -> ReadStall:
-    """Return what the node's reads have shown since that moment (mono ns). ProtocolError if there are none."""
+    """Return the longest hang of the node's background reads from the storage since that moment (mono ns).
+
+    Raises ProtocolError if the node has logged no reads.
+    """
     result = node.ssh.run(quote("cat", LOG, "/proc/uptime"), deadline=deadline)
     *lines, last = result.stdout.decode(errors="replace").strip().split("\n")
     uptime = _UPTIME.fullmatch(last)
@@ -91,11 +94,14 @@ class _Tally:
 
 
 def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) -> ReadStall:
-    """Return the longest stall that the log's lines show after the moment ``since`` (our mono ns).
+    """Return bounds for the longest time that a storage request hung after ``since`` (our mono ns).
 
-    The log was read at the node's uptime ``now``, which is ``ours`` by our clock.
+    ``lines`` is the log of a program that reads each device every ``PAUSE`` seconds. It was fetched at the node's
+    uptime ``now``, which is ``ours`` by our clock. A guest's request may hang ``SLACK`` seconds more or less than those
+    reads.
     """
     tally = _tally(node, lines, since_uptime=now - (ours - since) / SECOND)
+    # (from, to) for each device whose next read is overdue
     hanging = [(ended, now) for ended in tally.last_end.values() if now - ended > PAUSE + SLACK]
     if not tally.disk_reads and not hanging:
         raise ProtocolError(f"node {node} has read nothing from the storage since the fault")
@@ -117,6 +123,7 @@ def _tally(node: str, lines: Sequence[str], since_uptime: float) -> _Tally:
     for line in lines:
         if (match := _LINE.fullmatch(line)) is None:
             raise ProtocolError(f"node {node}: {LOG} has the line {line[:80]!r}")
+        # the kind is "disk", as guests use it, or a single "path" below one
         device, kind, began, ended, outcome = match[1], match[2], float(match[3]), float(match[4]), match[5]
         if outcome == "good":
             already_failing.discard(device)

@@ -154,16 +154,17 @@ def alerts_in(body: bytes) -> list[Alert]:
 
 
 def _text(labels: dict[str, str], notes: list[str]) -> str:
-    """Return what the alert says about its subject.
+    """Return the alert's label values and annotations as one text, in which we look for the names of nodes and guests.
 
     An exporter of the whole cluster names the subject in ``id``, and Ceph's manager in ``hostname`` or
-    ``ceph_daemon``. Their ``instance`` is only the node that was asked.
+    ``ceph_daemon``. Their ``instance`` is only the node that was asked, so it is taken out.
     """
     if _EXPORTED.match(labels.get("id", "")) and (instance := labels.get("instance")):
         labels, notes = labels | {"instance": ""}, [note.replace(instance, "") for note in notes]
     elif _is_from_cephs_manager(labels):
         labels, notes = _without_manager(labels, notes)
     if daemon := labels.get("ceph_daemon"):
+        # mon.pve1 becomes "mon pve1", because such a daemon has its node's name
         labels = labels | {"ceph_daemon": _NAMED_DAEMON.sub(r"\1 ", daemon)}
     return "\n".join([*(f"storage={value}" if key == "storage" else value for key, value in labels.items()), *notes])
 
@@ -179,8 +180,9 @@ def _is_from_cephs_manager(labels: dict[str, str]) -> bool:
     Ceph's own rules have the label ``type="ceph_default"`` (ceph, monitoring/ceph-mixin/prometheus_alerts.yml).
     """
     name, (_, port) = labels.get("alertname", ""), _host_and_port(labels.get("instance", ""))
-    if "instance" not in labels or port in _OWN_HOST_PORTS:
+    if "instance" not in labels or port in _OWN_HOST_PORTS:  # these exporters report on their own host
         return False
+    # by its name, an alert may be about the scraped target itself, such as the manager
     about_ceph = "ceph_daemon" in labels or (_OF_CEPH.search(name) and not _OF_THE_TARGET.search(name))
     from_manager = port == _MANAGER_PORT or labels.get("type") == "ceph_default" or "ceph" in labels.get("job", "")
     return bool(about_ceph) and from_manager

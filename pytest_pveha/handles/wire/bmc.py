@@ -111,7 +111,7 @@ def boot_flags(flags: bytes) -> str:
     """
     if len(flags) < 2 or not flags[0] & _VALID:
         return NO_OVERRIDE
-    device = _DEVICES.get(flags[1] >> 2 & 0x0F, "a reserved device")
+    device = _DEVICES.get(flags[1] >> 2 & 0x0F, "a reserved device")  # bits 5 to 2 select the boot device
     return override(device, lasting=bool(flags[0] & _LASTING), more=f"IPMI {flags.hex()}")
 
 

@@ -75,7 +75,9 @@ class Login:
         self._where = f"{address}\0{port}\0{user}"
         self._ask = password
         self._refusals = refusals
+        """The site's memory of refused logins. They aren't tried again, because BMCs lock accounts."""
         self._last = b""
+        """A salted hash of this account and the password used last: its key in that memory."""
 
     def password(self) -> Hidden:
         """Return the password, to be used at once. Raises LoginRefused if the BMC refused it before."""

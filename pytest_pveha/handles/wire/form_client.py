@@ -66,10 +66,12 @@ class FormClient:
         self._connection = _Connection(line.address.host, line.address.port)
         weakref.finalize(self, self._connection.close)  # not everybody closes a client
         self._kept = line
+        """Opens the TLS socket for ``_connection``, and breaks it at a call's deadline."""
         self._authorization = authorization
+        """Returns the value of that header."""
         self._who = who
-        self._largest = largest
-        self._what = what
+        self._largest = largest  # most bytes of a reply
+        self._what = what  # for messages about an unusable reply, such as "no PVE API"
 
     def request(
         self, method: str, url: str, data: Mapping[str, Any] | None, params: Mapping[str, Any] | None
@@ -141,7 +143,11 @@ class _Response(HTTPResponse):
             super().begin()
 
     def _begin_plainly(self) -> bool:
-        """Read the head of a good answer that has a length and keeps the connection; return whether this is one."""
+        """Parse the usual head of a reply faster than http.client does, and return True.
+
+        That is ``200 OK`` with a Content-Length, on a connection that stays open. For any other, read nothing and
+        return False.
+        """
         head = _PLAIN_HEAD.match(self.fp.peek())
         if head is None:
             return False

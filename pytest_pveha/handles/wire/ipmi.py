@@ -66,6 +66,7 @@ class _Child:
     """A helper process with at most one session. Raises OSError if it can't be started."""
 
     def __init__(self, nursery: _Nursery) -> None:
+        """Have ``nursery`` fork a helper process that speaks IPMI for us. ``_ended`` is the helper's pidfd."""
         self._channel, helper_end = socket.socketpair()
         try:
             with helper_end:
@@ -73,8 +74,8 @@ class _Child:
         except BaseException:
             self._channel.close()
             raise
-        self._pending = b""
-        self.last_used = 0
+        self._pending = b""  # received bytes that aren't a whole line yet
+        self.last_used = 0  # mono ns
 
     def ask(self, **message: Any) -> dict[str, Any]:
         """Send a message and return the answer. Raises _Died or Refused."""
@@ -179,7 +180,7 @@ class _Nursery:
         return int(answer), descriptors[0]
 
     def _begin(self) -> socket.socket:
-        """Start the process, and return the socket over which it is asked for helpers."""
+        """Start the process that forks our IPMI helpers, and return the socket over which we ask it for one."""
         package = str(Path(__file__).resolve().parents[3])
         # only what Python needs: the user's environment may hold secrets, or marks by which a CI server kills processes
         kept = ("PATH", "HOME", "TMPDIR", "LD_LIBRARY_PATH", "VIRTUAL_ENV")
@@ -199,6 +200,7 @@ class _Nursery:
         return self._orders
 
     def _end(self) -> None:
+        """Kill the process that forks helpers, if it runs, and close its socket. The caller holds the lock."""
         orders, process = self._orders, self._process
         self._orders = self._process = None
         if orders is not None:
@@ -218,8 +220,10 @@ class _Call:
     def __init__(self, clock: Clock, deadline: Deadline, port: int, *, in_all: bool) -> None:
         self.limit = RequestLimit(clock, deadline, self.abort, port, in_all=in_all)
         self._answered: set[str] = set()
+        """The requests that were answered. Only their first answer restarts the time limit."""
         self._lock = threading.Lock()
         self._kill: Callable[[], None] | None = None
+        """Kills the process that the call waits for now."""
         self.aborted = False
         self.via = ""
         """What carries the commands, as PowerReading.via says it."""
@@ -286,7 +290,9 @@ class IpmiBmc:
         self._privilege = privilege
         self._lock = threading.Lock()
         self._idle: IpmiSession | None = None
+        """A helper process that is logged in at the BMC, kept for the next call."""
         self._by_tool = cipher not in (None, *_SUITES)
+        """Whether ipmitool sends the commands instead of pyghmi, which knows only ``_SUITES``."""
         self._calls: set[_Call] = set()
         """The calls that are running, each in its own thread."""
         self._closed = False
@@ -310,6 +316,7 @@ class IpmiBmc:
             # ipmitool says why a login failed only with -v
             status=tuple((tool, "-v", *words) for tool, *words in per_cipher("chassis", "power", "status")),
             off=per_cipher("chassis", "power", "off"),
+            # these identify the BMC, and show our session's privilege
             tells=(per_cipher("mc", "guid"), per_cipher("lan", "print"), per_cipher("session", "info", "active")),
             secret=self._login.password(),
         )
@@ -381,7 +388,7 @@ class IpmiBmc:
         for call in running:
             call.abort()
         if child is not None:
-            child.farewell()
+            child.farewell()  # log out at the BMC, and end the helper process
         if had_helpers:
             _nursery.leave()  # the shared process that forks helpers ends with its last client
 
@@ -520,6 +527,7 @@ class IpmiBmc:
                     call, lambda child: use(self._logged(call, partial(_command, child))), fresh=fresh
                 )
             except Refused as refusal:
+                # ipmitool helps only if pyghmi can't start, has no cipher suite in common, or can't read the BMC
                 if refusal.kind not in ("start", "suite", "protocol") or call.sent or shutil.which("ipmitool") is None:
                     raise
                 _log.info("%r: pyghmi cannot be used (%s), ipmitool takes over", self, refusal.text)

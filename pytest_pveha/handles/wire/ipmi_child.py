@@ -268,7 +268,10 @@ def _watch(descriptor: int, parent: int) -> select.poll:
 
 
 def _help(channel: int, parent: int) -> NoReturn:
-    """Serve as a helper until the parent closes the channel or ends."""
+    """In a forked helper, carry out the parent's IPMI requests until it closes the channel or ends; then exit.
+
+    ``parent`` is its pidfd. SIGTERM raises Ended, so that we still log out at the BMC.
+    """
     requests: queue.SimpleQueue[bytes] = queue.SimpleQueue()
     threading.Thread(target=_listen, args=(requests, channel, parent), daemon=True).start()
     signal.signal(signal.SIGALRM, _raise_timeout)
@@ -288,6 +291,7 @@ def _fork_helpers(orders: socket.socket, parent: int) -> None:
     This process has no other thread and no session, so a fork of it is as good as a new process.
     """
     watch = _watch(orders.fileno(), parent)
+    # the poll's only other descriptor is the parent's pidfd, which is ready once it has ended
     while all(descriptor == orders.fileno() for descriptor, _ in watch.poll()):
         order, channels, _, _ = socket.recv_fds(orders, 64, 1)
         if not order:
@@ -297,12 +301,12 @@ def _fork_helpers(orders: socket.socket, parent: int) -> None:
             if child == 0:
                 orders.close()
                 _help(channels[0], parent)
-            ended = linux.pidfd_open(child)
+            pidfd = linux.pidfd_open(child)
         except OSError as error:
             orders.send(b"%d" % (error.errno or 0))
         else:
-            socket.send_fds(orders, [b"%d" % child], [ended])
-            os.close(ended)
+            socket.send_fds(orders, [b"%d" % child], [pidfd])
+            os.close(pidfd)
         for channel in channels:
             os.close(channel)
 

@@ -68,10 +68,11 @@ class _Attempt:
         self._ours = os.urandom(4)
 
     def succeeds(self, user: bytes) -> bool:
-        """Send Open Session, RAKP 1 and RAKP 3. Return whether the BMC accepts all, and if so close the session again.
+        """Return whether the BMC lets the user log in with cipher suite 0, without a password; if so, log out again.
 
-        The second byte of each answer is its status, and 0 means success.
+        The login is Open Session, RAKP 1 and RAKP 3. The second byte of each answer is its status, and 0 means success.
         """
+        # suite 0 has algorithm 0, none, for each of authentication, integrity and confidentiality
         algorithms = b"".join(bytes((kind, 0, 0, 8, 0, 0, 0, 0)) for kind in range(3))
         opened = self._exchange(_OPEN, bytes((1, _USER, 0, 0)) + self._ours + algorithms)
         # the BMC may answer with another suite than the proposed one: then it didn't accept suite 0

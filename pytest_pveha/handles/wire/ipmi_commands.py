@@ -59,8 +59,8 @@ def described(netfn: int, command: int, data: tuple[int, ...]) -> str:
 
 
 def identity(ask: Ask) -> dict[str, str]:
-    """Return who the BMC says it is, without what it doesn't tell: see IpmiBmc.identity."""
-    device = ask(APPLICATION, 0x01)
+    """Return the BMC's firmware, manufacturer, product, guid, device_guid, mac and ip, as far as it reports them."""
+    device = ask(APPLICATION, 0x01)  # Get Device ID
     facts = {}
     if len(device) >= 11:
         facts["firmware"] = f"{device[2] & 0x7F}.{device[3]:02x}"
@@ -73,6 +73,7 @@ def identity(ask: Ask) -> dict[str, str]:
         if len(guid) == 16:
             facts[key] = str(UUID(bytes=bytes(reversed(guid))))  # least significant byte first: IPMI 2.0 §20.8
     for channel in (0x0E, 0x01):  # 0x0E is the channel we use; not every BMC knows that number
+        # Get LAN Configuration Parameters: 5 is the MAC address, 3 the IP address; the first byte is a revision
         mac = _optional(ask, TRANSPORT, 0x02, channel, 5, 0, 0)[1:]
         if len(mac) == 6:
             facts["mac"] = ":".join(f"{byte:02x}" for byte in mac)
@@ -87,7 +88,7 @@ def after_outage(ask: Ask) -> AfterOutage | None:
     Get Chassis Status says "stays off" also where the BMC has no such setting. So Set Power Restore Policy with "no
     change" asks which policies it has (IPMI 2.0 §28.8), as `ipmitool chassis policy list` does.
     """
-    policy = _RESTORES[ask(CHASSIS, CHASSIS_STATUS)[0] >> 5 & 3]
+    policy = _RESTORES[ask(CHASSIS, CHASSIS_STATUS)[0] >> 5 & 3]  # bits 6 and 5
     if policy != "off":
         return policy
     try:
@@ -117,7 +118,7 @@ def event_log(ask: Ask) -> tuple[SelEntry, ...]:
     number = FIRST
     while number != LAST and len(entries) < MOST_ENTRIES:
         try:
-            answer = ask(STORAGE, 0x43, 0, 0, *number.to_bytes(2, "little"), 0, 0xFF)
+            answer = ask(STORAGE, 0x43, 0, 0, *number.to_bytes(2, "little"), 0, 0xFF)  # Get SEL Entry
         except Refused as refusal:
             if refusal.code == _NOT_PRESENT and not entries:  # an empty log has no first entry
                 return ()
@@ -130,7 +131,7 @@ def event_log(ask: Ask) -> tuple[SelEntry, ...]:
 
 
 def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
-    """Return our user's limit on this channel and the other users that may log in (IPMI 2.0 §22.27, §22.29).
+    """Return our user's highest privilege at the BMC, and the other users that may log in (IPMI 2.0 §22.27, §22.29).
 
     A user that may not ask for the list has at least the privilege that the session was granted.
     """
@@ -140,7 +141,7 @@ def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
     user_id, last_id = 1, 1
     while user_id <= last_id:
         try:
-            answer = ask(APPLICATION, 0x44, 0x0E, user_id)
+            answer = ask(APPLICATION, 0x44, 0x0E, user_id)  # Get User Access, on our own channel
         except Refused as refusal:
             if refusal.kind == "completion" and refusal.code == LACKS_PRIVILEGE:
                 return from_session
@@ -150,6 +151,7 @@ def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
         if len(answer) < 4:
             raise Refused("protocol", f"user access in {len(answer)} bytes")
         last_id, privilege_limit = answer[0] & 0x3F, answer[3] & 0x0F
+        # the user is enabled, may send IPMI messages, and has some privilege; 0x46 is Get User Name
         if answer[1] >> 6 != _DISABLED and answer[3] & _MESSAGING and privilege_limit != _NO_ACCESS:
             name = bytes(_optional(ask, APPLICATION, 0x46, user_id)).split(b"\x00")[0].decode("ascii", "replace")
             if name == user:

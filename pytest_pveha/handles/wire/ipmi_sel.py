@@ -59,17 +59,19 @@ _EVENTS: dict[tuple[int, int, bool], Event] = {
 
 
 def decoded(record: Sequence[int]) -> SelEntry:
-    """Return the entry that a record of sixteen bytes holds."""
+    """Decode a record of the BMC's system event log: sixteen bytes of id, type, timestamp, sensor and event."""
     raw = bytes(record)
     number = str(int.from_bytes(raw[0:2], "little"))
     kind = raw[2]
     stamp = int.from_bytes(raw[3:7], "little")
+    # no time if the BMC's clock wasn't set yet, or this type of record has no timestamp
     at = float(stamp) if _SET_CLOCK < stamp < _UNSPECIFIED and kind not in _UNTIMED else None
     if kind != _SYSTEM_EVENT:
         return SelEntry(number, at, "other", "OEM record", f"record of type {kind:#04x}: {raw[3:].hex()}")
     sensor_type, sensor, direction, data = raw[10], raw[11], raw[12], raw[13:16]
+    # the top bit of ``direction`` means deasserted, and the others are the event's type
     asserted = not direction & 0x80
-    offset = data[0] & 0x0F
+    offset = data[0] & 0x0F  # which of the sensor's events it is
     event: Event = "other"
     if direction & 0x7F == _SENSOR_SPECIFIC:
         event = _EVENTS.get((sensor_type, offset, asserted), "other")

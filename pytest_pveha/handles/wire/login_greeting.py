@@ -18,14 +18,13 @@ MARKED = f"echo {_MARK}; echo {_MARK} >&2; "
 
 
 def under_sh(line: str, shell: str = "sh") -> str:
-    """Return the command that runs this line under sh, with the mark, whatever the user's login shell is.
+    """Return the command that runs this line under sh, whatever the user's login shell is.
 
-    POSIX shells, csh and fish all take a backslash outside quotes for the next character as it is. Inside single quotes
-    fish reads some backslashes (fish, "Quotes") and csh replaces ``!`` (csh(1), "History substitution"). csh can't take
-    a value of several lines: it reads the second line as a command.
+    It first prints a mark, so that we can drop the login's greeting. ``shell`` has the words that start sh.
 
-    Args:
-        shell: the words that start sh.
+    Each quote, backslash and ``!`` is escaped outside the single quotes, where POSIX shells, csh and fish all take it
+    literally. Inside them, fish reads some backslashes (fish, "Quotes") and csh replaces ``!`` (csh(1), "History
+    substitution"). csh can't take several lines: it reads the second as a command.
     """
     return f"exec {shell} -c '" + re.sub(r"['\\!]", r"'\\\g<0>'", MARKED + line) + "'"
 

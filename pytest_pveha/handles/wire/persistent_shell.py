@@ -39,6 +39,8 @@ class KeptShell:
 
         If a signal ended the command, the status is 128 plus the signal's number, as in any shell.
         """
+        # the shell stays open, so marks on both streams show where the output begins and ends; the last one on stdout
+        # has the exit status
         line = f"{MARKED}{self._before}{program} </dev/null; echo {_MARK} $?; echo {_MARK} >&2\n"
         self.channel.sendall(line.encode())
         waiting = select.poll()
@@ -54,4 +56,4 @@ class KeptShell:
             else:
                 waiting.poll()
         del out.data[-len(end[0]) :], err.data[-len(_END_OF_ERRORS) :]
-        return int(end[1]), own(out.data) or b"", own(err.data) or b""
+        return int(end[1]), own(out.data) or b"", own(err.data) or b""  # ``own`` drops all before the first mark

@@ -73,6 +73,7 @@ class OwnSsh:
     """
 
     def __init__(self, user: str, host: str, options: Sequence[str], clock: Clock, *, asks: bool) -> None:
+        """Read how the user's own ssh would reach the host. ``asks`` says whether ssh may prompt on the terminal."""
         self._target = f"{user}@{host}" if user else host
         settings = _settings(self._target, options)
         self.user = user or settings.get("user", "")
@@ -85,9 +86,9 @@ class OwnSsh:
         self._root = [] if self.user == "root" else ["sudo", "-n"]
         self._clock, self._asks = clock, asks
         self._lock = threading.Lock()
-        self._logins: list[_Session] = []
-        self._sessions = 0
-        self._folder = ""
+        self._logins: list[_Session] = []  # the master connections, each shared by up to ``SESSIONS`` shells
+        self._sessions = 0  # how many shells were started over them
+        self._folder = ""  # for their control sockets
 
     def jump(self) -> str:
         """Return the jump host as ``USER@HOST:PORT``, without aliases; empty if there is none, or a chain of them."""
@@ -174,6 +175,10 @@ class PeerNode:
     """
 
     def __init__(self, first: RootAccess, node: str, address: str, *, by_file: bool) -> None:
+        """Prepare the ssh command by which the node ``first`` logs in to its peer ``node``.
+
+        With ``by_file``, only the peer's own file in /etc/pve counts for its host key.
+        """
         self._first = first
         own = (f"UserKnownHostsFile=/etc/pve/nodes/{node}/ssh_known_hosts", "GlobalKnownHostsFile=none")
         options = (
@@ -318,6 +323,7 @@ class _Pipes:
     """A local process, with the methods of an SSH channel that ``KeptShell`` uses."""
 
     def __init__(self, words: Sequence[str]) -> None:
+        """Start the command, with pipes that we can use like a channel of paramiko."""
         pipe = subprocess.PIPE
         try:
             self._process = subprocess.Popen(words, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0)
@@ -327,8 +333,8 @@ class _Pipes:
         assert self._process.stdout is not None
         assert self._process.stderr is not None
         self._in, self._out, self._err = self._process.stdin, self._process.stdout, self._process.stderr
-        self._open = {self._out.fileno(), self._err.fileno()}
-        self._wakeup = os.fdopen(os.eventfd(0), "wb", buffering=0)
+        self._open = {self._out.fileno(), self._err.fileno()}  # the streams that haven't ended
+        self._wakeup = os.fdopen(os.eventfd(0), "wb", buffering=0)  # lets another thread end a wait
         self._epoll = select.epoll()
         for descriptor in (*self._open, self._wakeup.fileno()):
             self._epoll.register(descriptor, select.EPOLLIN)

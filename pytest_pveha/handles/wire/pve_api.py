@@ -153,10 +153,14 @@ class PveApi:
             _Server(endpoint, trust if isinstance(trust, Trust) else trust[endpoint.name]) for endpoint in endpoints
         ]
         self._current = 0
+        """The index in ``_servers`` of the endpoint that answered last."""
         self._shunned: dict[str, frozenset[str]] = {}
+        """A reason → the endpoints to avoid for that reason."""
         self._distrusted: dict[str, str] = {}
+        """Each endpoint that showed an unknown certificate → the error's text."""
         self._lock = threading.Lock()
         self._connections: dict[Caller, list[_Connection]] = {}
+        """Each thread → its own connections, in the order of ``_servers``."""
         # Only a connection that was reset is tried again at once (the server may have closed a kept one just then);
         # waits and measurements never go through tenacity, which cannot follow our Clock.
         self._further_attempts = tenacity.Retrying(
@@ -369,7 +373,7 @@ class PveApi:
         changes: bool = False,
     ) -> Reply:
         """Send one request, and write it into the transcript."""
-        in_guest = "/agent/exec" in path or "/agent/file" in path
+        in_guest = "/agent/exec" in path or "/agent/file" in path  # a guest's data stays out of the transcript
         request = _described(method, path, params, in_guest=in_guest)
         with transcript.Call(self._clock, "api", connection.server.endpoint.name, request, changes=changes) as call:
             try:
@@ -506,6 +510,7 @@ class _Serializer:
         self._service = service
 
     def loads(self, response: Response) -> Any:
+        """Return ``data`` of the API's JSON reply; ProtocolError if it has none. Ceph's JSON needs its own decoder."""
         try:
             body = (ceph_json.loads if "/ceph/" in response.url else _decoded)(response.content)
         except (ValueError, RecursionError):
@@ -529,6 +534,7 @@ class _Serializer:
         return body if isinstance(body, dict) else {}
 
     def _no_reply(self, response: Response, what: str) -> ProtocolError:
+        """Return the error for a response that isn't from the API. ``what`` says what it is instead."""
         kind = response.content_type or "no content type"
         begins = redaction.scrub(response.content[:80].decode("utf-8", "replace"))
         return ProtocolError(
@@ -607,6 +613,7 @@ class _Connection(KeptConnection):
         if misread := protocol_error(who, path, error):
             return misread
         cause = root(error)
+        # a request may be repeated after _Reset; after _Gone, the next endpoint is tried
         if hung_up(cause):
             return (
                 _Reset(f"{who} closed the connection without an answer")

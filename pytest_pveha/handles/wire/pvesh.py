@@ -53,6 +53,7 @@ class Pvesh(PveApi):
     def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
         """Return the answer as ``PveApi.get`` does. pvesh gives no status, so an error has 501 or 500."""
         path_node = match[1] if (match := _NODE.match(path)) else ""
+        # ask the node that the path is about, or else the first that we aren't avoiding
         node = at or (path_node if path_node in self._shells else min(self._shells, key=self.shunned.__contains__))
         words = ["pvesh", "get", unquote(path), "--output-format", "json"]
         words += [f"--{key}={int(value) if isinstance(value, bool) else value}" for key, value in params.items()]

@@ -95,6 +95,7 @@ def scrub_pieces(text: str) -> str:
     text = scrub(text)
     covered = [False] * len(text)
     for spelling in {spelling for secret in _hidden for spelling in (secret, repr(secret)[1:-1])}:
+        # the lookahead also finds pieces that overlap
         for match in re.finditer(f"(?=({'|'.join(_pieces(spelling))}))", text, re.MULTILINE):
             covered[match.start(1) : match.end(1)] = [True] * len(match[1])
     runs = groupby(zip(text, covered, strict=True), key=itemgetter(1))
@@ -114,6 +115,7 @@ class Redaction(logging.Filter):
     """Blanks secrets in a record's message and traceback, and lets every record pass."""
 
     def filter(self, record: logging.LogRecord) -> bool:
+        """Blank secrets in the record's message and traceback. Return True, so that every record is logged."""
         try:
             said = record.getMessage()
         except Exception:  # a wrong format string: logging itself reports it

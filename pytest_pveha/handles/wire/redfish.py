@@ -143,6 +143,7 @@ class RedfishBmc:
         self.context = trust.context()
         self.login = _Login(Login(address, port, user, password, refusals or RefusedLogins(clock)))
         self.system = system
+        """The id of our machine behind this BMC; None if the inventory names none."""
         self.system_path: str | None = None
         """The path of the machine once it is known; None again after a failure."""
         self._clock = clock
@@ -186,7 +187,7 @@ class RedfishBmc:
             reset=switch("reset") if "reset" in reset_types else (),
             status=status,
             off=switch("off"),
-            tells=(status,),
+            tells=(status,),  # the system's document also has its UUID
             secret=self.login.as_configuration(),
         )
 
@@ -289,6 +290,7 @@ class _Once(Connector):  # type: ignore[misc]
     """sushy's connector, made to send each request only once."""
 
     def __init__(self, bmc: RedfishBmc, line: KeptConnection) -> None:
+        """Set up sushy's connector to try each request once, and only over our own TLS connection ``line``."""
         super().__init__(bmc.url)
         self._who = bmc.who
         self._clock = bmc._clock
@@ -347,8 +349,10 @@ class _Service:
         self._bmc = bmc
         self._clock = clock
         self.last_asked = clock.now()
+        """When the latest GET was sent."""
         self.line = KeptConnection(bmc.address, bmc.trust, bmc.context)
         self.limit = RequestLimit(clock, deadline, self.line.begin(), bmc.address.port, in_all=in_all)
+        """Breaks the connection if a request takes too long, or with ``in_all`` if the whole call does."""
         self._connector = _Once(bmc, self.line)
         self._sent = False
         """Whether a power command may have been sent."""
@@ -494,6 +498,7 @@ class _Service:
 
         If we use a name or a forwarder, no port has that address.
         """
+        # (MAC, IP addresses) of each port
         ports = []
         if (path := self._link(manager, "EthernetInterfaces")) and (collection := self._optional(path)) is not None:
             for member in self._listed(collection)[:MOST_VISITS]:

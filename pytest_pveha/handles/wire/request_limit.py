@@ -19,15 +19,16 @@ class RequestLimit:
     def __init__(
         self, clock: Clock, deadline: Deadline, abort: Callable[[], None], port: int, *, in_all: bool = False
     ) -> None:
+        """Give each request of a BMC call the time that ``deadline`` leaves now; with ``in_all``, all together."""
         self._clock = clock
         self._deadline = deadline
-        self._abort = abort
+        self._abort = abort  # makes the running request fail
         self._port = port
         self._in_all = in_all
         self._seconds = deadline.remaining()
         self._began = self._last_answer = clock.now().mono
         self._answers = 0
-        self._guard = ExitStack()
+        self._guard = ExitStack()  # holds the timer of the running request
 
     @contextmanager
     def guarding(self) -> Iterator[None]:
@@ -37,7 +38,7 @@ class RequestLimit:
             yield
 
     def answered(self) -> None:
-        """Start the time anew for the next request."""
+        """Count an answer of the BMC, and restart the timer for the next request, unless all share one deadline."""
         if self._deadline.expired():  # the call is being aborted
             return
         self._answers += 1

@@ -148,9 +148,11 @@ class Ssh:
         self._clock = clock
         self._transport = transport_of(clock)
         self._route = _route(target)
+        """The jump hosts, and then the target."""
         self._addresses = Address(self._route[0].host, self._route[0].port)
         self._lock = threading.Lock()
         self._links: dict[Caller, SshConnection] = {}
+        """Each thread → its own connection."""
 
     def run(
         self,
@@ -305,13 +307,14 @@ class _Link:
         self._route = route
         self._address = address
         self._keepalive = keepalive
-        self._transports: list[paramiko.Transport] = []
+        self._transports: list[paramiko.Transport] = []  # one for each hop of the route
         self._socket: socket.socket | None = None
-        self._channel: paramiko.Channel | None = None
-        self._shell: KeptShell | None = None
+        self._channel: paramiko.Channel | None = None  # of the running command
+        self._shell: KeptShell | None = None  # stays open for commands that only read
         self._sh = _SUDO if route[-1].sudo else "sh"
-        self._hold = Hold()
+        self._hold = Hold()  # the sockets to break at the running command's deadline
         self.sent = False
+        """Whether the running command may have reached the host."""
 
     @property
     def up(self) -> bool:
@@ -323,7 +326,7 @@ class _Link:
         )
 
     def begin(self) -> Callable[[], None]:
-        """Begin a new command; return the function that breaks it."""
+        """Reset the link's state for a new command. Return the function that breaks its sockets at the deadline."""
         hold = self._hold = Hold()
         self.sent = False
 
@@ -365,7 +368,7 @@ class _Link:
     def read(self, program: str) -> tuple[int, bytes, bytes]:
         """Run a reading program in the kept shell, opened if needed; return its status, stdout and stderr."""
         if self._socket is not None:
-            self._hold.take(self._socket)
+            self._hold.take(self._socket)  # so that the deadline can break it
         shell, kept = self._shell, self._shell is not None
         if shell is None:
             channel = self._channel = self._transports[-1].open_session(timeout=BACKSTOP)
@@ -383,7 +386,7 @@ class _Link:
     def execute(self, command: str, input: bytes | None) -> tuple[int, bytes, bytes]:
         """Return exit status, stdout and stderr of ``command``."""
         if self._socket is not None:
-            self._hold.take(self._socket)
+            self._hold.take(self._socket)  # so that the deadline can break it
         transport = self._transports[-1]
         channel = self._channel = transport.open_session(timeout=BACKSTOP)
         try:
@@ -604,7 +607,7 @@ def _read_known_hosts(path: Path, target: SshTarget) -> _HostKeys:
     It parses only lines that name the host: others may hold what we don't know, in any encoding.
     """
     wanted = (target.host if target.port == 22 else f"[{target.host}]:{target.port}").lower()
-    keys: dict[str, list[tuple[paramiko.PKey, str]]] = {"": [], _REVOKED: []}
+    keys: dict[str, list[tuple[paramiko.PKey, str]]] = {"": [], _REVOKED: []}  # marker → (key, file:line)
     authorities = []
     try:
         raw = path.expanduser().read_bytes()

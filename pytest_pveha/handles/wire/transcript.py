@@ -54,11 +54,12 @@ class Call:
 
     def __init__(self, clock: Clock, protocol: str, target: str, request: str, *, changes: bool = False) -> None:
         self._clock = clock
-        self._private = _is_private.get() or has_private_reply(request)
+        self._private = _is_private.get() or has_private_reply(request)  # whether to leave the reply out
         self._reply: tuple[object, ...] = ()
         self.protocol = protocol
         self.target = target
-        self.request = _name.get() or request
+        self.request = _name.get() or request  # an open ``named`` block replaces the text
+        # an open ``only_reads`` block makes it count as a read
         self.changes = changes and not _only_reads.get()
         self.began = clock.now()
         self.seconds = 0.0

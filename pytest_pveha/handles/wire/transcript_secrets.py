@@ -101,8 +101,9 @@ def _safe_output(text: str, request: str) -> str:
     if document := _safe_document(text):
         return document
     text = _CLUSTER_FILES.sub("(the files of /etc/pve are left out)\n", text)
-    if "pid=,etimes=,args=" in request:
+    if "pid=,etimes=,args=" in request:  # the output of ps: a process's arguments may hold passwords
         text = _PROCESS.sub(rf"\1 {BLANK}", text)
+    # split off the lines that may be JSON
     parts = re.split(r"^([{\[].*[}\]])$", text, flags=re.MULTILINE)
     return "".join(_safe_document(part) or _safe_text(part) for part in parts)
 
@@ -137,7 +138,7 @@ def _safe_value(value: object) -> object:
         if is_setting and name in ("key", "name"):
             is_secret = False
         else:
-            is_timeout = name == "token" and str(item).isdecimal()
+            is_timeout = name == "token" and str(item).isdecimal()  # corosync's token isn't a secret
             is_secret = bool(is_secret_setting or _SECRET_NAME.search(name)) and not is_timeout
         safe[_blanked(name, ())] = BLANK if is_secret else _safe_value(item)
     return safe

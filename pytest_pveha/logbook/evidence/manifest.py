@@ -237,6 +237,7 @@ def _walk(run_dir: Path) -> tuple[list[str], list[SealFinding]]:
 
 
 def _entries(folder: Path, prefix: str) -> Iterator[tuple[str, int]]:
+    """Yield the path, after ``prefix``, and the mode of all but folders at any depth. Follows no link."""
     with os.scandir(folder) as entries:
         for entry in entries:
             mode = entry.stat(follow_symlinks=False).st_mode

@@ -207,7 +207,7 @@ def _check_verdict(
             f"the run was {remark}. They give another verdict.json, which does not mean that anything was changed. To "
             "derive the sealed one again, use the version of pytest-pveha that wrote it"
         ], []
-    if missing := lacking(run_dir):
+    if missing := lacking(run_dir):  # what this machine lacks to judge as the run did
         return [f"can't be derived here: {missing}"], [SealFinding("measure", "verdict.json", missing)]
     return [], [SealFinding("verdict", "verdict.json", "differs from what the journal gives when judged again")]
 
