@@ -95,6 +95,7 @@ def consent_refusals(
     not_granted = (
         _fault_not_granted(consent, fault),
         _fault_not_granted(consent, TEST_GUESTS if site.model.test_guests else None),
+        # the run's own test guests need no grant as targets
         _target_not_granted(consent, None if target in site.own_ids else target),
         _no_reset(consent, site_reset=site_reset),
         _not_combined(consent, combined=combined),
@@ -167,7 +168,7 @@ def grants(site: InventoryFile, *, target: str | None = None, fault: str | None 
     consent = site.model.consent
     if consent is None:
         return True
-    target = None if target in site.own_ids else target
+    target = None if target in site.own_ids else target  # the run's own test guests need no grant
     named = not (_target_not_granted(consent, target) or _fault_not_granted(consent, fault))
     return named and not _protected(consent, target)
 
@@ -250,6 +251,7 @@ def _utc(now: datetime) -> str:
 
 
 def _fault_not_granted(consent: Consent, fault: str | None) -> str | None:
+    """Return why the consent doesn't allow that kind of fault, beginning with the key; None if it does."""
     if fault is not None and fault not in consent.faults:
         meaning = FAULT_KINDS.get(fault, "unknown kind")
         without = "remove test_guests from the inventory" if fault == TEST_GUESTS else "leave that test out"

@@ -79,7 +79,7 @@ def slips(lines: Sequence[str]) -> Iterator[Correction]:
         previous = plain = _with_plain_characters(code, previous)
         if plain == code:
             continue
-        spoils = True
+        spoils = True  # whether the character may change the meaning of other lines too
         if "\t" in code[: len(code) - len(code.lstrip())]:
             cause = "is indented with a tab, and YAML takes only spaces"
         elif _BLANKS.search(code) or _NOTHING.search(code):

@@ -89,6 +89,7 @@ class Document:
         lines = []
         for finding in self._by_cause(list(findings)):
             line = self.line(finding.where) if finding.line is None else finding.line
+            # the corrected line, which is shown beside the wrong one
             better = finding.better
             if finding.value is not None and finding.where in self.places:
                 line, better = self._with_value(finding.where, finding.value)

@@ -80,7 +80,8 @@ class InventoryFile:
     def implied(self) -> frozenset[str]:
         """Return the guests that a consent covers without naming them.
 
-        Guests that were only found count if the run spares production, so that a new guest never crashes unasked.
+        These are the test guests and the listed ones. Guests that only ``find_guests`` selects count if the run spares
+        production, so that a new guest never crashes unasked.
         """
         guests = {guest.id for guest in (*self.own, *self.listed)}
         if self.model.find_guests is not None and never_crashes(self.production):
@@ -139,7 +140,10 @@ class InventoryFile:
 
     @property
     def levels(self) -> Levels:
-        """Return the levels that the site has raised or lowered. A ``backup.max_age`` that it wrote is an objective."""
+        """Return the findings whose severity the inventory changes, each with its level and the reason.
+
+        If it sets ``backup.max_age`` itself, a missing or older backup fails. An update sets some levels of its own.
+        """
         levels = {code: (changed.level, changed.reason) for code, changed in self.model.levels.items()}
         if self.model.backup is not None and "max_age" in self.model.backup.model_fields_set:
             for code in ("no-backup", "backups-recent"):

@@ -41,6 +41,7 @@ def _duplicates(entries: Iterator[tuple[Where, str, str]]) -> Iterator[Inventory
         if value in first_place:
             yield InventoryFinding(where, f"{words}, first by {first_place[value]}; expected each only once")
         else:
+            # a node's key is shortened to ``nodes.NAME``
             first_place[value] = ".".join(str(key) for key in where[:2]) if where[0] == "nodes" else _entry(where)
 
 

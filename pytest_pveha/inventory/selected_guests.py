@@ -40,7 +40,8 @@ def selected(entries: Iterable[str], found: Found) -> tuple[str, ...]:
 def listed(written: Inventory, found: Found) -> list[Guest]:
     """Return the entries of ``guests`` that still apply.
 
-    An entry with ``found_as`` lapses if its guest has another name now, or has left HA. A service's members stay.
+    ``found_as`` is the name that a guest had when its entry was written. Such an entry lapses if the guest has another
+    name now, or has left HA. A service's members stay.
     """
     members = _members(written)
     entries = []
@@ -84,6 +85,7 @@ def _selects(selector: str, guest: FoundGuest) -> bool:
 
 
 def _consent(consent: Consent, found: Found) -> Consent:
+    """Return the consent with guests' ids in place of each ``tag:``, ``pool:`` and ``name:`` selector."""
     never = consent.never_touch.model_copy(update={"guests": selected(consent.never_touch.guests, found)})
     return consent.model_copy(
         update={
@@ -105,7 +107,8 @@ def _guests(written: Inventory, block: FindGuests, found: Found) -> Iterator[Gue
     members, entries = _members(written), listed(written, found)
     for entry in entries:
         guest = found.get(entry.id, _UNSEEN)
-        if guest.in_use or entry.id in members:
+        if guest.in_use or entry.id in members:  # in use: neither off nor retired
+            # what the entry says itself overrides the rules
             written_keys = {key: getattr(entry, key) for key in entry.model_fields_set}
             yield _by_rules(entry.id, guest, block, ha=True).model_copy(update=written_keys)
     unlisted = found.keys() - {entry.id for entry in entries}

@@ -445,6 +445,7 @@ def _guest_spec(
 
 
 def _services_spec(inventory: Inventory) -> list[dict[str, Any]]:
+    """Return the clustered services for the simulator: members' VMIDs, how many must run, and the ports to open."""
     return [
         {
             "name": name,
@@ -458,7 +459,7 @@ def _services_spec(inventory: Inventory) -> list[dict[str, Any]]:
 
 
 def _first_site(inventory: Inventory, simulator: Simulator) -> list[dict[str, Any]]:
-    """Return the guests of which the site has only backups."""
+    """Return, for a simulated standby, the main site's guests: the standby has only their backups, so no node."""
     played = {sid: SimulatedGuest(id=sid) for sid in (inventory.standby.guests if inventory.standby else ())}
     played |= {guest.id: guest for guest in simulator.first_site}
     return [
@@ -519,6 +520,7 @@ def _ways(path: SimulatedPath) -> list[dict[str, Any]]:
 
 
 def _node(simulator: Simulator, play: SimulatedNode) -> dict[str, Any]:
+    """Return a simulated node's settings: those in its own entry ``play``, or else the simulator's for all nodes."""
     return {
         "missing_tools": sorted({*simulator.missing_tools, *play.missing_tools}),
         "watchdog": play.watchdog or simulator.watchdog,

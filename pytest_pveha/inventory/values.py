@@ -115,6 +115,7 @@ def _text(value: object, expected: str) -> str:
 
 
 def _matching(pattern: str, expected: str) -> Callable[[object], str]:
+    """Return a validator that accepts only printable text that matches the pattern. ``expected`` is for its error."""
     compiled = re.compile(pattern, re.ASCII)
 
     def check(value: object) -> str:
@@ -174,6 +175,7 @@ def is_selector(text: str) -> bool:
 
 
 def _guests(value: object) -> str:
+    """Validate a guest's id, or a selector such as ``tag:web``. An error that suggests a correction stays as it is."""
     if isinstance(value, str) and is_selector(value):
         return value
     try:
@@ -253,6 +255,7 @@ Size = Annotated[int, BeforeValidator(_size), WithJsonSchema({"type": "string", 
 
 
 def _address(value: object) -> str:
+    """Validate an IP address or a host name, and return its normal form. Digits and dots alone are no host name."""
     expected = 'expected an IP address or a host name, without port, like "192.0.2.11" or "pve1.example"'
     text = _text(value, "an IP address or a host name")
     try:
@@ -328,6 +331,7 @@ Cidr = Annotated[str, BeforeValidator(_cidr), WithJsonSchema({"type": "string", 
 
 
 def _address_in_network(value: object) -> str:
+    """Validate an IP address with its prefix length, and without an IPv6 zone such as ``%eth0``."""
     text = _text(value, "an IP address")
     try:
         if "/" not in text or "%" in text:

@@ -90,11 +90,12 @@ class Window(Block):
 
     def _opening_on(self, day: date) -> tuple[datetime, datetime] | None:
         """Return the opening that begins on that day, if there is one."""
+        # 2 on the month's second Tuesday, for example
         occurrence = (day.day - 1) // 7 + 1
         if WEEKDAYS[day.weekday()] not in self.days or (self.weeks and occurrence not in self.weeks):
             return None
         last_day = day if self.closes > self.opens else day + _DAY
-        # if a time is ambiguous, the shorter window counts
+        # if a change to or from summer time makes a time ambiguous, the shorter window counts
         begin, end = max(self._utc_moments(day, self.opens)), min(self._utc_moments(last_day, self.closes))
         return begin, max(begin, end)
 

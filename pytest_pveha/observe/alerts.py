@@ -39,12 +39,15 @@ class AlertListener:
         self._subjects_by_text: dict[str, tuple[str, ...]] = {}
         """The texts of the last reading, with their subjects."""
         self._lines: dict[_Key, AlertLine] = {}
+        """Every alert seen so far, by its id, start time and subjects → its line in the journal."""
         self._firing: set[_Key] = set()
         self._asked: int | None = None
         """When the last good reading began (mono ns)."""
         self._last_reading_ended = 0
         self._streak: AlertsRead | None = None
+        """The present series of readings that all succeed or all fail."""
         self._written_until = 0
+        """When the last reading that the journal has began (mono ns)."""
         self._task: Task | None = None
         self._over = False
 
@@ -74,7 +77,10 @@ class AlertListener:
             self.flush()
 
     def read(self) -> str:
-        """Read the alerts once, and record what has changed. Return why that failed; empty if it didn't."""
+        """Read the alerts once, and record what has changed. Return why that failed; empty if it didn't.
+
+        The journal also gets the spans in which the alerts were read, because an alert may come and go in a gap.
+        """
         asked_at, alerts, trouble = self._clock.now().mono, [], ""
         try:
             alerts = self._monitoring.source.read()

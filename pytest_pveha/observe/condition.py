@@ -99,7 +99,10 @@ def expectation(
 
 
 def of_handles(make_condition: Callable[P, Condition]) -> Callable[P, Condition]:
-    """Let a condition take guests, nodes and OSDs in any form. Given several for one, it must hold for each."""
+    """Decorate a condition so that it takes guests, nodes and OSDs in any form.
+
+    If it gets several where it expects one, it must hold for each of them.
+    """
 
     def all_hold(conditions: list[Condition]) -> Condition:
         name = " and ".join(condition.name for condition in conditions)
@@ -361,6 +364,7 @@ class Work:
         self.advanced = begin
         """When the last new mark was seen (mono ns)."""
         self._seen_marks: set[Hashable] = set()
+        """The progress marks so far, such as counts of bytes sent. Only a new one is progress."""
 
     def has_advanced(self, now: int, *, last_chance: bool = False) -> bool:
         """Return whether the work reports a progress mark, such as a count of bytes sent, that we haven't seen yet.

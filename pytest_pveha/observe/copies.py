@@ -97,14 +97,17 @@ class RestoredCopy:
 
 
 def original(observer: Observer, guest: Guest) -> Original:
-    """Return the guest's node and pid now; in a plan the pid is 0. Raises SiteError, also if it doesn't run."""
+    """Return the node and pid of a guest before its backup is restored beside it.
+
+    While a run is only planned, the pid isn't read, and is 0. Raises SiteError, also if the guest doesn't run.
+    """
     site = observer.site
     rows = site.cluster.guests()
     if guest.sid not in rows:
         raise SiteError(f"{guest.sid} is not there")
     node = rows[guest.sid].node
     seen = site.clock.now().utc / SECOND
-    if is_planning() and guest.sid in _running_on(site.nodes[node]):  # one question then serves all its guests
+    if is_planning() and guest.sid in _running_on(site.nodes[node]):  # one cached read for all its guests
         return Original(node, 0, seen)
     return Original(node, guest_process.pid(site.nodes[node], guest.sid), seen)
 
@@ -167,6 +170,7 @@ def _restore_task_or_raise(observer: Observer, copy: RestoredCopy) -> TaskState 
     if task is None or task.running or task.succeeded:
         return task
     log = copies.log(task.upid, copy.node)
+    # the cause is the last line before those about the cleanup
     cause = next((line for line in reversed(log) if line and not _AFTERMATH.search(line)), "")
     if LOCKED.search(f"{task.ended} {cause}"):
         raise refusal(SITE_CHANGING, f"a sync or another job has locked the backup of {copy.of.sid}: {cause[:200]}")
@@ -220,11 +224,13 @@ def restored(copy: RestoredCopy) -> Condition:
         last_line = next(filter(None, reversed(observer.site.copies.log(task.upid, copy.node))), "")
         return no(f"the restore to {copy.sid} runs: {last_line[:100]}")
 
+    # the progress mark; a live restore repeats its line every second with another elapsed time, which is no progress
     def distinct_log_lines(observer: Observer) -> list[int]:
         copies = observer.site.copies
         logs = (copies.log(task.upid, copy.node) for task in copies.restores(copy.sid, copy.node, copy.since)[:1])
         return [len({_ELAPSED.sub("", line) for line in log}) for log in logs]
 
+    # a VM's restore logs each per cent, and a container's logs nothing until it ends
     limit = ONE_PER_CENT if GuestId.of(copy.sid).is_vm else UNSEEN_RESTORE
     return Condition(f"{copy.of.sid} is restored", ask, limit=limit, progress=distinct_log_lines)
 
@@ -255,7 +261,7 @@ def runs(copy: RestoredCopy) -> Condition:
         ages = observer.site.nodes[copy.node].processes().ages
         if copy.sid in ages:
             return yes(f"{copy.sid} runs on {copy.node}")
-        if copy.live:
+        if copy.live:  # a live restore starts the copy, so its failure ends the wait
             _restore_task_or_raise(observer, copy)
         return no(f"no process of {copy.sid} on {copy.node}")
 
@@ -289,7 +295,7 @@ def answers_inside(copy: RestoredCopy) -> Condition:
         try:
             observer.site.inside(copy.sid, copy.node).ping()
         except AgentAway as away:
-            if copy.live:
+            if copy.live:  # a live restore may still fail during the boot, which ends the wait
                 _restore_task_or_raise(observer, copy)
             return cant_tell(str(away)) if NO_AGENT in str(away) else no(str(away))
         return yes(f"{copy.sid} responds inside")
@@ -383,7 +389,7 @@ def plugged_in(copy: RestoredCopy) -> Condition:
 
 
 def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> list[str]:
-    """Say how the copy could disturb its original or other machines; empty if it cannot."""
+    """Return each way in which the restored copy could disturb its original or other machines; empty if none."""
     site = observer.site
     if (original_settings := copy.original.saved) is None:
         original_settings = site.copies.settings(copy.of.sid, node_of_original(observer, copy)) or {}

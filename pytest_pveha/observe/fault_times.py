@@ -14,7 +14,7 @@ class FaultTimes:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.since = clock.now().utc / SECOND
-        """When it began (epoch seconds): conditions read journals from here on."""
+        """When the incident began (epoch seconds): conditions read journals from here on."""
         self.broken_at = 0
         """When the fault was injected (mono ns)."""
         self.in_force = False

@@ -25,7 +25,7 @@ _FREEZING_LOCKS: Final = ("backup", "snapshot")
 
 
 def may_be_freezing(site: Site, sid: str, node: str, error: AgentAway) -> bool:
-    """Return whether work that freezes the VM is under way, and explains that error."""
+    """Return whether the agent's silence may come from a file system freeze for a backup, replication or migration."""
     if NO_REPLY not in str(error):
         return False
     try:
@@ -35,7 +35,7 @@ def may_be_freezing(site: Site, sid: str, node: str, error: AgentAway) -> bool:
         is_replicated = any(job.vmid == GuestId.of(sid).vmid for job in site.replication.jobs().values())
     except SiteError:
         return False
-    with awaiting_answers():  # a job takes only seconds, so a pass's answer is too old
+    with awaiting_answers():  # bypass the read cache, because a job takes only seconds
         return is_replicated and _may_be_replicating(site, GuestId.of(sid), node)
 
 
@@ -58,7 +58,7 @@ def despite_freeze(site: Site, sid: str, node: str, ask: Callable[[], T]) -> T:
     except AgentAway as away:
         if not may_be_freezing(site, sid, node, away):
             raise
-    with awaiting_answers():  # a pass would repeat the first answers
+    with awaiting_answers():  # bypass the read cache, which would repeat the first answers
         while True:
             site.clock.sleep(THAW_POLL)
             try:

@@ -31,6 +31,7 @@ def runs_on(guest: Guest, node: Node) -> Condition:
         has_stayed_elsewhere = state == "started" and present_node != node.name
         if answer.verdict != "no" or not has_stayed_elsewhere or present_node not in observer.site.nodes.names:
             return answer
+        # the error of the LRM's last task for this guest; with one, waiting can't help
         reason = refusals.of(observer, observer.site.nodes[present_node], [guest.sid])
         return never(answer.saw + reason) if reason else no(answer.saw)
 

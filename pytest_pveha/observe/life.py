@@ -45,7 +45,7 @@ def silent(victim: Node) -> Condition:
     """The node answers at none of its addresses."""
 
     def ask(observer: Observer) -> Answer:
-        for _ in range(2):  # the moment is measured, so ask twice a second
+        for _ in range(2):  # a wait polls once a second, and asking twice in each poll times the silence more closely
             if not answers(observer, victim):
                 return yes(f"{victim.name} is silent at all its addresses")
             observer.site.clock.sleep(HALF_A_PERIOD)

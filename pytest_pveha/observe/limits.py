@@ -24,7 +24,7 @@ HA_ACTS = after_membership(ha_timers.RECOVERED)
 
 
 def after_boot(nodes: Iterable[Node], seconds: float) -> Limit:
-    """Return the limit of something that takes that long beside a boot of the slowest of these nodes."""
+    """Return a time limit for a wait: the time allowed for the slowest of these nodes to boot, plus ``seconds``."""
     names = [node.name for node in nodes]
 
     def limit(observer: Observer) -> float:

@@ -115,6 +115,7 @@ class Observer:
         self.opened = site.clock.now().utc / SECOND
         """When the observer began to look (epoch seconds): nothing before was done by this run."""
         self.tested = tested
+        """When the run before this one ended (epoch seconds); 0 if none is known."""
         self.looked = 0
         """When the last look was over (mono ns)."""
         self.advanced = 0
@@ -127,15 +128,20 @@ class Observer:
         """Nanoseconds that tests let pass on purpose."""
         self._write = write
         self._unwritten: list[EvidenceError] | None = None
+        """The journal's errors while they are deferred; None while they are raised at once."""
         self._tolerated: set[tuple[str, str]] = set()
         self._listeners: list[Listener] = []
         self.glances: list[Callable[[], None]] = []
         """What is also asked between two looks, because its changes must be timed more closely."""
         self._listening = False
         self._last: dict[str, _Reading] = {}
+        """The name of a fact, such as ``boot_id/pve1`` → its last reading. The next three have the same keys."""
         self._changes: dict[str, tuple[int, int]] = {}
+        """Between which moments its value changed last (mono ns)."""
         self._began: dict[str, int] = {}
+        """When its present value was first seen (mono ns)."""
         self._started: dict[str, int] = {}
+        """For a guest's process, by when it had started (mono ns)."""
 
     def write(self, kind: str, data: dict[str, Any]) -> None:
         """Write a line into the journal."""
@@ -267,9 +273,9 @@ class Observer:
         return view
 
     def keep_looking(self) -> None:
-        """Renew the lock, and poll the cluster if the last poll is ``UNSEEN`` old; otherwise call only ``glances``.
+        """Renew the run's lock, and poll the cluster if the last poll is ten seconds old. Waits call this often.
 
-        When a listener calls it, it only renews the lock.
+        Between two polls, it runs the quick checks in ``glances``. When a listener calls it, it only renews the lock.
         """
         self.keep_lease()
         if not self._listening and self.site.clock.now().mono - self.looked >= UNSEEN:
@@ -366,7 +372,7 @@ class Observer:
         """Remember a value. If it has changed, write that into the journal and return True.
 
         The change came after the old value was last seen, and before the new one was first seen. A reading that was
-        asked for before the last one is ignored: a witness asks beside the test.
+        asked for before the last one is ignored: watchers read in other threads.
         """
         old = self._last.get(what)
         if old is not None and asked.mono < old.asked:

@@ -41,7 +41,7 @@ class UnwatchedEnds:
                 self._guests.add(sid)
 
     def until_now(self) -> set[str]:
-        """Read the watched nodes again. Return the guests whose process ended unwatched, or whose node is silent."""
+        """Return the guests whose process has ended while no watcher looked, or whose node doesn't respond now."""
         site = self._site
         tables = site.nodes.named(self._last).answering(lambda node: node.processes(site.clock.deadline(READ)))
         for node, last in self._last.items():

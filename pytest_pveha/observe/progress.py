@@ -35,9 +35,10 @@ of a volume by ``dd status=progress`` or ``zfs send -v`` (pve-storage 9.1.7, Sto
 
 
 def migrations(observer: Observer) -> list[Hashable]:
-    """Return the marks of all guests that migrate, start or stop, with or without HA.
+    """Return the progress marks of all guests that migrate, start or stop, with or without HA.
 
-    They cover the whole cluster, because a guest that waits for a free worker advances when any other one does.
+    A wait goes on while new marks appear. They cover the whole cluster, because a guest that waits for a free worker
+    advances when any other one does.
     """
     cluster = observer.site.cluster
     if not cluster.proxmox:
@@ -91,7 +92,10 @@ class Replications:
         self._runs: dict[str, set[int]] = {}
 
     def __call__(self, observer: Observer) -> list[Hashable]:
-        """Return a mark for each running job, with how much it has sent. Only a job's first ``TRIES`` runs count."""
+        """Return a progress mark for each running replication job, with how much it has sent.
+
+        Only a job's first ``TRIES`` runs count, because its schedule would otherwise prolong a wait forever.
+        """
         site = observer.site
         marks: list[Hashable] = []
         for node in site.nodes.names:
@@ -114,7 +118,10 @@ class Recovery:
         self._least: dict[tuple[int, int], tuple[int, int]] = {}
 
     def __call__(self, observer: Observer) -> list[Hashable]:
-        """Return one mark: the fewest missing and misplaced copies seen with this many OSDs up and in."""
+        """Return one progress mark: the fewest missing and misplaced copies seen with this many OSDs up and in.
+
+        The counts rise and fall with the guests' writes, so only a new low changes the mark and prolongs a wait.
+        """
         status = ceph_map.status(observer)
         if not status.told_all:
             return []

@@ -62,9 +62,11 @@ class Questions:
         self._open: dict[str, int] = {}
         """Step of each question without an answer → when (mono ns) it was last seen to have none."""
         self._asked: set[str] = set()
+        """The steps whose questions this process has put."""
         self._prompts: dict[str, str] = {}
         """Step of each question at which the terminal's cursor waits → its last line."""
         self._until = 0
+        """When the time for all answers is over (mono ns)."""
 
     @property
     def contact(self) -> Contact:

@@ -60,7 +60,7 @@ def worst_lag(site: Site, jobs: Iterable[Status], places: Collection[str]) -> La
 
 
 def too_rare(observer: Observer, replicas: Replicas) -> Guests:
-    """Return the guests whose most frequent replication is still rarer than their RPO, and record their lags.
+    """Return the guests whose most frequent replication job has an interval above their RPO, and record their lags.
 
     A job's duration doesn't decide here, because our own migrations and faults may have stretched its last run.
     """
@@ -220,7 +220,8 @@ def _jobs_behind(
 ) -> _Behind:
     """Read the guest's jobs on its node, and describe those that haven't run well since ``began``.
 
-    Both times are epoch seconds of our clock. With ``trigger``, such a job is also asked to run.
+    One without failures is ``queued`` while any job runs on the node; the others are ``late``. Both times are epoch
+    seconds of our clock. With ``trigger``, such a job is also asked to run.
     """
     offset = node.clock_offset().offset
     since = began + offset + 1  # a job's times are whole seconds, rounded down

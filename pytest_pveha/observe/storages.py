@@ -66,6 +66,7 @@ def _unused(site: Site, names: set[str]) -> set[str]:
     """Return those of the storages on which no guest or template has a volume; none if the site doesn't tell."""
     unused = set(names)
     try:
+        # a storage may be built on another, as LVM on iSCSI, which is then in use too
         bases = {name: storage.base for name, storage in site.storages.defined().items()}
         for sid, row in site.cluster.guests().items():
             for value in site.cluster.hardware(sid, row.node).config.values():

@@ -61,7 +61,10 @@ def invariant(
     """Register the function as an audit. Unless it is asked ``always``, a test must ask for it with ``run.audit``.
 
     Args:
-        code: that of an answer without findings, such as "can't tell" when a node doesn't respond.
+        code: the finding code for an answer that brings none, such as "can't tell" when a node doesn't respond.
+        rank: its place among the audits that follow every test; the lowest runs first.
+        of_proxmox: skip it on a site without Proxmox VE.
+        only_if: says whether the test has anything that the audit is about.
     """
 
     def register(function: Callable[[S], Answer]) -> Callable[[S], Answer]:

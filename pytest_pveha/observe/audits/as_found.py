@@ -38,10 +38,10 @@ def _settings(scene: Scene) -> Answer:
     """
     observer = scene.observer
     now = settings.of_the_cluster(observer)
-    unexplained = [
+    unexplained = [  # "somebody" is a person whom no request or task names
         change
-        for change, cause in set_by_people(observer, scene.found, now).items()
-        if cause.by == "somebody" and change not in observer.warned_of and not change.subject.startswith(OPTION)
+        for change, author in set_by_people(observer, scene.found, now).items()
+        if author.by == "somebody" and change not in observer.warned_of and not change.subject.startswith(OPTION)
     ]
     # no later test repeats these warnings
     observer.warned_of.update(unexplained)

@@ -47,10 +47,10 @@ OTHER_STATE: Final = define(
 
 @invariant("runs_once", "Each guest runs exactly once", NOWHERE, rank=3)
 def _once(scene: Scene) -> Answer:
-    """Say whether no guest runs twice, and whether each of the inventory runs or is stopped as HA wants it."""
+    """Say whether no guest runs on two nodes, and whether each inventory guest runs or is stopped as HA wants it."""
     wanted = _wanted(scene)
     nodes_by_guest: dict[str, list[str]] = {}
-    waiting: set[str] = set()
+    waiting: set[str] = set()  # VMs whose QEMU was started paused, as for the backup of a stopped VM
     for node in scene.observer.site.nodes:
         processes = scene.processes(node)
         waiting |= processes.waiting

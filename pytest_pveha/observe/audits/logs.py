@@ -24,6 +24,7 @@ GAP: Final = define(
 
 @invariant("bad_news", "No node's journal has bad news that was not declared", UNREAD, rank=8)
 def _news(scene: Scene) -> Answer:
+    """Say whether the nodes' journals are free of unexpected errors during the test, and have no gaps."""
     answer = scan(scene.observer.site.nodes, scene.journal, scene.news())
     if any(finding.code == UNREAD.name for finding in answer.findings):
         return answer

@@ -54,7 +54,7 @@ class Scene:
         return self._processes[node.name]
 
     def running(self, since: float = -math.inf) -> dict[str, str]:
-        """Return the guests whose process began after that moment (epoch s), with their nodes."""
+        """Return guest → node for the processes that began after ``since`` (epoch s), except QEMUs started paused."""
         running = {}
         for node in self.observer.site.nodes:
             processes = self.processes(node)

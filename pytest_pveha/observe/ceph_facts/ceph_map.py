@@ -134,7 +134,7 @@ def whole(observer: Observer, found: CephStatus) -> Answer:
 
 
 def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> tuple[CephStatus, Answer]:
-    """Return Ceph's status, and whether Ceph is whole.
+    """Return Ceph's status, and whether every placement group is known to be active+clean.
 
     Wait a while if the status may be older than the OSD map, or if placement groups are inactive, as they are for some
     seconds after a node has gone. The mons don't answer then either, until they have elected a leader.
@@ -165,8 +165,9 @@ def settled(observer: Observer, ask: Callable[[], CephStatus] | None = None) -> 
                 is_transient = latest.inactive or (latest.clean and answer.verdict == "cant_tell")
                 if not is_transient or deadline.expired():
                     return latest, answer
-                if latest.clean and not observer.has_listeners:  # nothing can be told sooner, and nobody needs a look
+                # if no watcher needs our polls, sleep until the clean status is old enough to trust
+                if latest.clean and not observer.has_listeners:
                     clock.sleep(max(0, math.ceil(SETTLED - observer.ceph_memory.unchanged_for(latest.epoch)) - 1))
             waiting.enter_context(observer.waiting())
             clock.sleep(1.0)
-            observer.look()  # witnesses must not be without a look for long
+            observer.look()  # the watchers record the site only when it is polled

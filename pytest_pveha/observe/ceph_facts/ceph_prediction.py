@@ -38,6 +38,7 @@ class CephMap:
     rules: Mapping[int, CrushRule]
     pgs: tuple[Pg, ...]
     rooms: Mapping[int, OsdUsage]
+    """OSD → its size and its used bytes, by ``osd df``."""
     stored: Mapping[int, int]
     """Pool → bytes that its users have stored."""
 
@@ -192,7 +193,10 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
 
 
 def _damage(ceph: CephMap, lost: frozenset[int], stays_in: frozenset[int]) -> _Damage:
-    """Sort the placement groups by the copies that they have left without the lost OSDs."""
+    """Classify the placement groups by the copies that they have left without the ``lost`` OSDs.
+
+    Also count the copies to rebuild in each pool. Those on ``stays_in`` don't count: Ceph won't mark these OSDs out.
+    """
     damage, live, marked_out = _Damage(), ceph.up - lost, lost - stays_in
     for pg in ceph.pgs:
         pool = ceph.osd_map.pools.get(pg.pool)
@@ -201,7 +205,7 @@ def _damage(ceph: CephMap, lost: frozenset[int], stays_in: frozenset[int]) -> _D
         states = set(pg.state.split("+"))
         if lost_copies:
             states.discard("laggy")  # it waits for the lost OSD until Ceph marks that down (seen on 18.2.7)
-        if pool is None or not states <= _KNOWN:
+        if pool is None or not states <= _KNOWN:  # in other states, an acting OSD may lack a whole copy
             damage.unsure.append(pg.id)
             continue
         if lost_copies:
@@ -230,7 +234,10 @@ NO_HOST = HostRebuild("", 0, 0, by_itself=False)
 
 
 def host_rebuild(ceph: CephMap) -> HostRebuild:
-    """Predict the rebuild of the host with the most data."""
+    """Predict how many bytes Ceph copies, and to how many OSDs, after the loss of the host with the most data.
+
+    If Ceph can't become clean without that host, a replacement with as many OSDs receives all that it held.
+    """
     if (largest := ceph.largest("host")) is None:
         return NO_HOST
     name, osds = largest
@@ -367,7 +374,7 @@ def _average_fill(ceph: CephMap, lost: frozenset[int]) -> float:
 
 
 def _fullest(ceph: CephMap, lost: frozenset[int], receivers: frozenset[int], added_bytes: int) -> float:
-    """Return how full the fullest OSD becomes if the receivers share so many bytes by weight."""
+    """Return the used share (1 = full) of the fullest OSD left if the receivers split ``added_bytes`` by weight."""
     weights = {osd: ceph.places[osd].weight for osd in receivers}
     total_weight = sum(weights.values()) or 1.0
     return max(
@@ -381,7 +388,10 @@ def _fullest(ceph: CephMap, lost: frozenset[int], receivers: frozenset[int], add
 
 
 def _fill(ceph: CephMap, usable: frozenset[int]) -> float:
-    """Return how full the fullest failure domain becomes if these OSDs have all copies, by rules and weights."""
+    """Return the used share (1 = full) of the fullest failure domain once the ``usable`` OSDs hold all copies.
+
+    Each pool's bytes are spread over the domains as its CRUSH rule and the weights would do.
+    """
     bytes_by_domain: dict[tuple[str, str], float] = {}  # by the domain's type and name
     osds_by_domain: dict[tuple[str, str], set[int]] = {}
     all_copies_bytes = 0.0
@@ -389,7 +399,7 @@ def _fill(ceph: CephMap, usable: frozenset[int]) -> float:
         rule = ceph.rules.get(pool.rule)
         if rule is None:
             continue
-        copy_bytes = ceph.stored.get(pool.id, 0) / pool.needed
+        copy_bytes = ceph.stored.get(pool.id, 0) / pool.needed  # one replica, or one erasure-coded shard
         all_copies_bytes += copy_bytes * pool.size
         for take, copies in rule.parts(pool.size):
             for name, osds, share in _domains_with_shares(ceph, take, copies, usable):

@@ -68,7 +68,10 @@ class CephRoutes:
 
 
 def read_routes(nodes: Nodes, osd_map: OsdMap) -> CephRoutes:
-    """Read the nodes' routes to all OSDs that are up. The result has no networks if all routes are direct."""
+    """Read through which other nodes each node reaches the OSDs that are up, on the public and the cluster network.
+
+    In such a routed mesh, the loss of one node may cut off others. The result has no networks if all routes are direct.
+    """
     osds = [osd for osd in osd_map.osds.values() if osd.up]
     public = {osd.public for osd in osds if osd.public}
     cluster = {osd.back for osd in osds if osd.back}

@@ -119,6 +119,7 @@ def evacuation(
         own: the run's test guests, which stay.
         services: the members of each clustered service, which stay apart if they can.
         alike: the nodes with this one's software. They come first, because guests can always return from them.
+        allowed: the guests that may be shut down for memory, or restarted, although they could migrate live.
     """
     state = facts.state
     targets = sorted(reserved.keys() & state.ha.nodes.keys() - {node})
@@ -130,6 +131,7 @@ def evacuation(
     plan = _with_restarts(facts, plan, allowed.restarts, alike)
     crowded = _joining_a_peer(state, plan.moves, services)
     plan = _with_stuck_guests(facts, plan)
+    # stopped HA guests that HA must not recover, because their disks would stay behind
     kept = tuple(sid for sid in state.ha.recovered_from([node]) if sid not in own and _must_stay(facts, sid))
     return replace(plan, crowded=crowded, kept=kept)
 
@@ -192,7 +194,10 @@ def _groups(sids: Collection[str], company: Callable[[str], frozenset[str]]) -> 
 def _preferred(
     state: FailoverState, node: str, choices: Choices, alike: Collection[str], restarts: Collection[str]
 ) -> dict[Group, Collection[str]]:
-    """Return the targets that come first for each group. A VM that restarts does so where HA would recover it."""
+    """Return the targets that each group tries first: the nodes in ``alike``, which have the same software as ``node``.
+
+    For a VM in ``restarts``, these narrow to the ones on which HA would recover it, if there are any.
+    """
     preferred: dict[Group, Collection[str]] = dict.fromkeys(choices, alike)
     restarting = [group for group in choices if group[0] in restarts]
     recovery = places(state.ha, [node]) if restarting else {}
@@ -209,7 +214,10 @@ def _fit(
     choices: Choices,
     room: Mapping[str, int],
 ) -> _Placement:
-    """Place the guests in up to three attempts, each less strict. Return their targets, and the bytes of the rest."""
+    """Fit the guests into each target's ``room`` (bytes). Return their targets, and the sizes of those left over.
+
+    The second attempt ignores ``preferred``. The third also counts only the memory that each VM really holds.
+    """
     state, needed = facts.state, dict[str, int]()
     for group in choices:
         needed |= {sid: needs(state.guests[sid]) for sid in group}
@@ -234,12 +242,16 @@ class _Packing:
     preferred: Mapping[Group, Collection[str]]
 
     def plan(self, allowed: frozenset[str], immovable: Mapping[str, str]) -> Evacuation:
-        """Return the moves and shutdowns. If some guests don't fit, as few of ``allowed`` stop as make room."""
-        moves, no_room = self.without(())
+        """Return the node's moves and shutdowns.
+
+        The ``immovable`` guests (guest → why) stop. If the rest don't fit, as few of ``allowed`` stop as make room.
+        """
+        moves, no_room = self.without(())  # first try without any shutdown for memory
         stopped = self.enough(allowed, immovable) if no_room else []
         if stopped:
             moves, no_room = self.without(stopped)
         for_memory = tuple(chain(*stopped))
+        # ``elsewhere`` has the guests that stop on a target, each with that node
         shutdowns, elsewhere = dict(immovable), dict[str, str]()
         for sid in for_memory:
             home = self.facts.state.running[sid]
@@ -305,7 +317,11 @@ class _Packing:
         return [(sid,) for sid in sids if state.running.get(sid) in targets]
 
     def _dispensable(self, groups: Iterable[Group], allowed: frozenset[str], down: Collection[str]) -> list[Group]:
-        """Return the groups without HA that may stop besides ``down``, and can start again. The largest is first."""
+        """Return those ``groups`` that may be shut down for memory, the largest first.
+
+        Their guests must be ``allowed``, have no HA, and be able to start again. The nodes must not need them, as a
+        name server for example, while the guests in ``down`` are off too.
+        """
         facts, state = self.facts, self.facts.state
         without_ha = allowed - state.ha.services.keys()
         sizes = {}
@@ -326,7 +342,10 @@ class _Packing:
 def _with_restarts(
     facts: MobilityFacts, plan: Evacuation, allowed: frozenset[str], alike: Collection[str]
 ) -> Evacuation:
-    """Return the plan with those of the ``allowed`` restarts that are safe, and the reasons against the others."""
+    """Return the plan in which each of the ``allowed`` VMs restarts on its target, if that is safe.
+
+    A restart lets us time the VM's boot. The others migrate live, and the plan says why.
+    """
     candidates = {sid: plan.moves[sid] for sid in sorted(allowed.intersection(plan.moves))}
     not_restarted = _against_restarts(facts, candidates, plan.together, alike)
     restarts = tuple(sid for sid in candidates if sid not in not_restarted)
@@ -336,8 +355,11 @@ def _with_restarts(
 def _against_restarts(
     facts: MobilityFacts, moves: Mapping[str, str], together: Sequence[Group], alike: Collection[str]
 ) -> dict[str, str]:
-    """Return those of the guests that must not restart on their targets, each with the reason."""
-    roles = facts.needed(moves) if moves else {}
+    """Return guest → why it must migrate live instead of restarting on its target, for those ``moves`` with a reason.
+
+    ``together`` are the groups that move as one, and ``alike`` the nodes with the same software as their present one.
+    """
+    roles = facts.needed(moves) if moves else {}  # guests that the nodes rely on, such as their name server
     reasons = {}
     for sid, target in moves.items():
         if not GuestId.of(sid).is_vm or sid not in facts.state.ha.services:
@@ -420,7 +442,11 @@ def _with_stuck_guests(facts: MobilityFacts, plan: Evacuation) -> Evacuation:
 
 
 def _stuck(facts: MobilityFacts, containers: Sequence[str], immovable: Mapping[str, str]) -> dict[str, str]:
-    """Return the guests that would have to stop but must not, each with the reason."""
+    """Return the guests that would have to stop but must not, each with the reason.
+
+    ``containers`` stop because their move is a restart. ``immovable`` has the guests that can't leave, each with why.
+    """
+    # the nodes rely on these, for example as their name server
     stuck = {sid: f"it is {role}" for sid, role in facts.needed(immovable).items()}
     for sid in (*containers, *immovable):
         if hindrance := next(against_stop(facts, sid), None):

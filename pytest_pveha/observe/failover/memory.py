@@ -65,7 +65,8 @@ class Memory:
     def lacking(self, coming: Coming) -> dict[str, int]:
         """Return guest → the bytes by which the free memory of its possible nodes falls short, if it does.
 
-        Ballooning, KSM or swap may make room, or not. Any of the guests that share a node may be the one that suffers.
+        ``coming`` has each arriving guest's possible nodes. Ballooning, KSM or swap may make room, or not. Any of the
+        guests that share a node may be the one that suffers, so each gets the whole shortfall.
         """
         free = {node: max(0, total - used) for node, (total, used) in self.nodes.items()}
         sizes = {sid: self.guests[sid].used or needs(self.guests[sid]) for sid in coming}
@@ -91,9 +92,11 @@ class Memory:
         """Return the guests that don't fit even if every guest is at its smallest, with the figures.
 
         Args:
+            coming: each arriving guest → the nodes on which it may start.
             merged_on: the nodes that they come from. The pages that KSM merges there may be merged again.
         """
         targets = {node for nodes in coming.values() for node in nodes}
+        # node → the bytes of its swap, and the bytes that KSM saves there
         reserves = {node: reserve for node in sorted(targets) if (reserve := self.reserve(node)) is not None}
         # nothing is certain about a guest that may go to a node whose swap and KSM we couldn't read
         coming = {sid: nodes for sid, nodes in coming.items() if reserves.keys() >= set(nodes)}
@@ -147,7 +150,10 @@ class Memory:
         return self.nodes[node][0] + sum(reserve) - sum(map(self._least, self._on(node)))
 
     def _least(self, guest: GuestRow) -> int:
-        """Return the bytes that a guest certainly takes; 0 if unknown. A VM may leave memory untouched, or balloon."""
+        """Return the fewest bytes that a running guest takes; 0 if unknown.
+
+        A VM may leave memory untouched, or balloon, unless it has huge pages.
+        """
         if not GuestId.of(guest.sid).is_vm:
             return needs(guest)
         if (hardware := self.hardware(guest.sid)) is None:
@@ -201,10 +207,10 @@ def unplaced(
 def never_placed(
     sizes: Mapping[str, int], room: Mapping[str, int], allowed: Mapping[str, Collection[str]] | None = None
 ) -> list[Unplaced]:
-    """Return the guests that are left over, but only if no possible placement has room for all.
+    """Return the guests that don't fit into the nodes' ``room`` (bytes), but only if no placement could fit them all.
 
     That is so if a guest is larger than the room of each of its nodes, or if guests that are bound to the same nodes
-    are together larger than all the room there.
+    are together larger than all the room there. ``allowed`` binds guests to nodes; the others may run on any.
     """
     allowed = allowed or {}
     nodes_by_guest = {sid: frozenset(room).intersection(allowed.get(sid, room)) for sid in sizes}

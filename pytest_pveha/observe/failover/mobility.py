@@ -109,6 +109,7 @@ def against_relocation(facts: MobilityFacts, sid: str, node: str) -> Iterator[Mo
     if one_way(state.versions(), home, node) and not facts.returns_updated:
         why = f"it can't migrate to {node} and back while the cluster is half upgraded"
         yield MoveObstacle(why, "finish the upgrade")
+    # the VM gets features from its node's CPU, as with the type ``host``
     if hardware.inherited:
         yield from unequal_processors(hardware, {name: facts.features(name) for name in (home, node)})
     yield from idle_volumes(facts, sid)
@@ -184,7 +185,7 @@ def _rules(state: FailoverState, sid: str, node: str) -> Iterator[MoveObstacle]:
 
 
 def _lost_gateways(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
-    """Yield the gateways that the guest certainly wouldn't reach from that node."""
+    """Yield an obstacle for each gateway address that the guest's node has on a private bridge, and ``node`` lacks."""
     home = facts.state.running[sid]
     for bridge, gateway in sorted(facts.hardware(sid).gateways):
         if bridge not in facts.private_bridges(home):
@@ -196,7 +197,7 @@ def _lost_gateways(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveOb
 
 def _older_qemu(facts: MobilityFacts, sid: str, home: str, node: str) -> Iterator[MoveObstacle]:
     """Yield an obstacle if the QEMU of ``node`` lacks the machine type that the VM keeps since its boot."""
-    if facts.targets_updated:
+    if facts.targets_updated:  # older nodes are updated before the guest moves there
         return
     known_there = facts.machines(node)
     missing = facts.machines(home) - known_there

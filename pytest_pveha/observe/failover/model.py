@@ -98,7 +98,7 @@ class GuestOutcome:
 
 
 def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
-    """Return what becomes of each guest that must leave these nodes: first those that HA moves, in its order."""
+    """Predict what becomes of each guest of the lost or emptied nodes. Those that HA moves come first, in its order."""
     ha, gone = state.ha, loss.nodes | loss.emptied
     outcomes = _moved(state, loss)
     may_start = [outcome for outcome in outcomes.values() if outcome.fate == "restarts" or not outcome.certain]
@@ -124,7 +124,7 @@ def _moved(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
             sid: GuestOutcome(sid, state.running[sid], "restarts", nodes=remaining_nodes, options=remaining_nodes)
             for sid in moved
         }
-    if loss.halts:
+    if loss.halts:  # HA doesn't act after this loss
         return {}
     allowed = options(ha, gone)
     return {
@@ -137,7 +137,10 @@ def _moved(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
 def _placed(
     state: FailoverState, loss: LostParts, sid: str, place: RecoveryTarget, allowed: frozenset[str]
 ) -> GuestOutcome:
-    """Return whether a guest can start where HA puts it. ``allowed`` has all nodes that HA may try after a failure."""
+    """Predict whether a guest restarts where HA puts it, finds no node, or can't start there. Memory isn't checked.
+
+    ``place`` has the nodes that HA may choose first, and ``allowed`` all that it may try after a failed start.
+    """
     home, chosen, possible = state.running[sid], sorted(place.nodes - {NOWHERE}), sorted(allowed - {NOWHERE})
     if not chosen:
         return GuestOutcome(sid, home, "no-node", why=_why_no_node(state.ha, sid))
@@ -167,9 +170,10 @@ def _why_no_node(ha: HaState, sid: str) -> str:
 
 
 def suitable(state: FailoverState, sid: str) -> frozenset[str]:
-    """Return the nodes to which a test may migrate an HA guest: they have no rival of it, and all that it needs.
+    """Return the nodes to which a test may migrate an HA guest: they have all that it needs, and no rival.
 
-    The nodes that get it after one failure count even if they lack something: that is for the test to find.
+    A rival is a guest that an HA rule keeps apart from it. The nodes on which HA would recover the guest count even if
+    they lack something: that is for the test to find.
     """
     ha, home = state.ha, state.ha.services[sid].node
     rivals_nodes = ha.closed_to(sid)
@@ -192,7 +196,11 @@ def obstacle(state: FailoverState, sid: str, home: str, node: str) -> str:
 def _with_memory(
     state: FailoverState, gone: Collection[str], starting: Collection[GuestOutcome]
 ) -> dict[str, GuestOutcome]:
-    """Return new outcomes for the ``starting`` guests that overcommit their new node's memory, or don't fit at all."""
+    """Return new outcomes for the ``starting`` guests that are short of memory once the nodes in ``gone`` are lost.
+
+    A guest may overcommit its new node, or lack free memory there, and still start. Its fate becomes ``no-memory`` only
+    if it doesn't fit even with ballooning, KSM and swap.
+    """
     memory = memory_of(state, gone)
     nodes_by_guest = {
         guest.sid: guest.nodes for guest in starting if guest.sid in state.guests and memory.knows(guest.nodes)

@@ -53,7 +53,7 @@ def obstacles(
             yield MoveObstacle(f"{drive.key} is {drive.volume}, only on {home}", remedy)
         elif storage is None:
             continue
-        elif storage.replicable and not (drive.medium or storage.shared):
+        elif storage.replicable and not (drive.medium or storage.shared):  # a medium is a CD
             yield from _without_replica(drive, storage, node, replicas())
         elif not (storage.shared or drive.made_anew):  # any node can recreate a cloud-init drive
             verb = "holds an image" if drive.medium else "is"
@@ -77,7 +77,10 @@ def _without_replica(
 def left_behind(
     named: Sequence[ConfiguredVolume], defined: Mapping[str, Defined], *, has_replicas: bool
 ) -> Iterator[MoveObstacle]:
-    """Yield an obstacle for each volume that only the guest's node has. ``obstacles`` covers the attached volumes."""
+    """Yield an obstacle for each of a guest's volumes that only its node has, such as an unused disk or a snapshot's.
+
+    ``obstacles`` covers the attached volumes. With ``has_replicas``, disks on a storage that replicates don't count.
+    """
     attached = {volume.id for volume in named if volume.attached}
     for volume in named:
         storage = defined.get(volume.storage)

@@ -98,7 +98,7 @@ class HaState:
         return {self.services[rival].node: rival for rival in rivals}
 
     def recovered_from(self, nodes: Collection[str]) -> list[str]:
-        """Return the services that HA takes from these nodes, in its order. That includes stopped ones."""
+        """Return the services that HA takes from these nodes, in its order: stopped ones too, but not disabled."""
         return sorted(
             sid
             for sid, service in self.services.items()
@@ -189,7 +189,7 @@ def after_one_failure(
 
 
 def _rounds(nodes: Sequence[str]) -> Iterator[list[tuple[str, ...]]]:
-    """Yield each way in which the nodes can be fenced in the CRM's rounds; first, all in the same."""
+    """Yield each way to split the nodes over successive CRM rounds that fence them; first, all in one round."""
     if not nodes:
         yield []
     for count in range(len(nodes), 0, -1):
@@ -205,8 +205,11 @@ class _Recovery:
         self._ha = ha
         self._online = {name: load for name, load in ha.nodes.items() if name not in lost}
         self._first_choice = ha_homes.first_choice(ha.rules, self._online)
+        """Service that is bound to nodes → the online ones with its highest priority."""
         self._untold = ha.untold
+        """Service → why we can't tell where the rules place it."""
         self._sized = all(load.size.cpus and load.size.memory for load in self._online.values())
+        """Whether each node's CPUs and memory are known. Only the basic scheduler can be followed without them."""
         self._mode = mode if mode in (STATIC, DYNAMIC) and self._sized else BASIC
         self._others_are_moving = any(
             service.state in _MOVING or (service.node not in lost and self._must_leave(service))
@@ -271,7 +274,10 @@ class _Recovery:
         return [node] if node in self._online else []
 
     def _allowed(self, sid: str, placed: Mapping[str, str]) -> frozenset[str]:
-        """Return the nodes that the rules leave to the scheduler."""
+        """Return the nodes that the rules leave to the scheduler. ``placed`` has the services recovered so far.
+
+        Rivals are the services that it is kept apart from, and partners those that it is kept with.
+        """
         ha = self._ha
         rivals_nodes = {node for rival in ha.rivals.get(sid, ()) for node in self._nodes_of(rival, placed)}
         allowed = self._first_choice.get(sid, frozenset(self._online)) - rivals_nodes
@@ -292,11 +298,11 @@ class _Recovery:
     def _by_rules(self, sid: str, earlier: Mapping[str, RecoveryTarget]) -> frozenset[str]:
         """Return every node that the service can get, whatever the scheduler prefers.
 
-        ``earlier`` has the services that HA recovers before it. ``NOWHERE`` is included if rivals may take all its
-        nodes.
+        ``earlier`` has the services that HA recovers before it. ``NOWHERE`` is included if its rivals, the services
+        that it is kept apart from, may take all its nodes.
         """
         ha = self._ha
-        if sid in self._untold:
+        if sid in self._untold:  # we can't interpret its rules
             return frozenset(self._online) or frozenset([NOWHERE])
         related = ha.rivals.get(sid, frozenset()) | ha.partners.get(sid, frozenset())
         if related and self._others_are_moving:  # its partners and rivals may be elsewhere by then
@@ -315,7 +321,8 @@ class _Recovery:
     ) -> tuple[frozenset[str], int]:
         """Return the nodes that the rules leave to the service, and how many rivals may still take one of them.
 
-        The rules are applied with those ``related`` partners and rivals whose new node is certain.
+        ``related`` are the services that it is kept with (partners) or apart from (rivals), and ``earlier`` those that
+        HA recovers before it. The rules are applied only with those whose new node is certain.
         """
         recovered = related & earlier.keys()
         sure = {other: earlier[other].likely for other in recovered if not earlier[other].why_unsure}

@@ -55,8 +55,10 @@ class Journals:
         Raises:
             SiteError: the journal can't be read, or it isn't whole.
         """
+        # ``mark`` wasn't called, because the test broke nothing
         if not self._begun:
             return self._unmarked(node)
+        # what ``mark`` read before the first fault, with the line that it wrote; or a text that says why it failed
         first_reading = self._begun[node.name]
         if isinstance(first_reading, str):
             raise ProtocolError(f"the journal of {node.name}: {first_reading}")
@@ -82,7 +84,7 @@ class Journals:
 
 
 def _dated(lines: list[JournalLine], ahead: ClockOffset, begin: float, end: float) -> list[JournalLine]:
-    """Return the lines, which were written between these moments of our clock, with the times of our clock.
+    """Convert the lines' times to our clock. They were written between ``begin`` and ``end`` (epoch s of our clock).
 
     A node that boots may have a wrong clock for a while. What it logs meanwhile gets the time of the line before.
     """

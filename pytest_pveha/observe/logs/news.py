@@ -416,9 +416,10 @@ class Expected:
     """A regular expression that its lines must contain."""
 
     def covers(self, headline: Headline, node: str, line: JournalLine, named: frozenset[str]) -> bool:
-        """Return whether this expectation covers that line of that kind in the node's journal, at whatever time.
+        """Return whether this expected error covers a line in the node's journal. The line's time isn't checked.
 
         Args:
+            headline: the kind of error that the line reports.
             named: the nodes that lines of this kind are about in any journal. A line that names none, such as one about
                 a guest that waits for a fence, follows from those lines.
         """
@@ -426,6 +427,7 @@ class Expected:
             return False
         if not re.search(self.saying, line.text):
             return False
+        # the line reports a duration that is longer than expected
         if self.within is not None and (headline.seconds(line) or 0.0) > self.within:
             return False
         about = headline.subject(line)
@@ -455,7 +457,7 @@ def expected(headlines: Iterable[str], nodes: Iterable[str] = (), about: Iterabl
 
 
 def scan(nodes: Nodes, read: Callable[[Node], list[JournalLine]], declared: Iterable[Expected]) -> Answer:
-    """Say whether any of these nodes' journals has bad news that was not expected.
+    """Say yes if these nodes' journals are complete, and have no known error message but the ``declared`` ones.
 
     Args:
         read: returns a node's lines of the test, with times of our clock. Raises SiteError if they aren't all there.
@@ -502,7 +504,7 @@ def unexpected(
     declared: Iterable[Expected],
     named: Mapping[str, frozenset[str]] | None = None,
 ) -> list[Finding]:
-    """Return the bad news in these lines that was not expected on the node, one finding for each kind.
+    """Return one finding for each kind of error (headline) in the node's lines that ``declared`` doesn't expect.
 
     Args:
         named: for each kind the nodes that its lines in any journal are about; by default those in these lines.
@@ -533,7 +535,10 @@ def quoted(line: JournalLine) -> str:
 def _unexplained(
     headline: Headline, node: str, lines: Iterable[JournalLine], declared: list[Expected], named: frozenset[str]
 ) -> list[tuple[JournalLine, str]]:
-    """Return the unexpected lines of that kind, each with a remark if only its time or its count is wrong."""
+    """Return the lines of that kind of error that ``declared`` doesn't expect, each with a remark or an empty text.
+
+    A remark says that only the line's time or count is wrong. ``named`` are the nodes that such lines are about.
+    """
     unexplained = []
     repeats: Counter[tuple[Expected, str]] = Counter()
     for line in lines:
@@ -560,7 +565,7 @@ def _mistimed(line: JournalLine, covering: Sequence[Expected]) -> str:
 
 
 def _named(lines: Iterable[JournalLine]) -> dict[str, frozenset[str]]:
-    """Return a mapping from each kind of news whose lines name a node to the nodes that these lines name."""
+    """Return, for each kind of error message that can name a node, the nodes that these lines name."""
     lines = list(lines)
     nodes_by_kind = {}
     for headline in HEADLINES.values():

@@ -33,6 +33,7 @@ def cannot_start(observer: Observer, manager: Manager, node: str) -> str:
         SiteError: the lock can't be read.
     """
     lrm = manager.lrms.get(node)
+    # a timestamp that looks old only because of a wrong clock doesn't count
     if lrm is None or not (manager.fresh(node) or wrong_clock(observer, manager, node)):
         return f"the LRM of {node} doesn't report to a working HA manager"
     if not lrm.guarded and (seconds := _locked_for(observer, manager, node)) > 0:
@@ -59,7 +60,11 @@ def _members(observer: Observer) -> list[str]:
 
 
 def _locked_for(observer: Observer, manager: Manager, node: str) -> float:
-    """Return the most seconds until the node's lock has expired; 0 or less if it is free."""
+    """Return the most seconds until the agent lock of the node's LRM has expired; 0 or less if it is free.
+
+    The member with the lowest node id decides that. It counts from the last renewal, but anew after its pmxcfs has
+    started or rejoined, and has fetched the cluster's data (``SYNCED`` seconds later).
+    """
     site, ids = observer.site, observer.site.cluster.node_ids()
     deciding_node = min(_members(observer), key=lambda name: ids.get(name, 0), default=node)
     if (lock := read_agent_lock(site.nodes[deciding_node], node)) is None:
@@ -69,5 +74,5 @@ def _locked_for(observer: Observer, manager: Manager, node: str) -> float:
     if joined is not None:
         _, first_seen = joined
         member_for = (now.mono - first_seen) / SECOND
-    # The CRM wrote the lock, so its clock tells the age. The age restarts when the deciding node syncs its data.
+    # The CRM wrote the lock, so the CRM's timestamp tells its age.
     return ha_timers.LOCK - min(manager.timestamp - lock.renewed, min(member_for, lock.pmxcfs_age) - SYNCED)

@@ -57,7 +57,7 @@ def newest_backups(site: Site, sids: Iterable[str]) -> Listed:
     have_recent = {sid for sid, backup in listed.newest.items() if backup.taken >= oldest_recent}
     if wanted := [sid for sid in sids if sid not in have_recent]:
         _add_other_storages(site, listed, wanted, have_recent)
-    if any(sid not in listed.newest for sid in wanted):
+    if any(sid not in listed.newest for sid in wanted):  # it may be on a storage that we can't list
         listed.unread += _out_of_sight(site)
     return listed
 
@@ -73,14 +73,18 @@ def _add_other_storages(site: Site, listed: Listed, wanted: Collection[str], set
         except SiteError as error:
             listed.unread.append(f"storage {name} doesn't list its backups: {error}")
             continue
-        # every node has a folder for backups, which few sites use and few tokens may read
+        # ``storages`` are those where missing rights may hide a backup. A node's local folder counts only if it may be
+        # in use: every node has one, and few tokens may read it.
         if configured is None or storage.shared or any(job.storage == name for job in site.cluster.backup_jobs()):
             listed.storages += on_storage.storages
         _merge_newer(listed, on_storage, settled)
 
 
 def _merge_newer(merged: Listed, other: Listed, settled: set[str]) -> None:
-    """Add another storage's newer backups and doubts to ``merged``. The guests in ``settled`` keep their backup."""
+    """Add another storage's newer backups and doubts to ``merged``. The guests in ``settled`` keep their backup.
+
+    ``foreign`` has other guests' backups with the same VMID, and ``unsure`` why a backup's owner is in doubt.
+    """
     merged.foreign |= other.foreign
     for backup in other.newest.values():
         if backup.sid not in settled and backup.taken >= merged.newest.get(backup.sid, backup).taken:

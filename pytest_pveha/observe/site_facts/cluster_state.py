@@ -68,14 +68,18 @@ class ClusterState:
     ) -> None:
         self.site = site
         self._needs = Needs(site) if needs else None
+        """Checks the guests' bridges, processors, mappings and paths on other nodes; None if that isn't wanted."""
         self._gone = gone
         self._after_maintenance = after_maintenance
         self.unknown: dict[str, None] = {}
         """Sentences about what couldn't be read, in order."""
         self._hardware = {} if hardware is None else hardware
         self._unread: set[str] = set()
+        """The guests whose configuration couldn't be read, and the nodes that didn't answer such a read."""
         self._replicas: dict[str, Mapping[str, Status] | None] = {}
+        """Node → the status of its replication jobs by their ids; None if that couldn't be read."""
         self._reserves: dict[str, tuple[int, int] | None] = {}
+        """Node → the bytes of its swap, and the bytes that KSM saves there; None if that couldn't be read."""
         self._failovers: dict[LostParts, dict[str, GuestOutcome]] = {}
 
     @classmethod
@@ -317,7 +321,10 @@ class ClusterState:
         return VoteCount(online, device_votes if device is not None and device.connected else 0, needed)
 
     def over_ssh(self, ask: Callable[..., T], without: str) -> T | None:
-        """Try ``ask`` on up to two online nodes, and return the first answer. If none comes, note ``without``."""
+        """Try ``ask`` on up to two online nodes, and return the first answer.
+
+        If none comes, return None, and add the sentence ``without`` to the list of what couldn't be read.
+        """
         for node in [node for node in self.site.nodes if node.name in self.online][:2]:
             try:
                 return ask(node)

@@ -83,7 +83,7 @@ class BmcTurns:
         return None
 
     def ended(self, target: str, *, silent: bool) -> None:
-        """A node has asked that BMC, and got an answer or not."""
+        """Release the BMC that ``take`` reserved, and remember whether it answered."""
         with self._lock:
             self._busy[target] -= 1
             if silent:
@@ -125,11 +125,15 @@ class _Survey:
         self._site = observer.site
         self._clock = observer.site.clock
         self._seconds = math.ceil(within) + 1
+        """How long a node waits for a BMC's answer: longer than the objective ``within``."""
         self._turns = BmcTurns(self._site.nodes.names)
         self._asking = set(self._site.nodes.names)
+        """The nodes that haven't yet asked all BMCs."""
         self._stop = threading.Event()
         self.known = {name: _BmcFacts() for name in self._site.nodes.names}
+        """Node → what we have read ourselves of its BMC and its board."""
         self.asked: list[_PathResult] = []
+        """One result for each path from a node to another node's BMC."""
 
     def run(self) -> None:
         """Read each BMC ourselves, then let every node query the others' BMCs. Fills ``known`` and ``asked``."""
@@ -188,6 +192,7 @@ class _Survey:
             known.trouble = str(error)
 
     def _ask_all(self, peer: Node) -> None:
+        """Let ``peer`` query the other nodes' BMCs, and mark it as finished. An error stops all nodes' tasks."""
         try:
             self._ask_in_turn(peer)
         except BaseException:
@@ -249,7 +254,11 @@ def is_network_closed(observer: Observer) -> bool:
 
 
 def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable:
-    """Return why rights, time or identity can't be proven, where only a missing or limited fence agent is the cause."""
+    """Return why the claims about the fence paths can't be proven, where only a fence agent's limits are the cause.
+
+    The claims are that our user may switch power, that each BMC answers ``within`` seconds, and that it is its node's
+    own. An agent (``PowerOnly``) tells only the power state, and may not be installed on the node that asks.
+    """
     nodes = observer.site.nodes
     agent_by_node: dict[str, str] = {}
     for node in nodes:
@@ -310,7 +319,7 @@ def _responded(known: _BmcFacts, asked: _PathResult) -> Answer:
     """Say whether the BMC told the peer its power state. An untried path is "no" only after a refused login."""
     if asked.reply is None:
         return no(known.trouble) if known.denied else cant_tell(asked.trouble or known.trouble)
-    if asked.reply.missing:
+    if asked.reply.missing:  # the peer lacks the program that asks the BMC
         package = FENCE_PACKAGE if known.commands and known.commands.program else asked.reply.missing
         return cant_tell(f"{asked.reply.trouble}; on {asked.peer} type: apt-get install {package}")
     if asked.reply.refused:

@@ -58,13 +58,14 @@ class Needs:
                 yield f"it keeps data in {folder.path} ({folder.setting}), on a disk of {home}"
 
     def is_gone(self, drive: Drive, home: str, defined: Mapping[str, Defined]) -> bool:
-        """Return whether the guest's own node couldn't open that drive again."""
+        """Return whether the drive's file or storage has vanished from ``home``, so that its guest can't restart."""
         if not drive.storage:
             return not self._at(home, guest_paths.exists, drive.volume)
         storage = defined.get(drive.storage)
         if storage is not None and not storage.on(home):
             return True
         may_be_a_file = storage is None or storage.type in _OF_FILES
+        # a cloud-init drive is recreated at the start, and only a file can be deleted while the guest has it open
         if drive.made_anew or not may_be_a_file:
             return False
         on_storage = self.once(self._volumes, home, drive.storage)

@@ -58,7 +58,7 @@ def own_bmc(observer: Observer, node: Node) -> Answer:
     if (other := _at_the_same_address(observer, node)) is not None:
         return no(f"the inventory gives {node.name} and {other.name} one and the same BMC, by two names; one is wrong")
     if isinstance(node.bmc, PowerOnly):
-        return _shown_by_the_cut(node, node.bmc)
+        return _shown_by_the_cut(node, node.bmc)  # it tells no identity, so only a power cut shows whose it is
     of_bmc = node.bmc.identity(observer.site.clock.deadline(BMC))
     matches, refusal = _matches(
         node, of_bmc, _with_mac_of_reached_port(observer, node, of_bmc, in_band(observer, node))
@@ -80,9 +80,12 @@ def own_bmc(observer: Observer, node: Node) -> Answer:
 
 
 def compared(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> Answer:
-    """Say whether a BMC's identity matches this node's board. Other nodes are not compared."""
+    """Say whether the identifiers that a ``bmc`` reports match those ``seen`` on this node's board.
+
+    Unlike ``own_bmc``, it doesn't check whether they also match another node.
+    """
     if isinstance(node.bmc, PowerOnly):
-        return _shown_by_the_cut(node, node.bmc)
+        return _shown_by_the_cut(node, node.bmc)  # it tells no identity, so only a power cut shows whose it is
     texts, refusal = _matches(node, bmc, seen)
     if refusal is not None:
         return refusal
@@ -112,7 +115,10 @@ class _Comparison(NamedTuple):
 
 
 def _matches(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> tuple[dict[str, str], Answer | None]:
-    """Return what matches between a BMC and a node, in words by kind, and a refusal if anything contradicts it."""
+    """Compare the identifiers that a ``bmc`` reports with those ``seen`` on the node's board.
+
+    Return kind → description for those that match, and a "no" if the BMC is another node's; otherwise None.
+    """
     compared = _compared(bmc, node.bmc_identity, seen)
     matches = {pair.kind: pair.in_words(node.name) for pair in compared if pair.same}
     contradictions = [pair for pair in compared if not pair.same]
@@ -262,9 +268,9 @@ def _readings(guid: UUID) -> frozenset[bytes]:
 
 
 def own_marks(sys: Path = Path("/sys/class")) -> frozenset[str]:
-    """Return this machine's identity, in lower case: the addresses of its network cards, and its board's UUID.
+    """Return what identifies the machine that runs the tests, in lower case: its NICs' MAC addresses and its UUID.
 
-    Often only root may read the UUID. Then the cards must be enough.
+    Often only root may read the UUID. Then the NICs must be enough.
     """
     marks = set()
     for path in [*sys.glob("net/*/address"), sys / "dmi/id/product_uuid"]:

@@ -63,7 +63,7 @@ def objection(source: str, target: str, now: Mapping[str, Software], found: Mapp
     """
     here, there = now[source], now[target]
     is_as_found = here == found.get(source) and there == found.get(target)
-    # the exception that the module describes: same release, and nothing was updated
+    # within a release and without an update, older patches are allowed, or no guest could come home after a failover
     if is_as_found and not one_way({source: here[MANAGER], target: there[MANAGER]}, source, target):
         return ""
     if unknown := sorted(here.keys() ^ there.keys()):

@@ -82,9 +82,13 @@ class Takeover:
         assert site.backups.block.restore is not None
         self.site = site
         self.block = site.standby
+        """The inventory's block ``standby``."""
         self.terms = site.backups.block.restore
+        """The inventory's block ``backup.restore``: where and how guests are restored."""
         self._default = site.backups.block.storage
+        """The storage with the backups of the guests that name none of their own."""
         self._once = Needs(site).once
+        """``self._once(read, *args)`` returns ``read(*args)``, and caches the answer or its SiteError."""
 
     def storage(self, name: str) -> Defined:
         """Return that storage's configuration."""
@@ -115,13 +119,18 @@ class Takeover:
         return self._once(self._gaps, sid)
 
     def _gaps(self, sid: str) -> tuple[float | None, float]:
-        """Compute ``gaps``. If the standby has a guest with the same VMID, only backups from the first site count."""
+        """Return two durations in seconds: the guest's backup interval (None if unknown), and its longest certain gap.
+
+        A gap is certain if it is of the last week, and pruning can't have made it. If the standby has a guest with the
+        same VMID, only backups from the first site count.
+        """
         saved = self.saved(sid)
         backups = list(saved.usable)
-        if not saved.obstacle and sid in self._once(self.site.cluster.guests):
+        if not saved.obstacle and sid in self._once(self.site.cluster.guests):  # ``_once`` caches the read
             backups = [backup for backup in backups[:SEARCHED] if self._is_synced(backup)]
         now = round(self.site.clock.now().utc / SECOND)
         ages = [now - backup.taken for backup in backups]
+        # pruning spares protected backups, so they say nothing about its rules or the schedule
         protected = [now - backup.taken for backup in backups if backup.protected]
         interval = backup_gaps.interval(ages)
         if interval is not None:  # a schedule may pause at night or at weekends
@@ -155,6 +164,7 @@ class Takeover:
         """Return the most bytes that the guest's restore takes. On a thin storage, a container takes only its data."""
         saved = self.saved(sid)
         backup = saved.usable[0]
+        # the inventory states the size, which counts on a thin storage
         if data_size := stated_size(self.site, sid):
             return data_size
         takes_whole_volumes = self.storage(self.terms.storage).type == LVM
@@ -192,12 +202,12 @@ class Takeover:
         return [node for node in readers if node == self.terms.node] or readers
 
     def _lacking(self, sid: str, node: str) -> Iterator[str]:
-        """Yield each thing that the guest's backup needs and wouldn't find on ``node``, such as a bridge."""
+        """Yield each thing that the guest in the backup needs and wouldn't find on ``node``, such as a bridge."""
         site, needed = self.site, hardware(self.saved(sid).contents.settings)
         onto, is_vm = self.storage(self.terms.storage), GuestId.of(sid).is_vm
         if not (onto.on(node) and ("images" if is_vm else "rootdir") in onto.content):
             yield f"storage {onto.name} for the disks of {'VMs' if is_vm else 'containers'}"
-        links = self._once(guest_process.links, site.nodes[node])
+        links = self._once(guest_process.links, site.nodes[node])  # ``_once`` caches the read
         yield from (f"bridge {bridge}" for bridge in sorted(needed.bridges.difference(links)))
         count, features = self._once(site.cluster.processor, node)
         if needed.processors > count:
@@ -228,7 +238,7 @@ class Takeover:
         """Return the guest's newest usable backups with their contents, or the obstacle that leaves it none."""
         storage = self.source(sid)
         backups, node = self.site.storages.backups(storage.name), self.readers(storage)[0]
-        # without those from the future
+        # a backup from further in the future than a clock's error explains has no known age
         listed = [backup for backup in backups.of(sid, node) if self.age(backup) > -AHEAD]
         undamaged = tuple(backup for backup in listed if backup.verification != "failed")
         for index, backup in enumerate(undamaged[:SEARCHED]):
@@ -269,12 +279,13 @@ class Takeover:
         return backups.contents(backup, node)
 
     def _is_local(self, backup: Backup, contents: Contents) -> bool:
-        """Return whether the backup may be of the standby's own guest with that number, and so hide a dead sync.
+        """Return whether the backup may be of the standby's own guest with that VMID, instead of the first site's.
 
-        A stopped guest that no job here backs up to that storage is a copy that somebody has restored in advance.
+        Such a backup would hide that the sync has stopped. But a stopped guest that no job here backs up to that
+        storage is only a copy that somebody has restored in advance.
         """
         site = self.site
-        if (row := self._once(site.cluster.guests).get(backup.sid)) is None:
+        if (row := self._once(site.cluster.guests).get(backup.sid)) is None:  # ``_once`` caches the read
             return False
         local_settings = self._once(site.copies.settings, backup.sid, row.node)
         if contents.is_of_another_site(local_settings or {}):

@@ -37,6 +37,7 @@ class Addresses:
         """Ask each probed guest once. ``places`` has the node of each guest that runs."""
         self._observer = observer
         self._cards: dict[str, Cards] = {}
+        """Guest → the IP addresses on each of its NICs, to recognise later that DHCP has given it another one."""
         self.changes: list[str] = []
         """Each change in words, for the report."""
         site = observer.site

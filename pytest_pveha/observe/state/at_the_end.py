@@ -49,7 +49,9 @@ class WhatDiffers:
 def compare(
     observer: Observer, found: Snapshot, left: Snapshot, ours: Collection[str] = (), hit: Collection[str] | None = None
 ) -> WhatDiffers:
-    """Compare two snapshots that have their settings. Asks the site who made the changes.
+    """Compare the site as the run ``found`` it and as it has ``left`` it, and sort the differences by their cause.
+
+    Both snapshots must include the settings. It asks the site who made the changes.
 
     Args:
         ours: the guests that the run has changed and not restored. It lists those itself, so they are left out.
@@ -87,6 +89,8 @@ def compare(
 
 
 def _without(site: Snapshot, sids: Collection[str]) -> Snapshot:
+    """Return the snapshot without these guests, their HA services and their HA settings."""
+
     def others(rows: dict[str, str]) -> dict[str, str]:
         return {key: text for key, text in rows.items() if key.removeprefix(RESOURCE) not in sids}
 

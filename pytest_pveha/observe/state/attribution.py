@@ -62,13 +62,13 @@ def _newer_than(found: Snapshot, noted: Mapping[str, tuple[str, float]]) -> dict
 
 
 def keep_places(observer: Observer, note: Note) -> None:
-    """Make healing restore the guests as people had left them when the note was written."""
-    seen = note.placed_at or 0.0
+    """Make healing restore the guests as people had left them before the fault that this undo note is about."""
+    seen_at = note.placed_at or 0.0
     for sid, place in (note.placed or {}).items():
-        observer.placed_by_people[sid] = place, seen
-        observer.undisturbed_until[sid, place] = seen
+        observer.placed_by_people[sid] = place, seen_at
+        observer.undisturbed_until[sid, place] = seen_at
     for sid, state in (note.wanted or {}).items():
-        observer.wanted_by_people[sid] = state, seen
+        observer.wanted_by_people[sid] = state, seen_at
 
 
 def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> HealTarget:
@@ -97,7 +97,10 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Hea
 
 
 def _attribute(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequence[Change]) -> tuple[set[str], str]:
-    """Tell the observer which changes people made. If the site doesn't say, return the guests in doubt, and why."""
+    """Record in ``observer.explained`` which changes people made, so that healing keeps them.
+
+    Return the guests in doubt and the reason; both are empty unless the site can't be read.
+    """
     try:
         _find_authors(observer, found, now, changes)  # fills observer.explained
         # if a person has since asked HA to stop a guest, that stop is no longer ours to undo
@@ -111,10 +114,10 @@ def _attribute(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequ
 
 
 def _with_partners(observer: Observer, meant: Snapshot, now: Snapshot) -> Snapshot:
-    """Return the state to heal to, in which a guest belongs where it is if a rule keeps it with one that does.
+    """Return ``meant``, the state to heal to, but leave a guest where it is if its HA partner belongs there.
 
-    HA migrates such guests as one, so moving this one home would take its partner away (pve-ha-manager 5.2,
-    Manager.pm, queue_resource_motion). Raises SiteError if the rules can't be read.
+    Partners are guests that a rule keeps together. HA migrates them as one, so moving this one home would take its
+    partner away (pve-ha-manager 5.2, Manager.pm, queue_resource_motion). Raises SiteError if the rules can't be read.
     """
     misplaced = _misplaced(meant, now)
     if not misplaced:
@@ -145,6 +148,7 @@ def is_retired(observer: Observer, sid: str) -> bool:
     """
     if (run := observer.healed_run) is None:
         return False
+    # a task just after our own request may be the result of that request
     since = max(run.faults_began, run.requested_at.get(sid, 0.0) + _CAUSES_A_TASK)
     tasks = [task for task in _tasks_of(observer, run, sid, since) if task.type in (ASK_TO_STOP, *STARTS)]
     return bool(tasks) and max(tasks, key=lambda task: task.begin).type == ASK_TO_STOP
@@ -162,7 +166,7 @@ def was_migrated_by_people(observer: Observer, sid: str) -> bool:
 
 
 def started_again(found: Snapshot, before: Snapshot, now: Snapshot) -> list[str]:
-    """Return the guests that people had stopped before a fault, and that run now."""
+    """Return the guests that people stopped between the run's start (``found``) and a fault, and that run ``now``."""
     return [
         sid
         for sid, place in before.guests.items()
@@ -202,7 +206,7 @@ def _find_authors(observer: Observer, found: Snapshot, now: Snapshot, changes: S
         earlier = read_history(site, run, _nodes_that_know(change, now)) if run else []
         cause = _author_of(observer, change, [*earlier, *recent])
         if cause is None and change.what == ChangeKind.MOVED and change.subject in with_changed_rules():
-            cause = ChangeAuthor("colleague")
+            cause = ChangeAuthor("colleague")  # HA has moved it because a person changed its rule
         if cause is None:
             observer.explained.pop(change, None)
         else:
@@ -217,32 +221,33 @@ def _nodes_that_know(change: Change, now: Snapshot) -> list[str]:
 
 
 def _settled_changes(found: Snapshot, now: Snapshot) -> Iterator[Change]:
-    """Yield the guests that are paused, that HA has started elsewhere, or that have no HA and are stopped."""
-    for sid, was in found.guests.items():
-        if (is_ := now.guests.get(sid, was)) == was:
+    """Yield what people may have done on purpose: paused a guest, moved an HA guest, or stopped one without HA."""
+    for sid, old_place in found.guests.items():
+        if (new_place := now.guests.get(sid, old_place)) == old_place:
             continue
         managed = _is_managed(found, sid)
-        if Placement.of(is_).state == "paused":
-            yield Change(ChangeKind.PAUSED, sid, "", was, is_, managed)
+        if Placement.of(new_place).state == "paused":
+            yield Change(ChangeKind.PAUSED, sid, "", old_place, new_place, managed)
         if managed and Placement.of(now.services.get(sid)).state == "started":
-            yield Change(ChangeKind.MOVED, sid, "", was, is_)
-        elif not managed and Placement.of(is_).state == "stopped":
-            yield Change(ChangeKind.STOPPED, sid, "", was, is_, managed)
+            yield Change(ChangeKind.MOVED, sid, "", old_place, new_place)
+        elif not managed and Placement.of(new_place).state == "stopped":
+            yield Change(ChangeKind.STOPPED, sid, "", old_place, new_place, managed)
 
 
 def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> ChangeAuthor | None:
-    """Return the author of a change that healing must keep; None if healing undoes the change.
+    """Return who made a change that healing must keep; None if healing undoes the change.
 
-    A guest that has powered itself off stays off, unless the inventory lists it.
+    Healing keeps what a person did (``STAYS`` lists such authors). A guest that has powered itself off stays off too,
+    unless the inventory lists it.
     """
-    since = _explains_from(observer, change)
+    since = _explains_from(observer, change)  # a task that ended before this can't be the cause
 
     def author_to_respect(*more: PveTask) -> ChangeAuthor | None:
         recent = [task for task in (*tasks, *more) if task.end >= since * SECOND - SLACK]
         return next((cause for cause in who_did(change, ChangeClues(recent)) if cause.by in STAYS), None)
 
     known = observer.explained.get(change)
-    # remembered, and its task isn't too old
+    # the cluster soon forgets its tasks, so an author that we found earlier counts unless the task is too old
     if known is not None and (known.task is None or author_to_respect(known.task)):
         return known
     site, sid, node = observer.site, change.subject, Placement.of(change.after).node
@@ -255,8 +260,8 @@ def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> 
 
 
 def _explains_from(observer: Observer, change: Change) -> float:
-    """Return the moment (epoch s) from which on a task may explain that change. Older tasks don't count."""
-    run = observer.healed_run
+    """Return the earliest time (epoch s) of a task that may have caused that change. Older tasks don't count."""
+    run = observer.healed_run  # the earlier run that this process heals, if any
     since = run.found_at if run else observer.opened
     if change.what != ChangeKind.MOVED:
         return since
@@ -291,11 +296,11 @@ def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -
         for change in settings.changes(found.settings, now)
         if change.subject.startswith(PEOPLES_SETTINGS) and change.after != settings.UNKNOWN
     ]
-    known = observer.explained
-    if new := [change for change in changes if change not in known]:
+    authors = observer.explained
+    if new := [change for change in changes if change not in authors]:
         requests, _ = read_requests(observer.site, found.configured_at) if found.configured_at else ([], [])
         for change in new:
             author = who_did(change, ChangeClues(requests=requests))[0]
-            if author.by in STAYS:
-                known[change] = author
-    return {change: known[change] for change in changes if change in known}
+            if author.by in STAYS:  # a person, whether or not a request names them
+                authors[change] = author
+    return {change: authors[change] for change in changes if change in authors}

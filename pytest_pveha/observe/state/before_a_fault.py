@@ -47,7 +47,11 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
 def _remember_settled(
     observer: Observer, found: Snapshot, expected: Snapshot, production: Mapping[str, GuestRow], read_at: float
 ) -> None:
-    """Look at the site anew, and record each change by people that is complete, or that a task proves."""
+    """Look at the site anew, and record the guests that people have changed, so that healing keeps them that way.
+
+    A change counts if it is complete, or if a task proves it. ``found`` is the site at the run's start, ``expected``
+    adds the changes recorded so far, and ``production`` has the guests that aren't ours.
+    """
     now = outline(observer)
     changes = [change for change in by_others(expected, now, observer.requested) if change.what != ChangeKind.STARTED]
     changed = [production[sid] for sid in sorted(production.keys() & {change.subject for change in changes})]
@@ -60,9 +64,10 @@ def _remember_settled(
 
 
 def remember_migrations(observer: Observer, found: Snapshot, now: Snapshot) -> None:
-    """Record the HA guests that have migrated, after faults that can't have caused that.
+    """Record the HA guests that have migrated, so that healing leaves them there. Raises SiteError.
 
-    HA's rebalancer and ``ha-manager migrate`` leave no task that shows a request. Raises SiteError.
+    Call it after faults that can't have caused a migration. HA's rebalancer and ``ha-manager migrate`` leave no task
+    that shows a request.
     """
     placed = {}
     for sid, place in as_before_faults(observer, found).guests.items():
@@ -124,7 +129,8 @@ def _is_at_rest(observer: Observer, before: Snapshot, now: Snapshot, row: GuestR
 def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: Snapshot) -> set[str]:
     """Return the guests for which a task proves that people have moved, stopped or started them.
 
-    HA keeps a guest where its new rule wants it, and no guest is paused after a reboot, so neither is among them.
+    A move that only a changed rule explains doesn't count, because HA itself keeps the guest there. Nor does a pause,
+    because no guest is paused after a reboot.
     """
     heal_target = as_people_left_it(observer, found, now).site  # also updates observer.explained
     sids = set(started_again(found, before, now))

@@ -85,13 +85,17 @@ def is_of_file(change: Change) -> bool:
 
 
 def is_loss(change: Change) -> bool:
-    """Return whether the site is worse for it, whoever made it. False for files: their values' meaning isn't known."""
+    """Return whether a node or a Ceph pool is worse off for the change, whoever made it.
+
+    False for a change in a file, because we know only its digests.
+    """
     before, after = change.before, change.after
     if is_of_file(change):
         return False
-    if change.subject.startswith(NODE) and change.item.endswith(OPTIONS):  # the snapshot says which storages are active
+    # a disk or mount has got a risky option; if it is gone instead, the snapshot's list of active storages shows that
+    if change.subject.startswith(NODE) and change.item.endswith(OPTIONS):
         return before == USUAL and after is not None
-    # on a node, any change of an existing item is a loss, except these two
+    # any change of a node's existing item is a loss, unless corosync.conf is now the cluster's, or a unit has started
     if change.subject.startswith(NODE):
         return before is not None and after != SAME and (before, after) != (ENABLED, RUNS)
     if before is None or after is None:
@@ -154,7 +158,7 @@ def _of_nodes(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, s
         if state is not None:
             parts[f"{NODE}{node.name}"] = state
         if files is not None:
-            parts |= files | {_FILES: {}}
+            parts |= files | {_FILES: {}}  # the empty part only marks that the files were read
     return parts
 
 
@@ -268,7 +272,7 @@ class ConfigurationChanges:
 def compare(
     observer: Observer, found: Configured, since: float, now: Configured, hit: Collection[str] = ()
 ) -> ConfigurationChanges:
-    """Compare the present configuration with an earlier one.
+    """Compare the present configuration with an earlier one. A loss or file change without an author is a finding.
 
     Args:
         since: when the earlier one was read, in seconds since 1970 on the test machine.

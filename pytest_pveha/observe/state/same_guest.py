@@ -134,7 +134,10 @@ def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks
 def _marks(
     observer: Observer, guest: Guest, node: str, texts: Mapping[str, frozenset[str]], certificates: Mapping[str, str]
 ) -> Marks:
-    """Return the guest's marks: its share of these pages' texts and certificates, and its host name and clock now."""
+    """Return what identifies the guest after a failover: its pages, certificates, host name, and a correct clock.
+
+    ``texts`` and ``certificates`` were read before, for all guests, and are keyed by URL.
+    """
     name, ahead = _name_and_clock_offset(observer, guest, node)
     return Marks(
         {page.url: texts[page.url] for page in guest.pages if texts.get(page.url)},
@@ -201,7 +204,7 @@ def _name_and_clock_offset(observer: Observer, guest: Guest, node: str) -> tuple
 
 
 def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[Finding]:
-    """Return how the guest on that node differs from its earlier marks. Only marks in ``before`` are compared."""
+    """Return how the guest's pages, certificates, host name and clock on that node differ from ``before`` the fault."""
     sid, findings, silent = guest.sid, list[Finding](), list[str]()
     for page in guest.pages:
         if page.url not in before.pages:

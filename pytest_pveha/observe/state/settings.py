@@ -81,7 +81,7 @@ def _osds(observer: Observer) -> str:
 
 
 def on_the_nodes(observer: Observer, names: Iterable[str]) -> tuple[dict[str, str], dict[str, str]]:
-    """Read these nodes, and return two sets of settings: what has our tag, and the firewall's tables and policies."""
+    """Read these nodes, and return two sets of settings: what our faults left there, and the firewall's state."""
     ours: dict[str, str] = {}
     others: dict[str, str] = {}
     site = observer.site
@@ -150,7 +150,10 @@ def with_present_rules(observer: Observer, found: Mapping[str, str]) -> dict[str
 
 
 def placed_otherwise(found: Mapping[str, str], meant: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
-    """Return the HA services whose rule or group differs between ``found`` and ``meant``, or that changed group."""
+    """Return the HA services whose rule or group people have changed, or that are ``now`` in another group.
+
+    ``found`` has the settings at the run's start, and ``meant`` the same with people's changes.
+    """
     changed = {key for key in {*found, *meant} if not same_setting(key, found.get(key), meant.get(key))}
     sids: set[str] = set()
     for key in changed:
@@ -215,7 +218,7 @@ def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Coll
     """Return the keys of the HA resources that other people have changed, and of the rules that only follow them."""
     differing = _differing(found, now)
     clues = ChangeClues(requested=requested)
-    theirs = {
+    theirs = {  # a person (``STAYS``) must have made each change of the resource
         key
         for key in differing
         if key.startswith(RESOURCE)

@@ -207,7 +207,7 @@ def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -
         if old != new:
             changes.append(Change(ChangeKind.HA_STATE, sid, "", old, new))
     clues = ChangeClues(requested=requested)
-    return [change for change in changes if done_by(who_did(change, clues), STAYS)]
+    return [change for change in changes if done_by(who_did(change, clues), STAYS)]  # neither HA's work nor ours
 
 
 def _all_gone(found: Mapping[str, str], now: Mapping[str, str]) -> bool:

@@ -30,9 +30,9 @@ def without_ha(found: Snapshot) -> dict[str, Placement]:
 
 
 def shutdowns_after_boot(observer: Observer, found: Snapshot, sid: str, node: str) -> list[RecentTask] | None:
-    """Return the guest's failed and running shutdowns since its node's boot started it; None if no boot did.
+    """Return the guest's failed and running shutdowns since its node's boot started it (onboot).
 
-    A start by anybody else gives None, also one before the boot, unless the guest was stopped on purpose after it.
+    Return None unless only that boot has started it since somebody last stopped it on purpose.
 
     Raises:
         SiteError: the node's tasks or journal can't be read.
@@ -68,7 +68,10 @@ def _has_a_persons_start(observer: Observer, found: Snapshot, sid: str, node: st
 def _since_it_was_stopped(
     observer: Observer, found: Snapshot, sid: str, node: str
 ) -> tuple[list[RecentTask], Collection[str]]:
-    """Return the guest's tasks since its last deliberate stop, newest first, and the ids of the node's own tasks."""
+    """Return the guest's tasks since somebody last stopped it, newest first; and the UPIDs of the node's own tasks.
+
+    The node begins those by itself, such as the starts at its boot, so they show no person's decision.
+    """
     _, seen_stopped = observer.placed_by_people.get(sid, ("", 0.0))
     site, since = observer.site, (max(found.configured_at, seen_stopped) or observer.opened) - SLACK / SECOND
     begun_by_node = start_all.tasks_since(site.nodes[node], since)

@@ -101,7 +101,7 @@ class AgentProbe(_ByItsNode):
     def ask_after_freeze(self) -> tuple[str, str]:
         """Ask the agent, and repeat that until a freeze has ended. This is for callers that ask only once."""
         answer = self.ask()
-        with awaiting_answers():  # a pass would repeat the first answer
+        with awaiting_answers():  # bypass the read cache, which would repeat the first answer
             while self.is_busy:
                 self._observer.site.clock.sleep(THAW_POLL)
                 answer = self.ask()
@@ -113,7 +113,11 @@ class AgentProbe(_ByItsNode):
         return answer, saw
 
     def _trouble(self, node: str) -> str:
-        """Ping the agent, and return "". Its silence raises AgentAway, or ProtocolError while a freeze explains it."""
+        """Ping the guest's agent, and return an empty text if it answers.
+
+        Its silence raises AgentAway, which counts as an outage. While a file system freeze may explain the silence, for
+        ``LONGEST_FREEZE`` at most, it raises ProtocolError instead, which counts as unknown.
+        """
         site = self._observer.site
         if node not in self._inside:
             self._inside[node] = site.inside(self.subject, node)
@@ -138,13 +142,14 @@ class ProcessProbe(_ByItsNode):
     """Node and uptime of the last answer."""
 
     def _trouble(self, node: str) -> str:
+        """Return what is wrong: the guest doesn't run, or its uptime fell since the last answer. Empty otherwise."""
         site = self._observer.site
         state = site.cluster.guest_state(self.subject, node, site.clock.deadline(AGENT_TIMEOUT))
-        (was_on, uptime), self._last = self._last, (node, state.uptime)
+        (last_node, last_uptime), self._last = self._last, (node, state.uptime)
         if state.status != "running":
             return f"it is {state.status}"
         # HA may restart a guest between two questions
-        return "it was restarted" if was_on == node and state.uptime < uptime else ""
+        return "it was restarted" if last_node == node and state.uptime < last_uptime else ""
 
 
 def locate(site: Site, probes: Iterable[object]) -> None:

@@ -94,7 +94,7 @@ class CanaryWrites:
             yield sid, nodes.get(sid, "")
 
     def closely(self, on: Iterable[str] = ()) -> None:
-        """Read canaries every second, because of a fault.
+        """Read the canaries' writes every second from now on, so that we know the last ones before a fault.
 
         Args:
             on: nodes and guests that the fault is about. If none of them is known, all canaries are read closely.
@@ -233,8 +233,11 @@ class Reader:
         self._pace = pace
         self._node = node
         self._writes = DurableWrites()
+        """The part of the guest's ledger (its file of numbered writes) that is known to be on disk."""
         self._incarnation = ""
+        """Which boot of the guest answered last; empty before the first answer."""
         self._silent = self._stalled = self._has_read_closely = False
+        """Whether the last reading failed, showed a hanging write, and was made at the pace for a fault."""
         self.usual: Counter[int] = Counter()
         """How long writes took before the test's first fault: hundredths of a second → number of writes."""
 
@@ -248,6 +251,7 @@ class Reader:
                 self.look()
                 last_read = now
             every = self._pause_seconds()  # the pace may have changed during the reading
+            # a fault waits for this: a reading was just made, and the next follows in a second
             self._has_read_closely = every == CLOSE and last_read == now
             self._clock.sleep(min(every, AGAIN))
 
@@ -263,8 +267,9 @@ class Reader:
             return AGAIN
         if self._pace.close(now, self._guest.sid, self._node):
             return CLOSE
-        if self._pace.steady:
+        if self._pace.steady:  # any guest may restart, and its writer must then be started again
             return BUSY
+        # the writes in the minute after Ceph began or ended a rebuild are measured separately
         rebuild_changed = self._observer.began(REBUILDING)
         if (
             rebuild_changed is None
@@ -305,10 +310,14 @@ class Reader:
             self._silent = False
 
     def _look(self, *, finally_: bool) -> None:
-        """Read the ledger's new part, and restart the writer if needed. Raises SiteError if the guest is silent."""
+        """Read the new lines of the guest's ledger, its file of numbered writes. Restart the writer if it has ended.
+
+        The test's last reading (``finally_``) checks all earlier writes instead of restarting it. Raises SiteError if
+        the guest is silent.
+        """
         canary = self._canary()
         state, text = canary.tail(self._deadline(), self._writes.size)
-        restarted = state.incarnation != self._incarnation
+        restarted = state.incarnation != self._incarnation  # an incarnation is one boot of the guest
         # writes may be lost if the guest has restarted or its ledger has shrunk
         if (restarted and self._incarnation) or state.size < self._writes.size or finally_:
             self._verify(canary)
@@ -331,7 +340,7 @@ class Reader:
     def _verify(self, canary: Canary) -> None:
         """Record how many durable writes the ledger still has. If it has changed, continue from its present content."""
         state = canary.digest(self._deadline(), self._writes.size)
-        if state.word == self._writes.digest:
+        if state.word == self._writes.digest:  # ``word`` is the guest's digest of the same bytes, so nothing is lost
             self._write_about("check", state, self._writes.left_in(self._writes))
             return
         remaining = DurableWrites.of(self._read_all(canary))

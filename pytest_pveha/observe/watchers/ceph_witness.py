@@ -41,13 +41,14 @@ class CephWitness:
         self._clock = observer.site.clock
         self._streaks = Streaks(observer.write, EVERY)
         self._due = self._map_due = 0
+        """When Ceph's status and its OSD map are read next (mono ns)."""
         self._asking = False
         self._osd_map: OsdMap | None = None
         self._osds_up: list[int] = []
         """How many OSDs were up at each look since all placement groups last served."""
-        observer.afresh("ceph/", "osd/")
+        observer.afresh("ceph/", "osd/")  # forget earlier tests' values, so that this test's journal has them all
         self._streaks.expect("ceph")
-        observer.glances.append(self._ask)
+        observer.glances.append(self._ask)  # ask also between two polls of the cluster
 
     def __call__(self, view: View) -> None:
         del view

@@ -31,15 +31,16 @@ class DurableWrites:
 
     def __init__(self) -> None:
         self.size = 0
-        """Bytes of it."""
+        """The bytes at the start of the ledger, a canary's file of numbered writes, that are known to be on disk."""
         self._digest = hashlib.sha256()
         self._head = "0"
         """The hash of its last line."""
         self._acknowledged: dict[int, _Acknowledged] = {}
         """By the number of the write."""
         self._last_ack: dict[str, int] = {}
-        """Incarnation → its last acknowledgement (ns of the guest's uptime)."""
+        """Incarnation (one boot of the guest) → its last acknowledgement (ns of the guest's uptime)."""
         self._last = 0
+        """The number of the last acknowledged write, which ``_incarnation`` made."""
         self._incarnation = ""
 
     def __bool__(self) -> bool:
@@ -55,7 +56,7 @@ class DurableWrites:
         """Add the acknowledged writes of ``text``, which continues the ledger where the durable part ends.
 
         Returns:
-            Summaries for the journal: one for each incarnation, and one without writes if there are none.
+            Summaries for the journal: one for each boot of the guest (incarnation), or one without writes.
         """
         durable = _with_acknowledgements(parse(text, self.size, self._head))
         by_incarnation: dict[str, list[tuple[Write, int | None]]] = {}
@@ -81,7 +82,10 @@ class DurableWrites:
         return state.word == "writing" and last is not None and state.uptime - last > SECOND
 
     def left_in(self, other: DurableWrites) -> LedgerCheck:
-        """Say how many of these writes the other state of the ledger still has."""
+        """Return how many of these acknowledged writes are lost in ``other``, a later state or a copy of the ledger.
+
+        The result also names the last write that was kept, with the guest's boot and when it was acknowledged.
+        """
         remaining = other._acknowledged
         kept = {
             number: write
@@ -117,7 +121,9 @@ class DurableWrites:
                 self._last, self._incarnation = write.number, write.incarnation
 
     def _summary(self, incarnation: str, pairs: Sequence[tuple[Write, int | None]], *, mine: bool) -> LedgerRead:
-        """Summarise these writes of one incarnation.
+        """Summarise for the journal the writes of one boot of the guest (incarnation): counts, durations and gaps.
+
+        Each write comes with when it was synced (ns of uptime), or None. Histograms count in hundredths of a second.
 
         Args:
             mine: whether the guest is still in that incarnation. If not, its last write may lack an acknowledgement.
@@ -154,6 +160,7 @@ class DurableWrites:
         )
 
     def _nothing_new(self, state: WriterStatus) -> LedgerRead:
+        """Return the journal's summary for a reading that found no new write."""
         return LedgerRead(
             of=state.incarnation,
             mine=True,
@@ -173,9 +180,10 @@ class DurableWrites:
 
 
 def _with_acknowledgements(writes: Sequence[Write]) -> list[tuple[Write, int | None]]:
-    """Return each write but the last with when it was synced, which the next line of the same incarnation says.
+    """Return each write but the last, with when it was synced; None if that isn't known.
 
-    If a guest runs twice, the lines of both incarnations are mixed.
+    The next line from the same boot of the guest (incarnation) has that time, in ``before``. If a guest runs twice, the
+    lines of both incarnations are mixed.
     """
     synced: dict[tuple[str, int], int | None] = {
         (write.incarnation, write.number): write.before for write in writes[1:]

@@ -50,7 +50,10 @@ class Explained:
 
     @contextmanager
     def by_fault(self, news: Iterable[Expected], *, may_reset: bool = True) -> Iterator[None]:
-        """Expect these lines while open, and then until all nodes are members again."""
+        """Expect these log lines during the block, which holds a fault, and then until all nodes are members again.
+
+        With ``may_reset``, a watchdog may still reset the victim just after the healing, so we expect them longer.
+        """
         cause = _Cause(tuple(news), self._now(), RESETS if may_reset else 0.0)
         self._causes.append(cause)
         self._observer.add_listener(self._look)

@@ -27,10 +27,12 @@ class LoadWrites:
         self._node = node
         self._scratch = scratch
         self._lines = 0
+        """How many lines of the writer's log on the node were read."""
         self._due = self._clock.now().mono + EVERY
         self._ahead: int | None = None
+        """Our monotonic clock minus the node's (ns); None before the first reading."""
         self.seconds = 0.0
-        """For how long the journal has writes."""
+        """How many seconds of the load's writes were copied into the journal."""
         self.error = ""
         """Why the writer has ended; empty while it writes."""
 
@@ -49,7 +51,10 @@ class LoadWrites:
             self.read()
 
     def read(self) -> float:
-        """Write what is new in the log. Return for how many seconds the journal has writes."""
+        """Copy the new write latencies from the log of the load on Ceph into the journal.
+
+        Return how many seconds of writes were copied in total.
+        """
         self._due = self._clock.now().mono + EVERY
         try:
             logged = self._scratch.read(self._node, self._lines, self._clock.deadline(READ))
@@ -59,6 +64,7 @@ class LoadWrites:
         # each reading's offset includes its delay, so the least one is the best
         clock_offset = self._ahead = logged.ahead if self._ahead is None else min(self._ahead, logged.ahead)
         for window in logged.windows:
+            # merge the log's fine histogram into the journal's coarser one
             count_by_step: Counter[int] = Counter()
             for steps, count in window.took:
                 count_by_step[latency.step(steps * latency.STEP)] += count

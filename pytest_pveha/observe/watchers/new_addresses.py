@@ -52,7 +52,7 @@ class NewAddresses:
         self._clock = observer.site.clock
         self._addresses, self._processes, self._probe = addresses, processes, probe
         self._silences: dict[str, _Silence | None] = {}
-        """The silent guests; None for one that is down."""
+        """Silent guest → when it is next asked whether DHCP has given it another address; None while it is down."""
         self._checked = self._clock.now().mono
         self._over = False
         self._task = self._clock.spawn("new-addresses", self._loop)
@@ -88,7 +88,7 @@ class NewAddresses:
                 booted = max(now, begun + BOOTS)
                 self._silences[sid] = _Silence(booted, booted)
             elif now >= silence.due and not self._over:
-                with suppress(SiteError):  # a guest that doesn't tell has no excuse
+                with suppress(SiteError):  # without an answer, its silence counts as an outage
                     if lives(node):
                         self._ask(guest, node, silence.since)
                 silence.pause = min(2 * silence.pause, SELDOM)

@@ -39,10 +39,12 @@ class NodePoller:
         self._streaks = streaks
         self._prefix = prefix
         self._due = dict.fromkeys(nodes.names, 0)
+        """Node → when it is asked next (mono ns)."""
         for name in nodes.names:
             streaks.expect(f"{prefix}{name}")
         self._asking = threading.Lock()
         self._taken = self._clock.now().mono
+        """When the last round began (mono ns). If the run begins none for too long, ``_task`` does."""
         self._over = False
         self._task = self._clock.spawn(f"{prefix.rstrip(':') or 'node'}-turns", self._step_in)
 

@@ -25,9 +25,10 @@ def many_agents(guests: Guests) -> bool:
 
 
 def rates(ports: Mapping[str, int], affected: Collection[str], fast: int) -> dict[str, int]:
-    """Return each guest's probes a second; nothing if all can be probed ``fast``.
+    """Return how many times a second each guest's ports are probed; nothing if ``BUDGET`` allows ``fast`` for all.
 
-    The affected guests get the budget first, and the others share the rest.
+    Each port is probed once a second in any case. The guests ``affected`` by the fault get the budget for more probes
+    first, and the others share the rest.
 
     Args:
         ports: how many ports of each guest are probed.

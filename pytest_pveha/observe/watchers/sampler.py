@@ -112,15 +112,19 @@ class Sampler:
         self._names: defaultdict[str, list[str]] = defaultdict(list)
         """Subject → the names of its probes."""
         self._rates: Mapping[str, int] = {}
+        """Subject → its probes a second during a fault; empty if all have the same pace."""
         self._most_open = MOST_OPEN
         self._streaks: dict[str, Streak] = {}
+        """Probe's name → its present series of equal answers."""
         self._questions: dict[str, deque[_Question]] = {}
         """Each probe's questions in their order, until they and all before them are answered."""
         self._overdue: set[str] = set()
         """Probes whose last answer was good, and whose next one is overdue."""
         self._took: defaultdict[str, Counter[int]] = defaultdict(Counter)
+        """Probe's name → a histogram of how long its good answers took, from ``_since`` (mono ns) on."""
         self._since = 0
         self._period = SLOW
+        """Nanoseconds between two questions to a probe at the present pace."""
         self._stopping = False
         self._task: Task | None = None
         self._lock = threading.Lock()
@@ -341,7 +345,11 @@ class Sampler:
             self._update_overdue(name, now - queue[0].sent if queue else 0)
 
     def _update_overdue(self, name: str, open_for: int) -> None:
-        """Report a good probe as ``late`` while its oldest connect (``open_for`` ns) is overdue, then as good."""
+        """Tell the listener when a good probe becomes ``late``, and when it is good again.
+
+        It is late while its oldest connect, open for ``open_for`` ns, takes over twice as long as its slowest answer
+        did.
+        """
         with self._lock:
             streak = self._streaks.get(name)
             overdue = streak is not None and streak.answer == "good" and open_for > 2 * streak.longest + OVERDUE
@@ -371,7 +379,10 @@ class Sampler:
         question.answer, question.saw, question.end = answer, saw, end
 
     def _add_to_streak(self, question: _Question, timed_out_sent_by: int | None = None) -> None:
-        """Add the answer to its probe's streak. A different answer writes that streak, and reports a new one."""
+        """Add the answer to its probe's streak of equal answers. A different one writes that, and begins another.
+
+        For a connect that timed out, ``timed_out_sent_by`` is the moment (mono ns) by which it had been sent.
+        """
         probe, answer, saw, sent, end = question.probe, question.answer, question.saw, question.sent, question.end
         with self._lock:
             streak = self._streaks.get(probe.name)

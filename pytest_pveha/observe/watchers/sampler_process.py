@@ -64,11 +64,13 @@ class SamplerProcess:
     def __init__(self, write: Write, *, fast: int = FAST) -> None:
         self._write = write
         self._fast = fast
+        """Nanoseconds between two probes during a fault."""
         self._process: subprocess.Popen[str] | None = None
         self._reader: threading.Thread | None = None
         self._names: dict[str, set[str]] = {}
         """Subject → the names of its probes."""
         self._answers: dict[str, _Streak] = {}
+        """Probe's name → its last answer, and since when it has given that."""
         self._lock = threading.Lock()
         self._sending = threading.Lock()
         self._stopping = False
@@ -142,6 +144,7 @@ class SamplerProcess:
         self._process = None
 
     def _start(self) -> None:
+        """Start the child that probes the ports, and the thread that reads its reports."""
         self._process = subprocess.Popen(
             [sys.executable, *self.program],
             stdin=subprocess.PIPE,

@@ -58,11 +58,15 @@ class SlowProbes:
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
         self._asked: dict[str, tuple[SlowProbe, Streaks, Task]] = {}
+        """Probe's name → the probe, the record of its answers, and the task that asks it."""
         self._names: dict[str, list[str]] = {}
         """Guest → the names of its probes."""
         self._good: dict[str, int | None] = {}
+        """Probe's name → since when it answers well (mono ns); None while it doesn't."""
         self._silent: set[str] = set()
+        """The names of the probes whose last answer was ``bad``."""
         self._saw: dict[str, str] = {}
+        """Probe's name → what was seen at its last answer."""
         self._over = False
 
     @property

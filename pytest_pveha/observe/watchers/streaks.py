@@ -82,10 +82,13 @@ class Streaks:
         self._write = write
         self._period = period
         self._apart = 5 * period if apart is None else apart
+        """Nanoseconds without a question after which a new streak begins, so that the journal shows the gap."""
         self._probe = probe
         self._subject = subject
+        """This and ``_probe`` are templates for names in the journal; ``{}`` is the name given to ``add``."""
         self._what = what
         self._streaks: dict[str, Streak] = {}
+        """Name → its present series of equal answers, which becomes one line of the journal."""
 
     def expect(self, name: str, timeout: float | None = None) -> None:
         """The probe will be asked, so that claims can be about it. ``timeout`` is in seconds, if it has its own."""
@@ -94,7 +97,11 @@ class Streaks:
         WatchLine(probe, subject, self._what, self._period // 1_000_000, patience).write_to(self._write)
 
     def add(self, name: str, answer: str, asked: int, ended: int, saw: str = "") -> None:
-        """The probe was asked, and the answer is ``good``, ``bad`` or ``unknown``; ``saw`` says more about it."""
+        """Add an answer (``good``, ``bad`` or ``unknown``) to the probe's streak of equal answers, or begin a new one.
+
+        ``asked`` and ``ended`` are mono ns, and ``saw`` says more about the answer. A streak that ends goes into the
+        journal.
+        """
         streak = self._streaks.get(name)
         saw = saw or PLAINLY[answer]
         if (

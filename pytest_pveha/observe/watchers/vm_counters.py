@@ -60,7 +60,9 @@ class VmCounters:
         self._watched = tuple(watched) if observer.site.cluster.proxmox else ()
         self._since = self._clock.now().mono
         self._qemus: dict[tuple[str, str], _Qemu] = {}
+        """VM and node → the last counters of its QEMU process there."""
         self._failed: dict[str, Finding] = {}
+        """VM → the finding that its disk requests have failed during the test."""
         self._counted: set[str] = set()
         """VMs whose failed requests could be compared at the last reading."""
         self._lock = threading.Lock()

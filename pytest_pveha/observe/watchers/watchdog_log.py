@@ -29,7 +29,7 @@ class WatchdogLog:
         self._observer, self._node, self._clock = observer, node, observer.site.clock
         self._since = observer.incident.since
         self._offset: ClockOffset | None = None
-        """We measure it only once, because a reset may change the node's clock."""
+        """How far the node's clock is ahead. We measure it only once, because a reset may change the node's clock."""
         self._noted: set[JournalLine] = set()
         self._over = False
         self._task = self._clock.spawn(f"watchdog-log-{node.name}", self._follow)

@@ -34,12 +34,14 @@ class Witness:
         self._clock = observer.site.clock
         self._streaks = Streaks(observer.write, EVERY)
         self._logs: dict[str, WatchdogLog] = {}
+        """Node that has lost quorum → the follower of its watchdog's log."""
+        # forget earlier tests' values, so that this test's journal has them all
         observer.afresh("process/", *map(seen_name, ("quorate", "members", "votes", "device")))
         self._streaks.expect("api")
         self._turns = NodePoller(observer, nodes, self._ask, self._streaks)
 
     def __call__(self, view: View) -> None:
-        """Ask the nodes whose turn it is; ``view`` is what the API said."""
+        """Record whether the API answered in this poll of the cluster, and ask the nodes whose turn it is."""
         now = self._clock.now().mono
         if view.manager is not None:
             self._streaks.add("api", "good", view.manager.asked.at.mono, now)
@@ -59,7 +61,10 @@ class Witness:
         self._streaks.stop()
 
     def _ask(self, node: Node) -> None:
-        """Record the node's processes and votes. After ``STARVING`` without quorum, also follow its watchdog's log."""
+        """Record the node's guest processes and corosync votes.
+
+        After 30 s without quorum, also follow its watchdog's log, because the node may lose those lines in its reset.
+        """
         answers = node.ask_all(self._clock.deadline(WITNESS_TIMEOUT), PROCESSES, corosync.QUORUM)
         processes = answers.of(PROCESSES)
         self._observer.note_processes(node, processes)
@@ -76,6 +81,7 @@ class Witness:
             self._logs[node.name] = WatchdogLog(self._observer, node)
 
     def _note_votes(self, node: Node, quorum: corosync.Quorum, processes: Processes) -> None:
+        """Record the node's own view of quorum. One command read it with ``processes``, so those give the times."""
         for what, value in (
             (seen_name("quorate", node=node.name), "yes" if quorum.quorate else "no"),
             (seen_name("members", node=node.name), str(quorum.nodes)),
