@@ -51,11 +51,11 @@ class RepeatedChecks:
         since: str = "the first fault",
         recorded: Mapping[str, Sequence[Finding]] | None = None,
     ) -> None:
-        """Ask the checks. What they warn of or refuse tests for now isn't held against a test later.
+        """Ask the checks for a baseline. What they warn of or refuse tests for now isn't held against a test later.
 
         Args:
             gate: answers from a moment ago. These checks aren't asked again.
-            since: what happens next, for the findings.
+            since: the event that follows, with which later findings say "new since …".
             recorded: each check's findings before the first fault of a crashed run. Then none is asked now.
         """
         self._observer = observer
@@ -69,7 +69,9 @@ class RepeatedChecks:
         else:
             self._read_baseline(recorded)
         self._boots = self._boot_ids()
+        """Each node's boot id, by which we notice that it has booted during a test."""
         self._failed: dict[Check, list[Finding]] = {}
+        """The checks that have new findings since an earlier test, with these findings."""
         self._asked: tuple[int, Nodes] | None = None
         """When the last test's checks were over (mono ns), and which nodes had booted in that test."""
 

@@ -38,7 +38,10 @@ UNEXPECTED_VERSION = define(
     about="nodes",
 )
 def _versions(observer: Observer, nodes: Nodes) -> Answer:
-    """Compare the nodes with each other and with one more node, which stands for the rest: those were alike before."""
+    """The ``nodes`` run the same Proxmox VE, kernel and packages as the others, and the version in the inventory.
+
+    After a test, ``nodes`` are only those that have booted. One more node stands for the rest, which were alike before.
+    """
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
@@ -80,7 +83,7 @@ def _unequal_packages(installed: Mapping[str, routes.Software]) -> list[str]:
     about="nodes",
 )
 def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
-    """A site that configured a hardware watchdog relies on it when a kernel hangs. softdog hangs with the kernel."""
+    """No node runs softdog although it is configured for a hardware watchdog: softdog hangs with the kernel."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()

@@ -82,7 +82,11 @@ def protected(observer: Observer) -> list[Guest]:
     about="backups",
 )
 def _recent(observer: Observer) -> Answer:
-    """A backup that is too old only can't tell if the storage may hide newer ones from us."""
+    """Each guest that must be backed up has a backup that is younger than the inventory's limit.
+
+    If a storage may hide backups from us, a missing or old one is only "can't tell". ``foreign`` backups have a guest's
+    VMID but belong to another guest, and ``unsure`` says why we can't tell that of others.
+    """
     listed, sids = _newest_of_protected(observer), _protected_sids(observer)
     now, limit = observer.site.clock.now().utc / SECOND, _backups_of_site(observer).block.max_age
     absent, why_hidden = listed.missing(sids)
@@ -142,7 +146,7 @@ def _whole(observer: Observer) -> Answer:
     about="backups",
 )
 def _verified(observer: Observer) -> Answer:
-    """Only a backup server verifies backups. A site that has nothing but vzdump files gets a warning."""
+    """The backup server has verified each guest's newest backup. A site with only vzdump files gets a warning."""
     listed, sids = _newest_of_protected(observer), _protected_sids(observer)
     newest = [listed.newest[sid] for sid in sids if sid in listed.newest]
     on_backup_server = [backup for backup in newest if not backup.is_file]
@@ -232,7 +236,11 @@ def covered(observer: Observer) -> Answer:
     about="backups",
 )
 def outside(observer: Observer) -> Answer:
-    """Identify the backup server by its name, and by the MAC address that the nodes see for it on the network."""
+    """The backup server is no guest of this cluster, or else its backups would be lost with the cluster.
+
+    We identify it by its name, and by the MAC address that the nodes see for it. If they see none, as behind a router,
+    only the inventory's ``confirmed_outside`` can tell.
+    """
     site = observer.site
     assert site.backups is not None
     storage = site.backups.storage()
@@ -359,7 +367,7 @@ def verified(guest: Guest) -> Check:
             return yes(f"{backup.volume}: ok")
         if backup.verification == "failed":
             return wrong(DAMAGED(guest.sid, backup.volume))
-        if guest.content_file:
+        if guest.content_file:  # only a test guest has one
             return Answer("not_there", "the run has just made this backup, and compares its content itself")
         return wrong(UNVERIFIED(guest.sid, backup.volume))
 

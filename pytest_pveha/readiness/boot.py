@@ -140,7 +140,10 @@ def starts_all(observer: Observer, nodes: Nodes) -> Answer:
     after="boot-units",
 )
 def finds_cards(observer: Observer, nodes: Nodes) -> Answer:
-    """NICs are named anew at each boot, and a newer systemd, kernel or firmware gives some of them other names."""
+    """Every NIC that a node's network configuration names will have that name after the next boot.
+
+    NICs are named anew at each boot, and a newer systemd, kernel or firmware gives some of them other names.
+    """
 
     def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:
         next_boot = lost_cards(node, deadline)
@@ -209,7 +212,7 @@ def same_kernel(observer: Observer, nodes: Nodes) -> Answer:
     about="nodes",
 )
 def hardware_clocks(observer: Observer, nodes: Nodes) -> Answer:
-    """A booting node takes its time from that clock, and after a power cut there may be no time server yet."""
+    """Each node's hardware clock is right. A boot takes its time from it, maybe before any time server responds."""
 
     def wrong(node: Node, deadline: Deadline) -> Iterable[Finding]:
         ahead = boot.hardware_clock(node, deadline)

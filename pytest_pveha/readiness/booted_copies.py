@@ -101,6 +101,7 @@ class _BootWatch:
         saw = f"its state is “{self.state}”"
         if self.state in _STARTED:
             return yes(saw)
+        # no state of systemd has appeared in the time that it needs
         lacks_systemd = self.state not in _UNFINISHED and self._systemd_is_due.expired()
         return never(saw) if lacks_systemd or self.state == _RESCUE else no(saw)
 

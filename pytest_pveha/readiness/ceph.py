@@ -232,7 +232,7 @@ def _promise(pool: Pool) -> str:
     needs_every_node=True,
 )
 def _mon_hosts(observer: Observer) -> Answer:
-    """If two mons share a host, its loss may stop Ceph, whatever the pools promise."""
+    """The mons keep their majority after the loss of any one host. Two mons on one host get a warning even then."""
     mons_by_host = observer.site.ceph.daemons(observer.site.nodes.names).mons
     if not mons_by_host:
         return cant_tell("Ceph lists no mon")
@@ -327,10 +327,10 @@ def _mutes(observer: Observer) -> Answer:
 def _room(observer: Observer) -> Answer:
     """After the loss of the largest failure domain and the recovery from it, every OSD is below the nearfull ratio."""
     maps = ceph_map.read(observer)
-    shares = [room.used / room.total for room in maps.rooms.values() if room.total]
-    if not shares:
+    used_shares = [room.used / room.total for room in maps.rooms.values() if room.total]
+    if not used_shares:
         return cant_tell("Ceph doesn't report how full its OSDs are")
-    fullest = max(shares)
+    fullest = max(used_shares)
     summary = f"the fullest OSD is at {fullest:.0%}"
     after_loss = {domain.name: without(maps, domain.osds).fullest for domain in _largest(maps)}
     if after_loss:
@@ -372,7 +372,11 @@ def _largest(maps: CephMap) -> list[_Domain]:
     needs_every_node=True,
 )
 def _spare_place(observer: Observer) -> Answer:
-    """With only as many hosts as copies, Ceph can't recover from a host's loss, and the next failure is worse."""
+    """Ceph can rebuild all copies by itself after the loss of its largest host, or other failure domain.
+
+    It can't with only as many hosts as copies (``no_place``), or if the mons wouldn't mark the lost OSDs out
+    (``stays_in``).
+    """
     maps = ceph_map.read(observer)
     largest = _largest(maps)
     for kind, name, osds in largest:
@@ -402,6 +406,7 @@ def _undersized(loss: Prediction) -> str:
     needs_every_node=True,
 )
 def _one_osd(observer: Observer) -> Answer:
+    """Ceph recovers from the loss of any one OSD: it marks it out, and has other OSDs with room for its data."""
     maps = ceph_map.read(observer)
     for osd in sorted(maps.up):
         loss = without(maps, [osd])

@@ -109,6 +109,7 @@ NOT_ENABLED = define(
     blocks=True,
 )
 def _cluster_is_named(observer: Observer) -> Answer:
+    """The inventory names exactly the cluster's nodes. If the API doesn't respond, we can't tell."""
     view = observer.look()
     if view.membership is None:
         return view.unseen()
@@ -532,7 +533,10 @@ def _room(observer: Observer) -> Answer:
     needs_every_node=True,
 )
 def _answering(observer: Observer) -> Answer:
-    """A guest that doesn't respond before a fault can't be measured, so its outage would prove nothing."""
+    """The started HA guests, and the inventory's guests without HA, respond to their probes.
+
+    A guest that is silent before a fault can't be measured. If a task is working on it, that is only "can't tell".
+    """
     view = observer.look()
     if view.manager is None:
         return view.unseen()
@@ -665,7 +669,7 @@ def brought_home(observer: Observer) -> Answer:
     again=300.0,
 )
 def _clocks(observer: Observer) -> Answer:
-    """If the nodes agree with each other, this machine's clock may be the wrong one."""
+    """Each node's clock is within ``CLOCK`` seconds of ours. If the nodes agree with each other, ours is blamed."""
     wrong_clocks, too_slow_to_tell = [], []
     offsets = observer.site.nodes.each(lambda node: node.clock_offset())
     for name, offset in offsets.items():

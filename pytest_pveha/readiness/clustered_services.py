@@ -41,7 +41,10 @@ def _respond(observer: Observer) -> Answer:
     needs_every_node=True,
 )
 def _apart(observer: Observer) -> Answer:
-    """The finding is about the node, so it refuses only the faults that take that node down."""
+    """Each of the inventory's clustered services keeps enough working members after the loss of any one node.
+
+    The finding is about the node, so it refuses only the faults that take that node down.
+    """
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()

@@ -53,8 +53,8 @@ def apart(copy: RestoredCopy) -> Check:
     """Return the check that the running copy is isolated."""
 
     def ask(observer: Observer) -> Answer:
-        if ways_out := reaches(observer, copy, settings_of(observer, copy)):
-            return no("; ".join(ways_out))
+        if leaks := reaches(observer, copy, settings_of(observer, copy)):
+            return no("; ".join(leaks))
         if copy.network is not None:
             return yes(f"{copy.sid} is only on closed bridges, and has no volume or device of another guest")
         return yes(f"{copy.sid} has no link, and no volume, device or address of another guest")
@@ -91,6 +91,7 @@ def _starts_and_ends(observer: Observer, copy: RestoredCopy) -> list[PveTask]:
     for listed in site.cluster.guest_tasks(sid, before.node, max(0.0, before.seen - LONGEST_TASK)):
         task, kind = as_task(listed, now), task_type(listed.type)
         has_started = task.type in STARTS and task.begin >= since
+        # a request to HA ends none: HA's own task does
         ends_a_process = ChangeKind.DOWN in kind.does and kind.begun != "to ask HA"
         if has_started or (ends_a_process and task.end >= since and not task.failed):
             tasks.append(task)

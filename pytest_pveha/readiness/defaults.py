@@ -32,6 +32,7 @@ def _set_to_migrate(others: dict[str, str]) -> str:
     level="warning",
 )
 def shutdown_policy(observer: Observer) -> Answer:
+    """HA migrates guests before their node shuts down. Any other known policy gets a warning that says what happens."""
     options = observer.site.cluster.ha_options()
     policy = options["shutdown_policy"]
     if policy == "migrate":
@@ -50,6 +51,7 @@ def shutdown_policy(observer: Observer) -> Answer:
     level="warning",
 )
 def ha_coverage(observer: Observer) -> Answer:
+    """Every running guest is under HA. One warning lists the others, which stay down if their node fails."""
     cluster = observer.site.cluster
     managed = {sid for sid, state in cluster.wanted().items() if state != "ignored"}
     running = [row for _, row in sorted(cluster.guests().items()) if row.status == "running"]
@@ -72,6 +74,7 @@ def ha_coverage(observer: Observer) -> Answer:
     about="nodes",
 )
 def softdog(observer: Observer) -> Answer:
+    """Every node has a hardware watchdog, because softdog can't reset a node whose kernel has stopped."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()

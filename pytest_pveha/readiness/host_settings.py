@@ -53,8 +53,9 @@ OTHER_MTU = define(
     blocks=True,
 )
 def pages_and_mtu(observer: Observer) -> Answer:
-    """A guest that can't start where HA places it ends in state ``error``, which a test couldn't heal. So this blocks.
+    """Every node that may run an HA guest has its huge pages, and bridges with a large enough MTU.
 
+    A guest that can't start where HA places it ends in state ``error``, which a test couldn't heal. So this blocks.
     A guest doesn't start if its MTU is above the bridge's (qemu-server 9.2.6, QemuServer.pm, print_netdevice_full;
     pve-container 6.1.10, LXC.pm, update_lxc_config).
     """
@@ -65,7 +66,7 @@ def pages_and_mtu(observer: Observer) -> Answer:
 
     def ask(may: Places) -> Answer:
         findings: list[Finding] = []
-        differing: dict[str, dict[str, int]] = {}
+        differing: dict[str, dict[str, int]] = {}  # bridge → node → MTU
         for guest in guests:
             allowed = allowed_nodes(may, guest.sid, site.nodes.names) | {guest.node}
             nodes = [name for name in site.nodes.names if name in allowed]
@@ -140,7 +141,7 @@ def _huge_page_findings(guest: GuestRow, setting: str, nodes: Collection[str], f
     level="warning",
 )
 def pending_changes(observer: Observer) -> Answer:
-    """A start applies pending changes.
+    """No guest that a test may move has pending changes, because its next start would apply them.
 
     Sources: qemu-server 9.2.6, QemuServer.pm, vm_start_nolock; pve-container 6.1.10, LXC.pm.
     """

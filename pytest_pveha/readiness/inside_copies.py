@@ -55,7 +55,7 @@ def application(copy: RestoredCopy) -> list[Check]:
     checks = []
     if copy.command:
         checks.append(command_check(copy))
-    if copy.compared:
+    if copy.compared:  # the copy's services are compared with the original's
         checks += [_units(copy), _ports(copy)]
     return checks
 

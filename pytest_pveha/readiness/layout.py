@@ -96,7 +96,7 @@ def _tiebreaker(observer: Observer) -> Answer:
     about="rooms",
 )
 def _arbiters(observer: Observer) -> Answer:
-    """If the tiebreakers are in different rooms, each may decide for another side."""
+    """Ceph's tiebreaker mon and corosync's tiebreaker are in one room, or else each may decide for another side."""
     layout = observer.site.layout
     if not observer.site.has_ceph:
         return yes("the nodes run no Ceph: corosync decides alone")
@@ -126,7 +126,7 @@ def _arbiters(observer: Observer) -> Answer:
     about="rooms",
 )
 def _bmcs(observer: Observer) -> Answer:
-    """If the BMCs only use production's switches, fencing fails together with production."""
+    """By the inventory, the BMCs have a switch that production doesn't use, or else both fail together."""
     layout = observer.site.layout
     of_bmcs = layout.switches.get("bmc", ())
     if not of_bmcs:

@@ -35,7 +35,11 @@ NO_FAILOVER = define(
     needs_every_node=True,
 )
 def spare_votes(observer: Observer) -> Answer:
-    """Corosync's own figures include the votes of a quorum device, and the rule of ``two_node``."""
+    """The cluster keeps its quorum if a node fails while another one is in maintenance.
+
+    A node whose loss alone costs the quorum gets its own finding. We use corosync's own figures, which include the
+    votes of a quorum device, and the rule of ``two_node``.
+    """
     site = observer.site
     votes = site.cluster.votes()
     counted = corosync.quorum(next(iter(site.nodes)))  # by the first node's corosync
@@ -70,7 +74,10 @@ def spare_votes(observer: Observer) -> Answer:
     needs_every_node=True,
 )
 def ceph_maintenance(observer: Observer) -> Answer:
-    """Maintenance means ``noout``, so Ceph has made no new copies when the second host fails."""
+    """Ceph keeps serving if a host fails while another one is in maintenance.
+
+    Maintenance means ``noout``, so Ceph has made no new copies when the second host fails.
+    """
     site = observer.site
     maps = ceph_map.read(observer)
     if not maps.domains("host") or not maps.pgs:

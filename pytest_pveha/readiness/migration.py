@@ -30,9 +30,9 @@ from pytest_pveha.terms.guest_id import GuestId
     after="needs",
 )
 def ways(observer: Observer, nodes: Nodes) -> Answer:
-    """HA chooses the nodes of a migration, so an old key or an unplugged cable is only noticed when it matters.
+    """The nodes can log in to each other at their migration addresses. Only logins from and to ``nodes`` are tried.
 
-    Tries the ways from and to these nodes.
+    HA chooses the nodes of a migration, so an old key or an unplugged cable is only noticed when it matters.
     """
     site = observer.site
     if not site.cluster.proxmox:

@@ -107,7 +107,7 @@ def _declared_for_corosync(layout: Layout, links: int) -> set[str]:
     level="warning",
 )
 def corosync_dedicated(observer: Observer) -> Answer:
-    """Check only the link with the highest priority, because a fallback link may share its NIC."""
+    """Corosync's preferred link shares no NIC with storage or migration traffic. A fallback link may do so."""
     site = observer.site
     rings, preferred = _rings(observer), site.cluster.preferred_link()
     heavy_traffic = _HeavyTraffic(observer)
@@ -171,7 +171,7 @@ class _HeavyTraffic:
     about="bonds",
 )
 def corosync_bond_mode(observer: Observer) -> Answer:
-    """Look at the mode of each bond that a corosync link goes over. A mode that we don't know can't tell."""
+    """No corosync link goes over a bond in a mode that is advised against. An unknown mode or NIC is "can't tell"."""
     rings, code = _rings(observer), corosync_bond_mode.code
     nodes_by_bond: dict[tuple[str, str], list[str]] = {}
     unknown = []

@@ -28,14 +28,14 @@ POLICY_UNKNOWN = define(
 
 
 def after_outage(nodes: Nodes) -> Check:
-    """Return the check that none of these nodes stays off after an outage."""
+    """Return the check that each node's BMC switches it on again when the mains power returns after an outage."""
 
     def ask(observer: Observer) -> Answer:
         clock = observer.site.clock
         policies = nodes.each(lambda node: node.bmc.after_outage(clock.deadline(BMC)) if node.bmc else None)
-        found = [STAYS_OFF(name) for name, word in policies.items() if word == "off"]
-        if unknown := [name for name, word in policies.items() if word is None]:
-            found.append(POLICY_UNKNOWN(nodes=unknown))
-        return unless(found, yes("; ".join(f"{name}: {word}" for name, word in policies.items())))
+        findings = [STAYS_OFF(name) for name, policy in policies.items() if policy == "off"]
+        if unknown := [name for name, policy in policies.items() if policy is None]:
+            findings.append(POLICY_UNKNOWN(nodes=unknown))
+        return unless(findings, yes("; ".join(f"{name}: {policy}" for name, policy in policies.items())))
 
     return Check.of(STAYS_OFF, "Power restore policy", "Every node starts by itself when the mains power returns", ask)

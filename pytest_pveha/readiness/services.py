@@ -46,8 +46,9 @@ class Places:
     after="disks",
 )
 def lifelines(observer: Observer) -> Answer:
-    """A test that breaks such a guest's node takes a vote or the storage from the other nodes, too.
+    """No guest of this cluster is its quorum device, or the server of a storage with guests' disks.
 
+    A test that breaks such a guest's node takes a vote or the storage from the other nodes, too.
     The finding has no subject: the guest may move, and a fault of the network can cut it off as well.
     """
     if not observer.site.cluster.proxmox:
@@ -70,7 +71,7 @@ def lifelines(observer: Observer) -> Answer:
     after="lifelines",
 )
 def services_outside(observer: Observer) -> Answer:
-    """Check the quorum device and the servers for storage, names, time and the nodes' own mounts."""
+    """The quorum device and the servers for storage, names, time and the nodes' mounts run outside of the cluster."""
     if not observer.site.cluster.proxmox:
         return not_there()
     needed = [*quorum_device(observer.site), *storage_servers(observer.site), *of_nodes(observer.site)]

@@ -126,7 +126,7 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
                 continue
             if why := _wrong_content(sid, drive, storage):
                 hindrances.append((sid, why))
-            if storage.shared or drive.made_anew:
+            if storage.shared or drive.made_anew:  # a cloud-init drive, say: its storage must be active there too
                 shared_disks.append(_Shared(sid, f"{drive.key} is on", drive.volume, storage, nodes))
 
     active = _active_storages(site, shared_disks)
@@ -190,7 +190,7 @@ def _active_storages(site: Site, shared: list[_Shared]) -> _Active:
 
 def _offline(shared: list[_Shared], active: _Active) -> Iterator[Finding]:
     """Yield a finding for each guest with a storage that isn't active on a node where HA may start it."""
-    offline: dict[str, dict[str, list[str]]] = {}
+    offline: dict[str, dict[str, list[str]]] = {}  # guest → storage → the nodes where it isn't active
     for disk in shared:
         name = disk.storage.name
         if nodes := [node for node in sorted(disk.nodes) if disk.storage.on(node) and name not in active[node]]:
@@ -470,7 +470,7 @@ def _used_shares(site: Site) -> dict[str, float]:
     again=60.0,
 )
 def pools_whole(observer: Observer) -> Answer:
-    """A mirror that lost a disk keeps working silently; the loss of the next disk destroys the data."""
+    """Each node's ZFS pools are ONLINE. A mirror that lost a disk works silently, until the next loss destroys it."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()

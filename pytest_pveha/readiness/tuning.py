@@ -25,6 +25,7 @@ HEARTBEAT_GRACE = 20
     level="warning",
 )
 def max_workers(observer: Observer) -> Answer:
+    """A lowered ``max_workers`` still lets the other nodes start all HA guests of a failed node at the same time."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()

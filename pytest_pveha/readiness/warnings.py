@@ -119,7 +119,7 @@ def _remarks(logs: Mapping[str, Log]) -> list[str]:
     needs_every_node=True,
 )
 def early_warnings(observer: Observer) -> Answer:
-    """Search the last week at most for the lines in ``observe.logs.news``."""
+    """No node's log has a known warning since the last run, a week at most, that no test or planned work explains."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()

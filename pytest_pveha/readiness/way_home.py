@@ -43,8 +43,9 @@ NO_MIGRATION = define(
     after="migration",
 )
 def way_home(observer: Observer) -> Answer:
-    """A recovered guest starts without its snapshots and detached disks, but a migration moves all its volumes.
+    """Each HA guest can migrate back to its node after HA has recovered it elsewhere.
 
+    A recovered guest starts without its snapshots and detached disks, but a migration moves all its volumes.
     Those that stayed on the lost node are missing then, which ends the migration (qemu-server 9.2.6, QemuMigrate.pm,
     scan_local_volumes). A cloud-init drive is made anew, and at home its old one is in the way: it keeps its name, and
     pvesm doesn't overwrite it (sync_offline_local_volumes; pve-storage 9.1.7, volume_import).
