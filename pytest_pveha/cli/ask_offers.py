@@ -22,10 +22,10 @@ class Answers:
 
     def ask(self, offers: Iterable[Offer]) -> bool:
         """Ask about each new offer, and return whether the plan must be made again. Raises UsageError after Ctrl-D."""
-        is_changed, undecided = False, set[str]()
+        is_changed, nodes_to_replan = False, set[str]()
         for offer in offers:
             question = offer.option, set(offer.guests)
-            if offer.node in self._untested | undecided or question in self._asked:
+            if offer.node in self._untested | nodes_to_replan or question in self._asked:
                 continue
             self._asked.append(question)
             say()
@@ -39,20 +39,20 @@ class Answers:
             is_changed = True
             if excluded:  # the next plan tells which guests would do instead
                 self.guests[KEEP_RUNNING] += excluded
-                undecided.add(offer.node)
+                nodes_to_replan.add(offer.node)
             else:
                 self.guests[offer.option] += offer.guests
         return is_changed
 
 
 def _excluded(offer: Offer) -> list[str] | None:
-    """Return the guests that the owner wants to keep running; none after a yes, and None after a no."""
+    """Ask the offer's question. Return the guests that the owner names to keep running: [] for yes, None for no."""
     if not offer.has_alternatives:
         return [] if confirm(offer.question) else None
-    ids: dict[str, list[str]] = {}
+    sids_by_word: dict[str, list[str]] = {}
     for sid, name in offer.guests.items():
         for word in {sid, name.lower()}:
-            ids.setdefault(word, []).append(sid)
+            sids_by_word.setdefault(word, []).append(sid)
     question = f"{offer.question} To keep some running, type their names. [y/N]"
     while True:
         words = ask(question).lower().replace(",", " ").split()
@@ -60,6 +60,6 @@ def _excluded(offer: Offer) -> list[str] | None:
             return None
         if words in (["y"], ["yes"]):
             return []
-        if ids.keys() >= set(words):
-            return sorted(set[str]().union(*(ids[word] for word in words)))
+        if sids_by_word.keys() >= set(words):
+            return sorted(set[str]().union(*(sids_by_word[word] for word in words)))
         question = f"Please answer y or n, or type some of {', '.join(offer.guests)}. [y/N]"

@@ -287,13 +287,16 @@ def _cluster_name_and_consent(inventory: InventoryFile, view: Membership) -> Ite
 
 
 def _readiness(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
-    """Run the checks that can block faults. Yield an answer for each finding, and for each check that has none."""
+    """Run the checks that can block faults. Yield an answer for each finding, and for each check that has none.
+
+    ``Gate`` sorts the findings: ``shut`` ones block all faults, ``narrow`` ones only those of one guest or node.
+    """
     for result in blocking_checks(observer):
         title, answer, gate = result.check.title, result.answer, Gate.of([result], inventory)
         if gate == Gate():  # the check has no finding
             yield PreflightAnswer(answer.verdict, title, answer.saw)
         for finding in (*gate.shut, *gate.warnings, *gate.narrow):
-            only = (finding.subject,) if finding in gate.narrow else ()  # it blocks only that guest or node
+            only = (finding.subject,) if finding in gate.narrow else ()
             yield PreflightAnswer.of(title, finding, only=only)
 
 

@@ -40,7 +40,10 @@ def nodes_down(
 
 
 def ssh_blocked(logins: Mapping[str, str | SiteError], views: Sequence[Membership]) -> PreflightAnswer | None:
-    """Return the answer that names a ban, if SSH to members of the cluster fails with an error that doesn't."""
+    """Return a hint that a firewall or a ban may block us, if running members of the cluster don't respond to SSH.
+
+    None if there are no such nodes, or if their errors have that hint (``BANNED``) already.
+    """
     blocked = []
     for name, login in logins.items():
         is_member = any(view.online.get(name) for view in views)
@@ -76,12 +79,14 @@ class Causes:
 
     def __init__(self, down: Collection[str], *, is_cut_off: bool = False) -> None:
         self._down, self._is_cut_off = down, is_cut_off
+        """The nodes that are known to be down, and whether no node responds to this machine."""
         self._without_storage: set[str] = set()
         """The guests whose storage is offline."""
         self._errors: dict[str, PreflightAnswer] = {}
         """The text of an error → the answer that reports it."""
         checks = [check for of_part in REGISTERED.values() for check in of_part.values()]
         self._of_every_node = {check.title for check in checks if check.needs_every_node}
+        """The titles of the checks that a healthy site may fail while a node is down."""
 
     def way_in(self, node: str, answer: PreflightAnswer) -> PreflightAnswer:
         """Remember a failed connection to the node. Return the answer, with ``follows`` set if its cause is known."""
@@ -93,21 +98,21 @@ class Causes:
 
     def storages_offline(self, answers: Sequence[PreflightAnswer]) -> list[PreflightAnswer]:
         """Return one answer for each storage that these answers find offline, and remember its guests."""
-        nodes: dict[str, set[str]] = {}
-        guests: dict[str, list[str]] = {}
+        nodes_by_storage: dict[str, set[str]] = {}
+        guests_by_storage: dict[str, list[str]] = {}
         for finding in (answer.finding for answer in answers if answer.finding is not None and not answer.warns):
-            for storage, lacking in finding.fields.get(OFFLINE, {}).items():
-                nodes.setdefault(storage, set()).update(lacking)
-                guests.setdefault(storage, []).append(finding.subject)
+            for storage, offline_on in finding.fields.get(OFFLINE, {}).items():
+                nodes_by_storage.setdefault(storage, set()).update(offline_on)
+                guests_by_storage.setdefault(storage, []).append(finding.subject)
                 self._without_storage.add(finding.subject)
         return [
             PreflightAnswer(
                 "no",
-                f"Storage {storage} is offline on {', '.join(sorted(nodes[storage]))}",
+                f"Storage {storage} is offline on {', '.join(sorted(nodes_by_storage[storage]))}",
                 f"HA couldn't start {counted(len(sids), 'guest')} there. {REACTIVATE}",
                 only=tuple(sids),
             )
-            for storage, sids in guests.items()
+            for storage, sids in guests_by_storage.items()
         ]
 
     def folded(self, answer: PreflightAnswer) -> PreflightAnswer:
@@ -129,6 +134,7 @@ class Causes:
                 answer = replace(answer, saw=answer.saw.replace(error, reference))
         if is_unanswered and not answer.warns and answer.finding is not None:
             self._errors[answer.finding.details] = answer
+        # a node that is down explains a lack of answers, the safety check's refusal, and checks that need all nodes
         is_consequence = is_unanswered or answer.what == INTERLOCK or answer.what in self._of_every_node
         return replace(answer, follows=bool(self._down) and is_consequence)
 

@@ -63,7 +63,7 @@ def kept_running(inventory: InventoryFile) -> Iterator[None]:
     try:
         yield
     finally:
-        if not site.found and not open_runs(inventory.key, os.environ).list():
+        if not site.found and not open_runs(inventory.key, os.environ).list():  # ``found``: it was running before
             site.stop()
 
 

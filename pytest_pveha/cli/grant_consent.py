@@ -20,7 +20,7 @@ _END_OF_DOCUMENT = re.compile(r"\.\.\.(\s|$)")
 
 
 def offer(inventory: Path, block: str) -> bool:
-    """Ask who grants the block, and write it into the inventory. Return whether it was written."""
+    """Ask who grants the consent in the YAML ``block``, and write it into the inventory. Return whether we did."""
     model = load(inventory).model
     cluster = model.cluster.name
     try:
@@ -40,6 +40,7 @@ def offer(inventory: Path, block: str) -> bool:
 
 
 def _question(inventory: Path, present: Consent | None) -> str:
+    """Return the question whether to write the new consent. It names the ``present`` one that this would replace."""
     if present is None:
         return f"Write this consent into {inventory}?"
     if present.window is None:

@@ -51,7 +51,7 @@ class MissingPackages:
             with suppress(SiteError):  # `pveha check` asks again
                 missing = self._missing[name] = missing_programs(node, PROGRAMS, source.deadline())
                 self._bmc_needs_ipmitool |= IPMITOOL in missing and has_ipmi_device(node, source)
-                missing += disk_image.means(node).programs
+                missing += disk_image.means(node).programs  # those for building and running test guests
 
     def _lines(self, for_bmcs: Iterable[Program]) -> list[str]:
         """Return the lines that install the missing programs which a fault needs, or which are in ``for_bmcs``."""

@@ -21,7 +21,10 @@ UNCHANGED, WRITTEN, CHANGED, CANT_TELL = 0, 0, 1, 6
 
 
 def update(path: Path, options: argparse.Namespace) -> int:
-    """Print the changes, and with ``--write`` bring the inventory up to date. Return the exit code."""
+    """Read the site again, and print how it differs from the record of what ``pveha init`` found last time.
+
+    With ``--write``, bring the inventory and that record up to date. Return the exit code.
+    """
     from pytest_pveha.cli.describe.changes import changes
     from pytest_pveha.cli.describe.describe import describe
     from pytest_pveha.cli.describe.draft import Draft, by_id
@@ -103,6 +106,7 @@ def _way_in(inventory: InventoryFile, forwards: Path | None, options: argparse.N
         way_in,
         ssh_port=options.ssh_port or way_in.ssh_port,
         ssh_jump=options.ssh_jump or way_in.ssh_jump,
+        # the inventory then has forwarded addresses, not the nodes'
         known_addresses={} if forwards else _addresses(old_inventory),
     )
 

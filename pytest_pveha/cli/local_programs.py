@@ -74,6 +74,7 @@ def _needs(inventory: InventoryFile) -> Iterator[_Need]:
 
 
 def _needs_of_probes(inventory: InventoryFile) -> Iterator[_Need]:
+    """Yield the programs that the probes of guests and services run on this machine."""
     probed = {guest.id: guest.probes for guest in inventory.model.guests}
     probed |= {name: service.probes for name, service in inventory.model.services.items()}
     for name, probes in probed.items():

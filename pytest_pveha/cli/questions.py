@@ -37,6 +37,7 @@ def confirm(text: str, *, default: bool = False) -> bool:
 
 
 def _answer(prompt: str) -> str:
+    """Show the prompt, wrapped on a terminal, and return the typed line. UsageError if the input has ended."""
     shown = clean(prompt)
     if sys.stdout.isatty():
         shown = "\n".join(wrapped(shown, shutil.get_terminal_size().columns - 1, indent=2)) + " "

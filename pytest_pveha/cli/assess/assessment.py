@@ -98,7 +98,11 @@ class Assessment:
 
     @property
     def verdict(self) -> Verdict:
-        """The overall result. A forecast can only warn, and a check that lacks its access changes nothing."""
+        """The overall result. A forecast can only warn, and a check that lacks its access changes nothing.
+
+        It is unknown if no forecast could be made, or if a check that can fail the site got no answer. ``untold`` has
+        all checks without an answer.
+        """
         if self.problems("fail"):
             return "fail"
         if self.checked.may_hide_failure or self.forecast is None:
@@ -138,7 +142,7 @@ def assess_cluster(way: WayIn, tell: Tell) -> Assessment:
 
 
 def _of_cluster(way: WayIn, access: Access, tell: Tell) -> Assessment:
-    """Run the checks and the forecast on a cluster that describes itself, and suggest the next commands."""
+    """Run the checks and the forecast on a cluster without an inventory, and suggest the next commands."""
     tell(f"reading the guests and storages of {way.cluster}")
     with self_described(way) as subject:
         checked = check_all(subject, tell)
@@ -153,6 +157,7 @@ def _of_cluster(way: WayIn, access: Access, tell: Tell) -> Assessment:
         ),
         *_testing(file),
     )
+    # how to get the access that some checks lacked
     commands: dict[Need, str] = {"ssh": f"pveha assess root@{address}", "inventory": "pveha init"}
     return Assessment(way.cluster, _now(subject.site), way.clock.simulated, access, checked, forecast, commands, steps)
 
@@ -176,6 +181,7 @@ def assess_inventory(inventory: InventoryFile, reports: Path, tell: Tell) -> Ass
         return result
     result.checked.findings = inventory.levels.of(result.checked.findings)
     missing = result.situation.nodes_that_are("down", "cut off", "out of reach")
+    # if all nodes of one room are gone, the instructions for a lost room come first
     if any(missing.issuperset(nodes) for nodes in stretched_rooms(inventory).values()):
         result = replace(result, ways_out=(ROOM_LOST, *result.ways_out))
     if (team := inventory.model.organisation) is None:
@@ -269,6 +275,7 @@ def _forecast(make: Callable[[], WhatIf], checked: Checked, tell: Tell) -> WhatI
 
 
 def _testing(file: str) -> tuple[SuggestedCommand, ...]:
+    """Return the commands that plan and run a quick test with the inventory ``file``."""
     return (
         SuggestedCommand(
             f"pveha plan {file} --preset quick", "shows what a test would break, and the consent that it needs"

@@ -82,6 +82,7 @@ def _name(check: Check) -> str:
 
 
 def _has_replication(subject: AssessedSite) -> bool:
+    """Return whether the inventory, written or derived, has the block replication, or a written one's site has jobs."""
     site = subject.site
     if site.replica_age is not None:
         return True
@@ -92,7 +93,10 @@ def _has_replication(subject: AssessedSite) -> bool:
 
 
 def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
-    """Yield the checks that can be asked, and note in ``checked`` which access the others need."""
+    """Yield the checks that can be asked, and note in ``checked`` which access the others need.
+
+    ``subject.declared`` means that a person wrote the inventory, and ``subject.logins`` is empty without SSH.
+    """
     site, inventory = subject.site, subject.inventory
     for check in _checks_of_parts(subject):
         if check.name in OF_DECLARATIONS and not subject.declared:
@@ -104,6 +108,7 @@ def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
     if site.has_ceph:
         yield from (ceph.failure_domain(inventory), ceph.networks(inventory))
     yield from _checks_of_organisation(subject, checked)
+    # an assessment logs in to no BMC, so these checks are only listed
     if not subject.declared or any(node.bmc for node in site.nodes):
         for check in (bmcs_respond, outage.after_outage(site.nodes)):
             checked.lacks("bmc" if subject.declared else "inventory", check)
@@ -132,6 +137,7 @@ def _checks_of_parts(subject: AssessedSite) -> Iterator[Check]:
     site = subject.site
     has_ha_resources = bool(site.cluster.wanted())
     parts = [part for part, is_there in PARTS.items() if is_there(site)]
+    # the checks of rooms are written for a site with two
     if "rooms" in parts and room_count(subject.inventory) != 2:
         parts.remove("rooms")
     with suppress(SiteError):  # the checks of storages report that
@@ -139,6 +145,7 @@ def _checks_of_parts(subject: AssessedSite) -> Iterator[Check]:
             parts.append("storage paths")
     for part in parts:
         for check in checks_about(part):
+            # without HA resources, the manager rightly sleeps
             if check is bmcs_respond or (check.name in OF_THE_MANAGER and not has_ha_resources):
                 continue
             if check in (storage.replicas, storage.replica_rpo) and not _has_replication(subject):
@@ -194,7 +201,7 @@ def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list
         checked.lacks("inventory", check)
     elif not seen:
         checked.passed.append(_name(check))
-    if subject.declared:
+    if subject.declared:  # a person wrote the inventory, which may set other levels for findings
         return subject.inventory.levels.of(seen)
     return list(_adapted_to_no_inventory(subject, check, seen))
 

@@ -101,7 +101,7 @@ def outage_bands(now: Situation) -> Iterator[Band]:
         boxes = []
         for number, node in enumerate(nodes):
             guests = [_as_it_is_now(guest) for guest in now.guests if guest.node == node]
-            x, state = GAP + number * (width + GAP), now.nodes[node]
+            x, state = GAP + number * (width + GAP), now.nodes[node]  # ``x`` is the left edge of the node's box
             boxes.append(Box(x, _cut(node, width - 44), state, state != "online", node, *_chips(guests, GAP, width)))
         yield Band(_height(boxes) + 2 * GAP, GAP, width, _height(boxes), (), tuple(boxes))
 
@@ -126,12 +126,12 @@ def _as_it_is_now(guest: GuestNow) -> _ShownGuest:
 def _chips(guests: Sequence[_ShownGuest], top: int, width: int) -> tuple[tuple[GuestLabel, ...], str]:
     """Return the labels of the guests that fit into a box, the lost ones first, and a line about the rest."""
     shown = sorted(guests, key=lambda guest: ("lost", "ha", "not-ha").index(guest.kind))[:GUESTS]
-    chips = []
+    labels = []
     for number, guest in enumerate(shown):
         name = f"✕ {guest.name}" if guest.kind == "lost" else guest.name
-        chips.append(GuestLabel(top + _HEAD + number * _GUEST, _cut(name, width - 30), guest.kind, guest.tip))
+        labels.append(GuestLabel(top + _HEAD + number * _GUEST, _cut(name, width - 30), guest.kind, guest.tip))
     rest = f"and {counted(len(guests) - GUESTS, 'more guest')}" if len(guests) > GUESTS else ""
-    return tuple(chips), rest
+    return tuple(labels), rest
 
 
 def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:

@@ -20,7 +20,11 @@ from pytest_pveha.run.gate import site_terms
 
 
 def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Check]:
-    """Yield a check for each rule of the interlock that applies to this cluster without a fault."""
+    """Yield a check for each rule of the interlock that applies to this cluster without a fault.
+
+    The interlock is the safety check before each fault. Its rules object to a planned loss of nodes, so each check
+    pretends the loss of all nodes, or of each single one.
+    """
 
     def objections(observer: Observer, losses: Iterable[Sequence[str]], *rules: Rule) -> Answer:
         """Apply the rules to each loss of nodes, and return the objections that are lasting or unclear."""

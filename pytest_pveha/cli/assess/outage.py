@@ -119,7 +119,10 @@ def _settled_views(site: Site, cluster: str) -> Mapping[str, Membership]:
 
 
 def _add_details(state: ClusterState, outage: OutageFacts) -> None:
-    """Add the watchdogs, guests, journals and Ceph to ``outage``, and a sentence for each part that can't be read."""
+    """Add the watchdogs, guests, journals and Ceph to ``outage``, and a sentence for each part that can't be read.
+
+    ``state.optional(read, sentence)`` calls ``read``, and adds the sentence to ``state.unknown`` if that fails.
+    """
     site = state.site
     outage.guarded = state.resetting(state.online)
     state.optional(lambda: _guests(state, outage), "Not all guests could be read.")
@@ -161,7 +164,8 @@ def _guests(state: ClusterState, outage: OutageFacts) -> None:
         for states in in_parallel(outage.members, cluster.guests_on).values():
             guests |= {sid: replace(guests[sid], status=states[sid]) for sid in states.keys() & guests.keys()}
         return
-    outage.settles = state.ring.settles
+    outage.settles = state.ring.settles  # the most seconds that corosync needs to notice a loss
+    # an HA guest with a start task since the first loss counts as restarted; 0 means that its time is unknown
     if since := min(map(outage.last_seen, outage.lost)):
         started = {task.id for task in cluster.recent_tasks(since) if task.type in STARTS}
         outage.restarted.update(sid for sid in outage.manager.services if GuestId.of(sid).number in started)
@@ -199,6 +203,7 @@ def _journals(site: Site, outage: OutageFacts) -> None:
     if not journals:
         raise SiteError("no member shows its journal")
     outage.now = min(now for now, _ in journals.values())
+    # when the HA master took over: 0 is long ago, unless a line says otherwise; None if we lack its journal
     outage.elected = 0.0 if outage.manager.master in journals else None
     for line in sorted((line for _, lines in journals.values() for line in lines), key=lambda line: line.at):
         _note_line(outage, line, names)
@@ -210,11 +215,12 @@ def _note_line(outage: OutageFacts, line: JournalLine, names: Mapping[str, str])
         for node in {names.get(number, "") for number in numbers.split()}.intersection(outage.lost):
             if change == "left":
                 outage.left.setdefault(node, line.at)
-            else:
+            else:  # it has joined again, so only a later loss counts
                 outage.left.pop(node, None)
                 outage.fenced.pop(node, None)
     if match := _FENCED.search(line.text):
         outage.fenced.setdefault(match[1], line.at)
+    # its groups are the guest and the fenced node
     elif (match := _RECOVERED.search(line.text)) and match[2] in outage.lost:
         outage.restarted.add(match[1])
     elif _ELECTED.search(line.text):

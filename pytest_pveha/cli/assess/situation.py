@@ -90,6 +90,7 @@ def _node_state(outage: OutageFacts, node: str) -> str:
 
 
 def _guests(outage: OutageFacts) -> Iterator[GuestNow]:
+    """Yield each guest with its node and state, unless it is stopped on purpose. Its id replaces an ambiguous name."""
     services, name_counts = outage.manager.services, Counter(row.name for row in outage.guests.values())
     for sid, row in outage.guests.items():
         node = services[sid].node if sid in services else row.node
@@ -103,7 +104,7 @@ def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
     """Return a guest's state, or an empty string if it is stopped on purpose. ``status`` is from the cluster's list."""
     service, requested = outage.manager.services.get(sid), outage.wanted.get(sid)
     on_member = node in outage.members
-    maybe_reset = on_member and not outage.view.quorate
+    maybe_reset = on_member and not outage.view.quorate  # then a watchdog's reset may have stopped the guest
     if requested in ("stopped", "disabled") or (not service and status == "stopped" and not maybe_reset):
         return ""
     by_guest_list = "unknown"
@@ -112,6 +113,7 @@ def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
     if not outage.view.quorate:  # HA's status is as old as the loss
         return by_guest_list
     if service is None:
+        # a guest that HA doesn't manage stays down if its node is gone
         return by_guest_list if on_member or node in outage.responding or requested == "started" else "not-ha"
     return _ha_guest_state(outage, sid, node, status)
 
@@ -144,7 +146,9 @@ def _wait(outage: OutageFacts, nodes: set[str]) -> float | None:
     ]
     # the fence takes longer if a new master may have to take over first
     same_master = outage.elected is not None and max(outage.elected, outage.quorate_since) < min(lost_at)
+    # the most seconds from the loss to the fence
     _, fenced = timing.fenced(master=False if same_master else None, noticed=outage.settles)
+    # count from the last loss, or from the return of quorum; then add the LRM's longest delay
     remaining = max(*lost_at, outage.quorate_since) + fenced + ha_timers.STARTED[1] - outage.now
     return max(0.0, ha_timers.ROUND * math.ceil(remaining / ha_timers.ROUND))
 
@@ -189,9 +193,9 @@ def _of_guests(guests: Sequence[GuestNow]) -> Iterator[str]:
     for state, (singular, plural) in _SAID.items():
         for node in sorted({guest.node for guest in guests if guest.state == state}):
             names = [guest.name for guest in guests if (guest.state, guest.node) == (state, node)]
-            every = listed([", ".join(names[:-1]), names[-1]])
+            all_names = listed([", ".join(names[:-1]), names[-1]])
             sentence = plural if len(names) > 1 else singular
-            yield sentence.format(guests=every, node=node)
+            yield sentence.format(guests=all_names, node=node)
     if running := [guest.name for guest in guests if guest.state == "running"]:
         yield about(running, "{guests} is running.", "{guests} are running.")
 

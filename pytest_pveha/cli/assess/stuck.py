@@ -19,7 +19,7 @@ def ways_out_of(
     Args:
         cut_off: nodes that respond but are no members. They may still run their guests, so those get no commands.
     """
-    stuck: dict[WayOut, dict[str, str]] = defaultdict(dict)
+    stuck: dict[WayOut, dict[str, str]] = defaultdict(dict)  # remedy → guest → its node
     for sid, service in sorted(manager.services.items()):
         if wanted.get(sid) in ("stopped", "disabled"):
             continue
@@ -27,10 +27,10 @@ def ways_out_of(
             continue
         for way in _ways(service, node_down=service.node in down, disarmed=manager.disarmed):
             stuck[way][sid] = service.node
-    for way, nodes in stuck.items():
-        first = min(nodes)
-        guests = tuple(f"{sid} on {node}" for sid, node in nodes.items())
-        yield replace(way.filled_in(first, nodes[first]), guests=guests)
+    for way, node_by_guest in stuck.items():
+        first_guest = min(node_by_guest)
+        guests = tuple(f"{sid} on {node}" for sid, node in node_by_guest.items())
+        yield replace(way.filled_in(first_guest, node_by_guest[first_guest]), guests=guests)
 
 
 def _ways(service: HaService, *, node_down: bool, disarmed: bool) -> list[WayOut]:

@@ -31,7 +31,7 @@ _UNBROKEN = "\x1f"
 
 
 def about(result: Assessment) -> str:
-    """Return what was read, when and how."""
+    """Return the page's subtitle: the cluster's size if it is known, and when and by which access it was read."""
     read = f"Read {_ACCESS[result.access]} on {moment(result.at)}."
     if result.forecast is None:
         return read
@@ -158,9 +158,9 @@ def _forecast(result: Assessment, width: int) -> Iterator[str]:
     if result.forecast is None:
         return
     yield ""
-    marked = len(result.single_points) > len(result.single_parts)
+    marked = len(result.single_points) > len(result.single_parts)  # ``single_parts`` are findings, and have no row here
     yield f"What happens if…{'   (! marks a single point of failure)' if marked else ''}"
-    rows = alike(result.forecast.rows)
+    rows = alike(result.forecast.rows)  # failures with the same consequences: their titles, and one row
     longest_title = max(max(map(len, titles)) for titles, _ in rows)
     column = min(longest_title + 2, width * 3 // 10)
     for titles, row in rows:

@@ -154,7 +154,10 @@ class _Auditor(PveApi):
         self._gone: dict[str, Unreachable] = {}
 
     def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
-        """Send the request, count refusals in ``denials``, and fail at once for a node that was unreachable before."""
+        """Send the request, and fail at once for a node that was unreachable before.
+
+        ``denials`` counts what the token may not see, so that the caller can list a check among those that need SSH.
+        """
         if path == "/access/permissions":  # a check asks that only if it misses something in a list
             self.denials.count += 1
         node = path.split("/")[2] if path.startswith("/nodes/") else ""

@@ -79,7 +79,7 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
 
 
 def lines(page: AcceptanceDocument) -> Iterator[str]:
-    """Yield the beginning of each table of exceptions, and then page one."""
+    """Yield the acceptance record for the terminal: its facts, the first rows of its main tables, and its summary."""
     from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN
     from pytest_pveha.results.report import terminal
 

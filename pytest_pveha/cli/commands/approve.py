@@ -32,13 +32,13 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Write the approval beside the plan."""
+    """Sign the plan with the approver's key, and write the signature beside it. Then print what was approved."""
     from pytest_pveha.results.report.plan import PlanPage
     from pytest_pveha.run.approval import approve
     from pytest_pveha.run.plan import digest, parse
 
     try:
-        path, line = approve(options.plan, options.key, options.identity)
+        path, allowed_signers_line = approve(options.plan, options.key, options.identity)
     except EvidenceError as error:
         raise UsageError(str(error)) from None
     raw = options.plan.read_bytes()
@@ -48,5 +48,5 @@ def run(options: argparse.Namespace) -> int:
         say(text)
     say()
     row("approved", f"by {options.identity}: {path}")
-    row("allowed by", f"this line in consent.approval.allowed_signers: {line.strip()}")
+    row("allowed by", f"this line in consent.approval.allowed_signers: {allowed_signers_line.strip()}")
     return 0

@@ -250,6 +250,7 @@ class _Progress:
         self._shown = False
 
     def __call__(self, what: str) -> None:
+        """Show what is being read: on a terminal over the previous line, and in a log only every ten seconds."""
         if self._silent:
             return
         if sys.stderr.isatty():

@@ -53,7 +53,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Print what needs attention, and count the rest."""
+    """Check the inventory, and then whether its site is ready. Print what needs attention; return the exit code."""
     from pytest_pveha.inventory import load
 
     site = load(options.inventory)
@@ -102,6 +102,7 @@ class Screen:
                 self.row(_word(answer), _text_of(answer))
         if self.verbose:
             return answers
+        # ``follows`` marks an answer whose cause an earlier one names
         if folded := sum(answer.follows for answer in answers):
             self.row("", f"That is also the cause of {counted(folded, 'other answer')}, which -v shows.")
         self._warn([answer for answer in answers if answer.warns and not answer.follows])
@@ -169,7 +170,11 @@ def _word(answer: PreflightAnswer) -> str:
 
 
 def _consequence(failed: list[PreflightAnswer]) -> str:
-    """Say what these answers mean for a run."""
+    """Say which tests a destructive run would refuse because of these failed answers.
+
+    An answer's ``only`` has the guests and nodes that it blocks, and ``refuses_some`` limits it to the tests that need
+    its subject. Without either, it blocks all.
+    """
     blocking = [answer for answer in failed if answer.blocks]
     if not blocking:
         no_test_affected = all(answer.rejects for answer in failed)  # these reject only the run itself

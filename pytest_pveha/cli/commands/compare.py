@@ -34,7 +34,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Print the comparison; return the exit code."""
+    """Pin or unpin OLD as the site's baseline if asked to, and compare it with NEW if given. Return the exit code."""
     from pytest_pveha import extensions
 
     if options.new is None and not (options.pin or options.unpin):
@@ -72,6 +72,7 @@ def _compare(old: Path, new: Path) -> int:
     from pytest_pveha.results.report.stored_run import StoredComparison
 
     before, after = _entry(old), _entry(new)
+    # the site's other runs show which differences are usual
     of_same_site = [
         entry
         for entry in read_runs(old.parent, reading).entries
@@ -89,7 +90,7 @@ def _compare(old: Path, new: Path) -> int:
 
 
 def _entry(folder: Path) -> HistoryEntry:
-    """Return the run in short. UsageError if its folder was changed."""
+    """Return the run's summary, as the site's history has it. UsageError if its folder was changed."""
     from pytest_pveha.results.history.folder import read_folder
 
     try:

@@ -137,6 +137,7 @@ def _results(site: Path) -> dict[Path, str]:
 
 
 def _name_files(results: Mapping[str, Path]) -> None:
+    """Print how to go on after the demo, and the files to open. ``results`` has each file by its label."""
     say()
     prose("You can change the inventory, plant a defect in it or add a test. Then type:")
     say(f"  {_PLAN}")
@@ -180,7 +181,7 @@ def _selected_tests(cluster: str, selection: list[str], *, with_record: bool) ->
 
 
 def _key() -> Path:
-    """Return the key for those runs, and create it the first time. It stays, because the printed commands name it."""
+    """Return the demo's throw-away signing key, and create it the first time. It stays: printed commands name it."""
     from pytest_pveha.logbook.evidence.sshsig import throwaway_key
 
     key = REPORTS / "demo.signing-key"
@@ -219,7 +220,7 @@ def _started_pytest(
                 for module in imports:
                     import_module(module)
                 code = process.wait()
-            return code if code >= 0 else 128 - code
+            return code if code >= 0 else 128 - code  # a signal's number becomes a shell's exit code
 
         with process:
             try:

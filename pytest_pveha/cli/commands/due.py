@@ -42,7 +42,7 @@ def run(options: argparse.Namespace) -> int:
 
     now = datetime.fromisoformat(LiveClock().now().iso())
     until = now + timedelta(seconds=_seconds(options.within))
-    sites, whole = load_sites(options.sites)
+    sites, all_loaded = load_sites(options.sites)
     standings = [standing(options.reports, site, now) for site in sites]
     for status in standings:
         for line in lines(status, until):
@@ -52,14 +52,14 @@ def run(options: argparse.Namespace) -> int:
             rewrite(options.calendar, calendar(standings, now))
         except OSError as error:
             raise UsageError(f"--calendar {options.calendar}: {error.strerror}") from None
-    if not whole:
+    if not all_loaded:
         complain("the list is incomplete: see the inventories above")
         return UNUSABLE
     return SOMETHING_DUE if any(status.overdue(until) for status in standings) else NOTHING_DUE
 
 
 def lines(standing: SiteStatus, until: datetime) -> list[str]:
-    """Return the site's line, and one for each reason."""
+    """Return whether the site's tests are due by ``until``, then a line for each due test and each gap in its proof."""
     site = f"{standing.declared.site}{' (SIMULATED)' if standing.declared.simulated else ''}"
     rows = []
     if standing.proof is None:

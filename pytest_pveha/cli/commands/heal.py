@@ -54,6 +54,7 @@ def run(options: argparse.Namespace) -> int:
                 say(line)
         last = line
 
+    # it judges and seals what crashed runs had finished
     crashed = CrashedRuns("pveha heal", tell, unsigned=options.accept)
     try:
         healed = heal_site(

@@ -110,6 +110,7 @@ def _checked_kind(options: argparse.Namespace) -> str:
 
 
 def _kind(source: str) -> str:
+    """Return the kind of a source of journals: SSH, an inventory, or a file. UsageError for the API's address."""
     if source.startswith("ssh://"):
         return "SSH"
     if "://" in source or source.endswith(":8006"):

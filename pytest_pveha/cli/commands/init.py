@@ -91,7 +91,7 @@ def ssh_jump(text: str) -> str:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Write the inventory, or compare it."""
+    """Read the cluster and write its inventory; with ``--update``, compare it with an existing one instead."""
     if options.update:
         from pytest_pveha.cli.init_update import update
 
@@ -225,7 +225,7 @@ class _Site:
 
         asks = not self.options.no_questions
         if asks and not confirm("Create a key that signs the evidence of each run?", default=True):
-            draft.lack("evidence", line="signing_key: FILE")
+            draft.lack("evidence", line="signing_key: FILE")  # a comment in the inventory marks the key as missing
             draft.lack("evidence", line="signer: E-MAIL")
             return
         signer = proposed = f"pveha@{draft.get('site', 'name')}"

@@ -54,6 +54,7 @@ def run(options: argparse.Namespace) -> int:
     rejudged, path = dump(verdict), folder / "verdict.json"
     written = _bytes(path) or None  # an empty file means that the disk was full
     report = partial(complain, prefix="") if options.print_json else say
+    # a sentence if another version's rules judged the run; then a difference is no sign of tampering
     earlier_rules = other_rules(rules_of(folder / "journal.jsonl"))
     if options.print_json:
         sys.stdout.buffer.write(rejudged)
@@ -65,8 +66,8 @@ def run(options: argparse.Namespace) -> int:
         report(str(extended))
     if earlier_rules:
         report(f"this run was {earlier_rules}")
-    if written != rejudged and (missing := lacking_for(folder)):
-        report(f"can't tell whether the journal gives {path}, and nothing was written: {missing}")
+    if written != rejudged and (missing_measures := lacking_for(folder)):
+        report(f"can't tell whether the journal gives {path}, and nothing was written: {missing_measures}")
         return SAME if earlier_rules and written else CANT_TELL  # under other rules, the sealed verdict counts anyway
     if written is None and options.print_json:
         report(f"{path}: there is none to compare with")
@@ -108,7 +109,7 @@ def _write_missing(path: Path, verdict: Verdict, dumped: bytes) -> int:
 
 
 def _write_report(folder: Path, verdict: Verdict) -> None:
-    """Write the reports from the journal and, if it exists, environment.json, unless the page or a seal is there."""
+    """Write the missing reports from the journal. Do nothing if report.html has content, or if the folder is sealed."""
     from pytest_pveha.logbook.journal import read
     from pytest_pveha.results.report.files import environment_of, reports
 

@@ -27,7 +27,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Write the file; return the exit code."""
+    """Write the status of each site into a file for Prometheus' textfile collector. Return the exit code."""
     from pytest_pveha.acceptance.overview import standing
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.terms.packages import extra_advice
@@ -38,11 +38,11 @@ def run(options: argparse.Namespace) -> int:
         raise UsageError(f"prometheus-client is missing. {extra_advice('metrics')}") from None
     if options.output.suffix != ".prom":
         raise UsageError(f"--output {options.output}: the collector only reads files that end in .prom")
-    sites, whole = load_sites(options.sites)
+    sites, all_loaded = load_sites(options.sites)
     now = LiveClock().utc()
     standings = [standing(options.reports, site, now) for site in sites]
     try:
         write_metrics(options.output, standings, now)
     except OSError as error:
         raise UsageError(f"--output {options.output}: {error.strerror}") from None
-    return 0 if whole else UNUSABLE
+    return 0 if all_loaded else UNUSABLE

@@ -104,7 +104,11 @@ def _asks_for_consent(options: argparse.Namespace) -> bool:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Print the plan, and return its exit code. On a terminal, plan again until the owner allows nothing further."""
+    """Print the plan, and return its exit code.
+
+    With a consent to write on a terminal, ask the owner for each further permission that the plan could use, and plan
+    again after each change. Then offer to write the consent into the inventory.
+    """
     if not _asks_for_consent(options) or not _is_at_a_terminal():
         return _plan(options, {})
     from pytest_pveha.cli.ask_offers import Answers
@@ -123,7 +127,7 @@ def run(options: argparse.Namespace) -> int:
         for option, sids in answers.guests.items():
             setattr(options, _attribute(option), sids)
     if _offer(options, handover):
-        return 0 if handover.suffices else 1
+        return 0 if handover.suffices else 1  # whether the run can begin with this consent alone
     return code
 
 
@@ -174,7 +178,7 @@ def planned_run(options: argparse.Namespace) -> str:
         if value:
             words += [name, value]
     words += ["--pveha-restore-all"] if options.pveha_restore_all else []
-    words += ["--if-due"] if options.standing else []
+    words += ["--if-due"] if options.standing else []  # a standing consent is for a scheduled job
     return shlex.join(["pveha", "run", str(options.inventory), *words, *options.tests])
 
 

@@ -62,8 +62,8 @@ def run(options: argparse.Namespace) -> int:
     """Run all readiness tests; return the worst exit code."""
     if options.jobs < 1:
         raise UsageError(f"--jobs {options.jobs}: at least one site must be tested at a time")
-    sites, whole = load_sites(options.sites)
-    codes = [] if whole else [UNUSABLE]
+    sites, all_loaded = load_sites(options.sites)
+    codes = [] if all_loaded else [UNUSABLE]
     verdicts: Counter[str] = Counter()
     with tempfile.TemporaryDirectory(prefix="pveha-") as place:
         for ended in _Pool(options.jobs, options.reports, _environment(place)).run(sites):

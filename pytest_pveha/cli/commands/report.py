@@ -78,6 +78,7 @@ def run(options: argparse.Namespace) -> int:
     load_usable(complain)
     verdict = judge(lines)
     provenance = _rendered(folder, verdict, str(LiveClock().utc()), sealed=sealed)
+    # the run used a site's own measures that aren't installed here
     if missing := lacking(lines):
         provenance += f". The verdict may differ from the run's own, because {missing}"
         complain(f"the verdict may differ from the run's own, because {missing}")

@@ -87,6 +87,7 @@ def _arguments(options: argparse.Namespace) -> list[str]:
         if (value := getattr(options, option.lstrip("-"))) is not None:
             typed += [option, value]
     typed += options.pytest
+    # ``_SHORT`` has the options that pytest knows as --pveha-NAME
     words: list[str] = []
     for previous, word in zip(["", *typed], typed, strict=False):
         if previous in _SHORT and not word.startswith("-"):

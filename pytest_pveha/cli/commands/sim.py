@@ -238,7 +238,7 @@ def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
 
 def init_arguments(site: Embedded) -> list[str]:
     """Return the URL, and then the options, with which ``pveha init`` reaches the site."""
-    inside = (site.runtime / "forwards").read_text(encoding="utf-8").partition(" ")[0]
+    api_address = (site.runtime / "forwards").read_text(encoding="utf-8").partition(" ")[0]
     files = {
         "--forwards": "forwards",
         "--ca-file": "ca.pem",
@@ -246,7 +246,7 @@ def init_arguments(site: Embedded) -> list[str]:
         "--ssh-key": "id_ed25519",
         "--bmc-password-file": "bmc-password",
     }
-    words = [f"https://{inside}"]
+    words = [f"https://{api_address}"]
     for option, name in files.items():
         words += [option, str(site.runtime / name)]
     return words

@@ -34,7 +34,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Write the copy, and start it if asked to."""
+    """Write the inventory of a simulated copy of a real site, for rehearsals. With ``--start``, also run that copy."""
     from pytest_pveha.cli.describe.draft import Draft, by_id
     from pytest_pveha.cli.describe.files import data_of, record_of, recorded, write_new
     from pytest_pveha.cli.describe.rehearsal import rehearsal
@@ -46,11 +46,11 @@ def run(options: argparse.Namespace) -> int:
     if site.simulated or not site.model.cluster.proxmox:
         kind = "simulated already" if site.simulated else "without Proxmox VE, which the simulator always plays"
         raise UsageError(f"{inventory}: the site is {kind}, so there is nothing to copy")
-    found = recorded(inventory)
-    if found is None:
+    record = recorded(inventory)  # what `pveha init` found on the site
+    if record is None:
         say(f"{record_of(inventory)} is missing, so HA's rules, storages and guests without HA aren't known")
         say(f"`pveha init --update --write {shell_word(inventory)}` reads them from the site")
-    copy = rehearsal(by_id(data_of(inventory)), found["simulator"] if found else None)
+    copy = rehearsal(by_id(data_of(inventory)), record["simulator"] if record else None)
     output: Path = options.output or inventory.with_name(f"{inventory.stem}.rehearsal.yml")
     head = (f"A simulated copy of {site.name}, made by `pveha simulate {inventory.name}`. Nothing real is touched.",)
     text = YamlText(Draft(copy)).inventory(head)

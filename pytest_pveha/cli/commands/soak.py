@@ -97,7 +97,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def command(options: argparse.Namespace, number: int) -> list[str]:
-    """Return pytest's command line for that run."""
+    """Return pytest's command line for the run with that ``number``, from 0. Each campaign gets the next seed."""
     from pytest_pveha.cli.pytest_command import pytest_command, with_paths
 
     words = [f"--pveha-inventory={options.inventory.absolute()}", f"--pveha-reports={options.reports.absolute()}"]

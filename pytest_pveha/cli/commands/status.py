@@ -36,10 +36,10 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.results.overview.index import known_sites, write_index
 
     now = datetime.fromisoformat(LiveClock().now().iso())
-    sites, whole = load_sites(options.sites)
+    sites, all_loaded = load_sites(options.sites)
     standings = [standing(options.reports, site, now) for site in sites]
     shown = standings if options.sites else known_sites(options.reports)
-    if not shown and whole:
+    if not shown and all_loaded:
         say(f"no run has written its results to {options.reports} yet")
     for line in table(shown, now):
         say(line)
@@ -51,7 +51,7 @@ def run(options: argparse.Namespace) -> int:
             say(f"page: {write_index(options.reports, standings, now).absolute()}")
         except OSError as error:
             raise UsageError(f"{error.filename or options.reports}: cannot be written: {error.strerror}") from None
-    return 0 if whole else UNUSABLE
+    return 0 if all_loaded else UNUSABLE
 
 
 def _remarks(site: SiteStatus) -> list[str]:

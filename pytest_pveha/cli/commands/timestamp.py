@@ -39,6 +39,7 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.logbook.evidence import timestamp
     from pytest_pveha.logbook.evidence.manifest import AUTHORITY, TIMESTAMP, document_in
 
+    # an acceptance record or an incident has no journal
     folder = options.run_folder if document_in(options.run_folder) else folder_of(options.run_folder)
     url = options.url or timestamp.expected_authority(folder)
     authority = options.ca or folder / AUTHORITY

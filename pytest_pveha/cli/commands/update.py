@@ -75,7 +75,7 @@ def run(options: argparse.Namespace) -> int:
         _hand_over(inventory, continued)
     os.environ[COMMAND] = json.dumps(options.command)  # the evidence has pytest's arguments, and these may be secret
     typed = ["pveha", "update", str(options.inventory), *_choices(options, "--"), *_places(options, "--")]
-    os.environ[TYPED] = shlex.join(typed)
+    os.environ[TYPED] = shlex.join(typed)  # for the commands that the run prints
     words = _pytest(options, continued)
     sys.stdout.flush()
     return os.execv(words[0], words)

@@ -50,7 +50,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Print the findings; return the exit code."""
+    """Check a sealed folder's files and signatures, and judge its run again. Print the result; return the exit code."""
     from pytest_pveha.judge.verdict import dump
     from pytest_pveha.logbook.evidence.manifest import document_in
     from pytest_pveha.logbook.evidence.verify import verify_run
@@ -72,6 +72,7 @@ def run(options: argparse.Namespace) -> int:
             identity=options.identity,
             approvers=options.approvers,
             timestamp_ca=options.timestamp_ca,
+            # an acceptance record or an incident has no journal
             rejudge=None if document_in(folder) else lambda run_folder: dump(judged(run_folder)),
             lacking=lacking_for,
         )

@@ -96,6 +96,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _seconds(options: argparse.Namespace) -> float | None:
+    """Return the duration of ``--for`` in seconds; None without that option."""
     from pytest_pveha.inventory import parse_duration
 
     if options.time is None:
@@ -178,7 +179,10 @@ class _Progress:
         self._waiting_for = self._printed = ""
 
     def tell(self, waiting_for: str, saw: str) -> None:
-        """Print a status without a wait, or that of a wait which the previous call named too. Repeat no line."""
+        """Print a line of progress, unless it was the last one printed.
+
+        A wait is shown only from its second report on, so that short waits stay silent.
+        """
         from pytest_pveha.results.report.words import short
 
         line = short(": ".join(filter(None, (waiting_for, saw))), 200)

@@ -112,6 +112,7 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
         (place for place in access.endpoints if joined(*place) == members.asked.endpoint), access.endpoints[0]
     )
     search = AddressSearch(api, clock, access.forwards, entrance, members.local or "", fingerprint_by_node)
+    # each node's addresses to try first: the one at which we found it before, and the cluster's own
     usual_addresses = {
         node: (access.known_addresses.get(node, address), address) for node, address in addresses.items()
     }

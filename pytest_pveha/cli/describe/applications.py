@@ -74,7 +74,7 @@ def proposal(doors: Iterable[tuple[int, Place]], clock: Clock) -> Proposal | Non
         proposed = (
             _command(_RECIPES[port], place, clock) if port in _RECIPES else _page(_SCHEMES.get(port), place, clock)
         )
-        if proposed is not None and not proposed.but:
+        if proposed is not None and not proposed.but:  # ``but`` is its condition, such as a missing program
             return proposed
         conditional = conditional or proposed
     return conditional

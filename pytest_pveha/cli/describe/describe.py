@@ -71,7 +71,7 @@ def describe(
         trusted: called with the nodes' host keys in the draft, before the first SSH login. It may raise to stop.
         say: called with the name of each block before it is read.
         any_size: also a site that is larger than supported, because it has an inventory already.
-        about_trust: for a new inventory, which then trusts a CA if it can. It is called with the result.
+        about_trust: if given, the draft trusts a CA instead of fingerprints if it can. It gets a sentence on that.
         logged_in: called after the logins, before the first block is read.
     """
     clock = LiveClock()

@@ -75,7 +75,10 @@ def _listening(source: Source, addresses: Mapping[str, list[str]]) -> dict[str, 
 
 
 def as_rules(draft: Draft, *, keep_list: bool) -> None:
-    """Add ``find_guests`` to the draft. Unless ``keep_list``, only containers with outside probes stay listed."""
+    """Add ``find_guests`` to the draft, by whose rules each run finds the HA guests and their tiers itself.
+
+    Unless ``keep_list``, the list of guests then keeps only the containers that are probed over the network.
+    """
     draft.put("find_guests", "tier", value=GOLD)
     if draft.get("objectives", "tiers", SILVER):
         draft.put("find_guests", "rules", value=[{"replicated": True, "tier": SILVER}])
@@ -91,12 +94,15 @@ def as_rules(draft: Draft, *, keep_list: bool) -> None:
 
 
 def affordable(proposals: Mapping[str, Proposal]) -> dict[str, Proposal]:
-    """Return the proposals. Those beyond ``MOST_COMMANDS`` or ``MOST_PAGES`` get a condition, so they are advice."""
+    """Return the proposed probes, limited to as many commands and pages as this machine can ask regularly.
+
+    Further ones get a condition (``but``), so the inventory only mentions them in a comment.
+    """
     remaining = {"command": MOST_COMMANDS, "http": MOST_PAGES}
     kept = {}
     for sid, proposed in proposals.items():
         (kind,) = proposed.probe
-        remaining[kind] -= not proposed.but  # only unconditional ones count
+        remaining[kind] -= not proposed.but  # one with a condition isn't run, so it doesn't count
         kept[sid] = (
             proposed if proposed.but or remaining[kind] >= 0 else replace(proposed, but="if this machine can take more")
         )
@@ -239,8 +245,8 @@ def _knock_at_once(places: list[Place], clock: Clock, seconds: float) -> set[Pla
     tried = {place: knock(clock, *place) for place in places}
     sockets = {place: attempt[0] for place, attempt in tried.items() if attempt is not None}
     try:
-        pending = {sock.fileno(): port for (_, port), sock in sockets.items()}
-        decided = clock.connected(pending, clock.now().mono + round(seconds * SECOND))
+        port_by_descriptor = {sock.fileno(): port for (_, port), sock in sockets.items()}
+        decided = clock.connected(port_by_descriptor, clock.now().mono + round(seconds * SECOND))
         return {
             place for place, sock in sockets.items() if sock.fileno() in decided and decided[sock.fileno()].connected
         }

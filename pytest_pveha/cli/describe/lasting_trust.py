@@ -120,7 +120,11 @@ def _plain(host: str) -> str:
 
 
 def _ca_file(proxies: list[_Proxy], copy: Path, clock: Clock) -> str:
-    """Return a CA file that verifies all nodes: this machine's list of public CAs, or ``copy``, which it writes."""
+    """Return a CA file that verifies all nodes. Raises an error if there is none.
+
+    If all nodes have custom certificates, that is this machine's list of public CAs. Otherwise it writes ``copy`` with
+    the cluster's own CA, and with the public ones if some nodes need them.
+    """
     authorities = list(dict.fromkeys(proxy.cluster_ca for proxy in proxies if proxy.cluster_ca))
     if not all(proxy.cluster_ca for proxy in proxies):
         system = ssl.get_default_verify_paths().cafile

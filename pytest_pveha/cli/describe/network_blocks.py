@@ -85,13 +85,13 @@ def _ceph_conf(source: Source, draft: Draft) -> str:
 
 def _corosync(source: Source, draft: Draft) -> None:
     """Put the network of each corosync link into the draft. If no node shows its prefix, guess /24."""
-    rings = source.cluster.link_addresses(source.deadline())
+    links_by_node = source.cluster.link_addresses(source.deadline())
     try:
         subnets = source.any_node(lambda node: _subnets(node, source))
     except SiteError:
         subnets = {}
-    for link in sorted(set().union(*rings.values())):
-        addresses = [ring[link] for ring in rings.values() if link in ring]
+    for link in sorted(set().union(*links_by_node.values())):
+        addresses = [node_links[link] for node_links in links_by_node.values() if link in node_links]
         read_subnet = next((subnets[address] for address in addresses if address in subnets), "")
         try:
             cidr = read_subnet or str(ip_interface(f"{ip_address(addresses[0])}/24").network)
@@ -113,7 +113,10 @@ def _subnets(node: Node, source: Source) -> dict[str, str]:
 
 
 def bmcs(source: Source, draft: Draft) -> None:
-    """Put each node's BMC into the draft, as ``ipmitool lan print`` shows it there, and their network if it is one."""
+    """Put each node's BMC into the draft, as ``ipmitool lan print`` shows it, and their network if they share one.
+
+    For a node without a usable BMC, note its hypervisor and UUID, from which a fence agent is proposed later.
+    """
     subnets: set[str] = set()
     for name, node in source.nodes.items():
         with draft.reading("nodes", name, "bmc"):

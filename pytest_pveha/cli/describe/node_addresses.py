@@ -46,7 +46,10 @@ class AddressSearch:
     fingerprints: Mapping[str, str]
 
     def find(self, node: str, usual: Sequence[str]) -> NodeAddress:
-        """Return the first usual address that works, else another one of the node, else the first usual one."""
+        """Return the first usual address that works, else another one of the node, else the first usual one.
+
+        The node at the user's own URL, the ``entrance``, is known to respond there even if none of its addresses works.
+        """
         found = self._first_working(node, usual) or self._first_working(node, self._other_addresses(node, usual))
         if found is not None:
             return found

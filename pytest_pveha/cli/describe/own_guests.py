@@ -12,7 +12,7 @@ _FIRST, _FEWEST = 9100, 40
 
 
 def propose(source: Source, draft: Draft) -> None:
-    """Add test guests that spare production. Without HA guests, also add the storages that test guests can prove."""
+    """Add VMIDs for test guests, which tests crash instead of production. Without HA guests, add what they prove."""
     with draft.reading("test_guests"):
         for_vm_disks = [
             storage for storage in source.storages.values() if storage.allocates and "images" in storage.content

@@ -20,7 +20,10 @@ _PIN = "plb_pin_"
 
 
 def propose_for_tags(guests: Iterable[GuestRow], draft: Draft) -> None:
-    """Add comments with the entries by which a run would respect these guests' tags."""
+    """Add comments with the inventory's entries that respect the tags of ProxLB, a load balancer for Proxmox VE.
+
+    Its tags pin a guest to a node, or keep a group of guests on different nodes.
+    """
     pin_tags = {f"{_PIN}{node.lower()}" for node in draft.get("nodes")}
     pins: set[str] = set()
     groups: dict[str, list[str]] = {}
@@ -41,6 +44,7 @@ def propose_for_tags(guests: Iterable[GuestRow], draft: Draft) -> None:
 
 
 def _propose_services(groups: dict[str, list[str]], draft: Draft) -> None:
+    """Add a commented-out service for each anti-affinity tag. ``groups`` has each tag's guests."""
     draft.note(
         "services", line="ProxLB keeps these guests apart. For runs to do so, list them under `guests`, and add:"
     )

@@ -28,10 +28,10 @@ _NETWORKS |= {"ceph_public": "10.98.0.0/24", "ceph_cluster": "10.98.1.0/24"}
 
 
 def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Return the inventory of the copy, its guests by id.
+    """Return the inventory of a simulated copy of the site, without its real addresses and secrets.
 
     Args:
-        written: the site's inventory, its guests by id.
+        written: the site's inventory. Here and in the result, the guests are a mapping by id.
         simulator: the block that the site's record has; None if there is no record.
     """
     nodes = written["nodes"]

@@ -34,9 +34,10 @@ class _Found:
 
 
 def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool:
-    """Turn the draft into a standby's if the user says that it is one, and return whether it is.
+    """Turn the draft into that of a standby, which restores another site's backups, and return whether it is one.
 
-    A new cluster may also see the backups of the one that it replaces. So without a person, only a single node counts.
+    That needs backups of guests that this cluster lacks, and the user's yes. A new cluster may also see the backups of
+    the one that it replaces, so without a person to ask only a single node counts as a standby.
     """
     stored = _foreign_backups(source, draft)
     if not stored:
@@ -74,7 +75,7 @@ def _foreign_backups(source: Source, draft: Draft) -> dict[str, dict[str, _Found
             # the list is newest first, so reversing it keeps each guest's newest backup
             newest = {backup.sid: backup for backup in reversed(Storages(source.api).backups_on(storage, nodes, ()))}
             foreign = [backup for backup in newest.values() if _is_of_unknown_guest(source, backup)]
-            if not _is_fed_from_elsewhere(source, storage, foreign):
+            if not _is_fed_from_elsewhere(source, storage, foreign):  # they may be of this cluster's retired guests
                 continue
             node = next(filter(storage.on, nodes))
             found = {sid: guest for sid, backup in newest.items() if (guest := _guest(source, backup, node))}
@@ -84,7 +85,11 @@ def _foreign_backups(source: Source, draft: Draft) -> dict[str, dict[str, _Found
 
 
 def _strays(source: Source, stored: dict[str, dict[str, _Found]]) -> list[str]:
-    """Return the storages of stray vzdump files: a backup server shares a guest, and has at least twice as many."""
+    """Return the storages whose vzdump files are only leftovers beside the backups on a backup server.
+
+    That is so if a server has one of their guests too, and at least twice as many guests. ``stored`` has each storage's
+    backups by guest.
+    """
     servers = [name for name in stored if source.storages[name].type == PBS]
 
     def is_stray(files: dict[str, _Found]) -> bool:

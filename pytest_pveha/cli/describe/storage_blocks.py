@@ -64,7 +64,10 @@ def storages(source: Source, draft: Draft) -> None:
 
 
 def _propose_health_commands(source: Source, draft: Draft) -> None:
-    """Mark ``healthy`` as missing for each storage in use that keeps its data on the nodes, or may by its plug-in."""
+    """Add a comment that asks for the command ``healthy`` of each storage in use that may keep its data on the nodes.
+
+    Before a run takes a node down, only that command can tell whether the storage's copies are in sync.
+    """
     nodes = Nodes(source.nodes.values())
     addresses = nodes.answering(lambda node: node.own_addresses())
     hosts = set(draft.get("nodes")).union(*addresses.values())
@@ -91,6 +94,7 @@ def served(source: Source, draft: Draft, used: Collection[Defined]) -> None:
     """Add the NFS, iSCSI and SAN storages among ``used`` and their bases to the draft, with hints on what to add."""
     bases = {storage.base for storage in used}
     for storage in source.storages.values():
+        # an LVM on top of another storage is tested through that base
         tested = storage.type in SERVED or (storage.may_be_on_san and storage.base not in source.storages)
         if tested and not storage.disabled and (storage in used or storage.name in bases):
             draft.put("storages", storage.name, value={})

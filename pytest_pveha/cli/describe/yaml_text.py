@@ -58,7 +58,7 @@ class YamlText:
 
     def guest(self, sid: str, guest: Mapping[str, Any]) -> Iterator[str]:
         """Yield the lines of an entry of the list of guests."""
-        if guest.keys() - {"found_as"} == {"probes"}:
+        if guest.keys() - {"found_as"} == {"probes"}:  # an entry that only adds probes takes one line
             yield f"  - {in_line({'id': sid, **guest})}{self._marks_inside(('guests', sid), guest)}"
             return
         yield f"  - id: {scalar(sid)}"
@@ -71,7 +71,7 @@ class YamlText:
         return where[-1] in _LOGINS or (width < WIDTH and _flat(value))
 
     def _marks_inside(self, where: Where, value: Any) -> str:
-        """Return the marks of a block that is written on one line, each with its key."""
+        """Return the comments, such as ``guess:``, of all keys inside a block that is written on one line."""
         marks = ""
         for key, item in value.items() if isinstance(value, Mapping) else ():
             if mark := self._marks.get((*where, key)):

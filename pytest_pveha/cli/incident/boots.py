@@ -97,12 +97,12 @@ class Boot:
 
     def add(self, at: float, unit: str, text: str) -> None:
         """Take the journal's next line: note its writer and time, and keep it as an event if its kind is known."""
-        if unit != "CRON" or _OF_A_JOB.search(text):
+        if unit != "CRON" or _OF_A_JOB.search(text):  # cron's errors pass most filters, so only its routine lines count
             self.writers.add(unit)
         if unit == "kernel" and (uptime := UPTIME.match(text)):
             text = text[uptime.end() :]
         if unit in UNITS and (known := recognise(unit, text[:_LONGEST].strip())):
-            if known.kind == "stepped":
+            if known.kind == "stepped":  # chrony has set the clock, so the earlier times must be corrected
                 self._step(at, float(known.about[0]))
             self._keep(at, unit, known)
         self.first = min(self.first, at)
@@ -110,7 +110,8 @@ class Boot:
             self.last, self.last_line = at, RawLine(unit, text[:_LONGEST])
 
     def _keep(self, at: float, unit: str, line: KnownLine) -> None:
-        """Add an event. A line that continues a flood only raises the count of the last such event."""
+        """Add an event. A warning that repeats the last one within seconds only raises the count of that event."""
+        # each link and NIC is counted by itself
         key = line.text if line.kind in ("link-down", "card-flaps") else line.kind
         kept = self._kept.get(key)
         if line.kind in _FLOODS and kept and abs(at - kept.at) <= _AGAIN:
@@ -215,6 +216,7 @@ def _boot_of(part: Boot, boots: Sequence[Boot]) -> Boot | None:
             return boot
     if not boots or (part.id and boots[-1].id):
         return None
+    # ``fresh``: the node is known to have booted just before it
     if part.fresh and part.first > boots[-1].first + SLACK:
         return None
     return boots[-1]

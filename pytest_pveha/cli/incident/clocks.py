@@ -17,6 +17,7 @@ def align(journals: NodeLogs) -> None:
     """Move all lines to the clock that agrees best with the others, and note which clocks differed.
 
     All members log a new corosync membership at the same moment, so each one that two nodes share shows their offset.
+    An anchor is such a moment by a node's clock, with the seconds by which that clock was ahead.
     """
     nodes = journals.boots
     if len(nodes) < 2:
@@ -59,7 +60,10 @@ def _anchors(boots: Sequence[Boot], known: Mapping[str, float]) -> list[Anchor]:
 
 
 def _shift(boot: Boot, anchors: Sequence[Anchor]) -> None:
-    """Correct each time of the boot by the offset of the nearest anchor, unless that is within ``SLACK``."""
+    """Correct each time of the boot by the clock's offset at the nearest anchor, unless that is within ``SLACK``.
+
+    ``anchors`` are sorted pairs: a moment by the node's clock, and the seconds by which that clock was ahead then.
+    """
 
     def corrected(at: float) -> float:
         place = bisect_left(anchors, (at,))

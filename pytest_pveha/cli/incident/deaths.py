@@ -76,11 +76,14 @@ def _failed_at_boot(members: Members, guests: GuestLogs, lost: Sequence[Restart]
 
 
 def _died(boot: Boot) -> Iterator[_Evidence]:
-    """Yield each death once, although the kernel and systemd write several lines about it."""
+    """Yield each death of a guest during the boot, with its kind and its lines.
+
+    The kernel and systemd write several lines about one death, so those that follow within seconds are skipped.
+    """
     by_guest: dict[str, list[LogEvent]] = defaultdict(list)
     for line in boot.of(*LIFE, *_REQUESTS, "work-done", "guest-oom", "guest-killed"):
         by_guest[_number(line)].append(line)
-    unmatched_hints = boot.of(*_UNNAMED)
+    unmatched_hints = boot.of(*_UNNAMED)  # lines about a killed QEMU, which name no guest
     died_at: dict[str, float] = {}
     for line in boot.of("guest-oom", "guest-killed", "ended", "spawned"):
         sid = line.about[0]
@@ -90,7 +93,7 @@ def _died(boot: Boot) -> Iterator[_Evidence]:
         if line.unit not in ("kernel", "systemd") or line.at < died_at.get(sid, -inf) + _ENDS_WITHIN:
             continue
         # the kernel's lines may reach the journal seconds after systemd's
-        # a line about a killed QEMU names no guest, so each one explains at most one death
+        # each hint explains at most one death
         qemu_lines = between(unmatched_hints, line.at - _ENDS_WITHIN, line.at + ROUND) if sid.startswith("vm:") else []
         if kind := _kind(line, by_guest[_number(line)], qemu_lines):
             died_at[sid] = line.at
@@ -121,6 +124,7 @@ def _kind(end: LogEvent, guest_lines: Sequence[LogEvent], hints: Sequence[LogEve
     if hints and hints[0].at <= end.at + SLACK and not migrated:
         return _UNNAMED[hints[0].kind]
     # A QEMU that gets SIGKILL leaves no line of its own (seen on PVE 9.2). Only HA's start shows that it should run.
+    # So the end counts if no task or earlier end explains it, and HA starts the guest again at once.
     if previous in ("work", "starting", "not-started", "ended") or end is guest_lines[-1]:
         return None
     if between(guest_lines, end.at - _ENDS_WITHIN, end.at, "work-done"):

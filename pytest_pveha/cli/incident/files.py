@@ -54,6 +54,7 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
             notes.append(f"{path.name} is damaged, so only its beginning was read: {why}.")
         if len(parts) == parts_before:
             raise UsageError(f"{path}: has no log line with a date that can be read; type on each node: {_EXPORT}")
+        # bad news whose date can't be read
         undated += [text for kind, text in parser.without_date.items() if kind in LISTED]
         cut += parser.cut
         notes += _parser_notes(parser, path)

@@ -65,7 +65,9 @@ class Parser:
 
     def __init__(self, now: float) -> None:
         self._now = now
+        """Epoch seconds, from which a line without a year gets one."""
         self.unread = 0
+        """How many lines weren't log lines."""
         self.undated = False
         """Whether a line lacked its time zone or its year."""
         self.without_date: dict[str, str] = {}
@@ -107,7 +109,11 @@ class Parser:
         self._unfinished_json, self._earlier_boot = [], ""
 
     def _short_entry(self, line: str, short: re.Match[str], marked_boot: str | None) -> LogEntry | None:
-        """Return the entry of a plain line; None if it continues a message, or has an impossible date."""
+        """Return the entry of a line in journalctl's short format; None if it continues a message, or has a bad date.
+
+        ``marked_boot`` is the id in a "-- Boot --" line just before it: empty if that has none, None without such a
+        line.
+        """
         if len(short["indent"]) >= _CONTINUED:
             return None
         at = self._moment(short)
@@ -115,7 +121,7 @@ class Parser:
             return None
         unit = _WRITERS.get(short["unit"]) or short["unit"].removesuffix(".service")
         text = short["text"].replace("\xa0", " ")
-        if text.rstrip().endswith(">") and not _BRACKETED.search(text.rstrip()):
+        if text.rstrip().endswith(">") and not _BRACKETED.search(text.rstrip()):  # a pager may have cut the line
             self._cut_widths[len(line.rstrip())] += 1
         return LogEntry(at, short["host"] or "", marked_boot or "", marked_boot is not None, unit, text)
 

@@ -61,8 +61,10 @@ class GuestLogs:
     """The lines about each guest."""
 
     def __init__(self, members: Members) -> None:
+        """Sort the lines about starts, stops, HA's decisions and finished live migrations by their guest's id."""
         self._members = members
         self._lines: dict[str, list[LogEvent]] = defaultdict(list)
+        # ``about`` begins with the guest; of a finished task, it has the task's type and the VMID
         for event in members.events:
             if event.kind in (*LIFE, *DECISIONS, "was-off", "requested"):
                 self._lines[event.about[0]].append(event)
@@ -160,7 +162,11 @@ class GuestLogs:
         return self._members.nodes
 
     def _seen_until(self, node: str, loss: NodeLoss, begin: float) -> float:
-        """Return until when the node's journal would show a start after ``begin``. A boot may lose its last lines."""
+        """Return the moment up to which the node's journal would show a guest's start after ``begin``.
+
+        That is ``begin`` if its journal starts later. Otherwise it is the next end of a boot, whose last lines may be
+        lost, or else the end of the journal.
+        """
         journals = self._members.journals
         boots = journals.boots.get(node, [])
         if node == loss.node:
@@ -181,8 +187,8 @@ class GuestLogs:
         if line.node != loss.node or not any(loss.booted == boot.first <= line.at <= boot.last for boot in boots):
             return False
         by_ha = line.unit == "pve-ha-lrm" and not loss.fenced and line.at <= loss.back + RECOVERED
-        other_reason = between(self._lines[line.about[0]], loss.booted, line.at, "recovered", "requested")
-        return (by_ha and not other_reason) or line.unit == "pve-guests"
+        failover_or_request = between(self._lines[line.about[0]], loss.booted, line.at, "recovered", "requested")
+        return (by_ha and not failover_or_request) or line.unit == "pve-guests"
 
 
 def _around_fence(lines: list[LogEvent], loss: NodeLoss) -> list[LogEvent]:

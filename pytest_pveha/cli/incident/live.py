@@ -131,7 +131,7 @@ def add_bmc_log(loss: NodeLoss, entries: Sequence[SelEntry]) -> None:
     near = [(entry.at, entry) for entry in entries if entry.at is not None and begin <= entry.at <= end]
     loss.bmc = [f"Its BMC logged at {moment(at)}, by its own clock: {entry.text}" for at, entry in near[-20:]]
     loss.bmc = loss.bmc or ["Its BMC logged nothing then, or its clock is wrong."]
-    if loss.kind in ("no-trace", "unknown") and high - low < RESET:
+    if loss.kind in ("no-trace", "unknown") and high - low < RESET:  # only if we know its time closely enough
         events = {entry.event for at, entry in near if low - ROUND / 2 <= at <= high + ROUND}
         if any(event.startswith("watchdog") for event in events):
             loss.kind = "watchdog"
@@ -144,6 +144,7 @@ def _forecast(outage: PastOutage, state: ClusterState, measured: timing.Measured
     kinds = {loss.kind for loss in outage.losses}
     if outage.death or kinds.intersection(CLEAN) or not all(loss.fenced for loss in outage.losses):
         return
+    # after these failures, the node may stay a member until its watchdog resets it
     lived_until_reset = kinds & {"ha-daemon", "watchdog", "kernel-crash"}
     fence = timing.fenced(
         master=any(step.line.kind == "master" for step in outage.chain),

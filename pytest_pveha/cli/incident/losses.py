@@ -96,7 +96,10 @@ class _Ending(NamedTuple):
 
 
 def losses(members: Members) -> list[NodeLoss]:
-    """Return all losses, oldest first: each end of a boot, and each certain absence that no such end explains."""
+    """Return all losses of nodes, oldest first, each with HA's fence if there was one.
+
+    A loss is the end of a boot, or else an absence from the cluster that the node or a quorate witness logged.
+    """
     found: list[NodeLoss] = []
     for node in members.nodes:
         boots, absences = members.journals.boots.get(node, []), members.absences[node]
@@ -139,7 +142,11 @@ def _agreed(absences: Sequence[Absence]) -> Bounds:
 
 
 def _absent(members: Members, absences: Sequence[Absence]) -> NodeLoss:
-    """Return the loss that these overlapping absences show, for a node whose journal has no end of a boot then."""
+    """Return the loss that these overlapping absences show, for a node whose journal has no end of a boot then.
+
+    Its kind is ``cut-off`` if the node ran on without quorum, ``left`` if its corosync was stopped cleanly, and
+    otherwise ``unknown``.
+    """
     node, began = absences[0].node, _agreed(absences)
     back = min(absence.until for absence in absences)
     boots = members.journals.boots.get(node, [])
@@ -162,7 +169,10 @@ def _absent(members: Members, absences: Sequence[Absence]) -> NodeLoss:
 
 
 def _add_fence(members: Members, loss: NodeLoss, until: float) -> None:
-    """Set the line that shows HA's fence of the node, and narrow the time of the node's stop by it."""
+    """Set the line before ``until`` that shows HA's fence of the node, and narrow the time of the node's stop by it.
+
+    Without the fence's own line, HA's first decision about one of the node's guests stands for it.
+    """
     fences = between(members.events, loss.began.high - SLACK, until, "fenced")
     loss.fenced = next((fence for fence in fences if fence.about[0] == loss.node), None)
     if loss.fenced is None:
@@ -188,8 +198,9 @@ def _loss_at_end(members: Members, boot: Boot, next_boot: Boot | None) -> NodeLo
     kind, began, stopped = _ending(members, boot, certain or absences, booted, complete=complete)
     if next_boot is None and (stopped.high == inf or members.journals.live):  # a node that we have asked is running
         return None
+    # it had stopped by the next boot at the latest
     stopped = Bounds(stopped.low, max(stopped.low, min(stopped.high, booted + SLACK)))
-    back_at = [absence.until for absence in absences]
+    back_at = [absence.until for absence in absences]  # moments at which a journal shows it as a member again
     if next_boot:
         back_at += [line.at for line in next_boot.of("quorate")]
     cause = _cause_of_end(boot, next_boot, kind, began)
@@ -271,15 +282,19 @@ def _silent_begin(boot: Boot, drop_out: Bounds | None, booted: float) -> Bounds:
 
 
 def _shutdown(boot: Boot, open_end: Bounds, *, announced: bool) -> _Ending:
-    """Return the end of a boot that began to shut down. ``announced`` means that others saw the node leave cleanly."""
-    going = boot.of("going-down", "gone-down")
-    keys = between(boot.events, going[0].at - NOTICED, going[0].at, "key")
-    request = keys[0] if keys else going[0]
+    """Return the end of a boot that began to shut down: a reboot, a shutdown, or one that no line shows to finish.
+
+    ``open_end`` are the bounds of the node's stop if no line dates it. ``announced`` means that others saw the node
+    leave cleanly.
+    """
+    shutdown_lines = boot.of("going-down", "gone-down")
+    power_key_presses = between(boot.events, shutdown_lines[0].at - NOTICED, shutdown_lines[0].at, "key")
+    request = power_key_presses[0] if power_key_presses else shutdown_lines[0]
     asked = around(request.at - ROUND, request.at)  # a request takes seconds to reach logind
     finished = boot.of("gone-down") or announced or boot.last_line.text.startswith("Journal stopped")
     if not finished:
         return _Ending("unfinished-shutdown", asked, open_end)
-    kind = "reboot" if any("reboot" in line.text.lower() for line in going) else "shutdown"
+    kind = "reboot" if any("reboot" in line.text.lower() for line in shutdown_lines) else "shutdown"
     return _Ending(kind, asked, around(boot.last, boot.last + LOCK))  # journald ends before the unmounts
 
 
@@ -294,7 +309,11 @@ def _crash(boot: Boot, crashes: Sequence[LogEvent], dropped: Bounds | None, open
 
 
 def _without_quorum(boot: Boot, quorum_loss: Absence, booted: float, open_end: Bounds) -> _Ending:
-    """Return the end of a boot that never got its quorum back. It fenced itself if it ends at a watchdog's warning."""
+    """Return the end of a boot that never got its quorum back.
+
+    The node fenced itself if it booted again, and its journal ends before the reset that the watchdog's last warning
+    announced. Otherwise we only know that it stopped, within ``open_end``.
+    """
     warnings = between(boot.events, quorum_loss.line.at, inf, "watchdog-near-miss")
     if warnings and booted < inf:
         reset = warnings[-1].at + ROUND + WATCHDOG_GIVEN_UP
@@ -304,7 +323,10 @@ def _without_quorum(boot: Boot, quorum_loss: Absence, booted: float, open_end: B
 
 
 def _lost_quorum(members: Members, boot: Boot, at: float) -> Absence | None:
-    """Return the loss of quorum from which the node's HA hadn't recovered at that moment."""
+    """Return the node's own loss of quorum that can explain its reset ``at`` that moment; None if there is none.
+
+    Quorum may have returned in the last two rounds before, which is too late for HA to feed the watchdog again.
+    """
     # an older loss, or one before the watchdog was fed again, can't be the cause
     since = max([at - LOCK, boot.first, *(line.at for line in between(boot.events, at - LOCK, at, "averted"))])
     for absence in reversed(members.absences[boot.node]):
@@ -318,7 +340,7 @@ def _why_fired(boot: Boot, fire: LogEvent, quorum_loss: Absence | None, dropped:
 
     ``fire`` is the watchdog's line, and ``dropped`` says when the node dropped out of the cluster.
     """
-    if fire.kind != "watchdog-expired":
+    if fire.kind != "watchdog-expired":  # the other lines say that a daemon ended with the watchdog armed
         return "ha-daemon", around(fire.at, fire.at)
     if quorum_loss:
         return "self-fenced", quorum_loss.began
@@ -331,4 +353,5 @@ def _why_fired(boot: Boot, fire: LogEvent, quorum_loss: Absence | None, dropped:
     )
     daemon_failures = between(boot.events, last_update.low, fire.at, "daemon-failed")
     stayed_member = dropped is not None and dropped.low > fire.at - ROUND and not cluster_trouble
+    # if the cluster was well until the end, only an HA daemon can have stopped feeding the watchdog
     return "ha-daemon" if stayed_member or daemon_failures else "watchdog", last_update

@@ -37,16 +37,20 @@ class Members:
     """The journals as one history."""
 
     def __init__(self, journals: NodeLogs) -> None:
+        """Merge the nodes' journals, and find out when each node had quorum or was out of the cluster."""
         self.journals = journals
         self.own = {
             node: sorted((event for boot in boots for event in boot.events), key=AT)
             for node, boots in journals.boots.items()
         }
         self.events = sorted((event for own in self.own.values() for event in own), key=AT)
+        """The known lines of all nodes in order of time; ``own`` has them by node."""
         self._quorum = {node: sorted(self._changes(node), key=lambda change: change[0]) for node in self.own}
+        """Node → its changes of quorum, each as the moment and whether it has quorum afterwards."""
         self._names = self._named()
+        """Corosync's node id → the node's name."""
         self.absences: dict[str, list[Absence]] = defaultdict(list)
-        """By node, oldest first."""
+        """Node → the times in which it was out of the cluster, oldest first."""
         for absence in self._absences():
             self.absences[absence.node].append(absence)
         self.nodes = self._all_nodes()
@@ -96,12 +100,13 @@ class Members:
                 return names
 
     def _candidate_ids(self) -> list[tuple[str, set[str]]]:
-        """Return pairs of a node and the corosync ids that it may have.
+        """Return clues to the nodes' corosync ids: pairs of a node and the ids that it may have.
 
-        The ids are those in all its member lists, those missing when HA misses it, or those that left as it rebooted.
+        There are three kinds: the ids in all the node's own member lists, those that a witness misses when its HA
+        misses the node, and those that left while the node rebooted.
         """
         candidates = [(node, _own_ids(events)) for node, events in self.own.items()]
-        missed_ids: dict[str, set[str]] = defaultdict(set)
+        missed_ids: dict[str, set[str]] = defaultdict(set)  # by witness; a ``ring`` line is a new membership
         for event in self.events:
             if event.kind == "ring":
                 missed_ids[event.node] = (missed_ids[event.node] | set(event.left)) - set(event.present)
@@ -110,9 +115,9 @@ class Members:
             elif event.kind == "recovered":
                 candidates.append((event.about[1], missed_ids[event.node]))
         for node, boots in self.journals.boots.items():  # a paste may end before corosync starts
-            for ended, then in pairwise(boots):
+            for ended, next_boot in pairwise(boots):
                 left: set[str] = set()
-                for ring in between(self.events, ended.last - NOTICED, then.first, "ring"):
+                for ring in between(self.events, ended.last - NOTICED, next_boot.first, "ring"):
                     if ring.node != node:
                         left.update(ring.left)
                 candidates.append((node, left))
@@ -132,7 +137,11 @@ class Members:
                 pending.pop(key).until = event.at
 
     def _begun(self, event: LogEvent, absent: set[str]) -> Iterator[Absence]:
-        """Yield the absences that begin with this line. ``absent`` has the nodes that are known to be out."""
+        """Yield the absences that begin with this line. ``absent`` has the nodes that are known to be out.
+
+        A node's own loss of quorum and corosync's new membership (``ring``) date an absence. A line of HA begins one
+        only if these were missed, and doesn't tell since when.
+        """
         if event.kind == "quorum-lost":
             yield Absence(event.node, event, self._began(event))
         elif event.kind == "ring" and event.left:
@@ -147,7 +156,10 @@ class Members:
             yield Absence(event.about[1], event, around(-inf, event.at))
 
     def _left_the_ring(self, ring: LogEvent) -> Iterator[Absence]:
-        """Yield an absence for each node that corosync's new membership has lost."""
+        """Yield an absence for each node that corosync's new membership has lost.
+
+        It is ``certain`` if the witness keeps its quorum, and ``announced`` if the node said that it leaves.
+        """
         own = self.own[ring.node]
         # with a quorum device, the votes are counted up to half a minute later
         counted = next(iter(between(own, ring.at, ring.at + NOTICED, "members")), ring)
@@ -166,18 +178,21 @@ class Members:
             return event.node == absence.node and event.at >= absence.line.at
         if event.kind == "online":
             return event.about[0] == absence.node
+        # only corosync's lists of members are left to show it
         if event.kind not in ("ring", "members") or absence.node not in map(self.name, event.present):
             return False
         if event.node == absence.node:  # a node always lists itself
             return False
         if event.node == absence.line.node:  # the witness that missed it sees it again
             return True
+        # a third node's list counts only if it is clearly later, and that node has quorum
         return event.at > absence.line.at + SLACK and self.quorate(event.node, event.at + SLACK)
 
     def _began(self, noticed: LogEvent) -> Bounds:
         """Return when the contact was lost that this line reports.
 
         Corosync warns "Token has not been received in N ms". Only its warnings since the last join of a node count.
+        Without one, the loss began after the last sign of quorum, or at most ``NOTICED`` seconds before the line.
         """
         lines = between(self.own[noticed.node], noticed.at - NOTICED, noticed.at, "token", "ring", "quorate")
         joins = [line.at for line in lines if line.kind == "ring" and line.present and line.at < noticed.at]
@@ -194,7 +209,9 @@ class Members:
 def _own_ids(events: Sequence[LogEvent]) -> set[str]:
     """Return the ids that a node may have: it is in all its lists of members, and never loses itself."""
     lists = {event.about for event in events if event.kind == "members"}
+    # a line has the number of members and their ids; if these disagree, the list is incomplete
     complete_lists = [set(ids.split()) for count, ids in lists if str(len(ids.split())) == count]
+    # a link that goes down leads to another node
     peers: set[str] = set()
     for event in between(events, -inf, inf, "link-down"):
         peers.update(re.findall(r"host: (\d+)", event.text))

@@ -60,6 +60,7 @@ class PastOutage:
 
     @property
     def headline(self) -> str:
+        """What happened, in whole sentences: how the guest died, or how each node was lost. Equal losses share one."""
         if self.death:
             return DEATHS[self.death].format(sid=self.guests[0].sid, node=self.guests[0].source)
         said = []
@@ -97,7 +98,11 @@ class Incident:
 
     @property
     def verdict(self) -> str:
-        """One of ``outage``, ``unknown``, ``warning`` and ``ok``."""
+        """``outage`` if there was one; ``unknown`` if the journals can't rule one out; else ``warning`` or ``ok``.
+
+        They can't if they show grave trouble, have bad lines without a date or cut by a pager, or are missing or too
+        old. Harmless trouble and brief losses of nodes only warn.
+        """
         journals = self.journals
         if self.outages:
             return "outage"
@@ -245,6 +250,7 @@ def _steps(members: Members, loss: NodeLoss, lost: set[str]) -> Iterator[OutageS
 
 def _own_steps(members: Members, loss: NodeLoss, lines: Sequence[LogEvent]) -> Iterator[OutageStep]:
     """Yield the steps among the lines that the lost node wrote itself."""
+    # leave out lines about other nodes and guests, and what every clean shutdown causes
     hidden = set(_NOT_OWN_STEPS)
     if loss.kind in CLEAN:
         hidden |= {"quorum-lost", "link-down", "uplink-lost"}
@@ -264,7 +270,7 @@ def _witness_steps(members: Members, node: str, period: Bounds, lost: set[str]) 
     """Yield how the first reliable witness saw the node's links go down, and the node leave."""
     for absence in members.absences[node]:
         ring = absence.line
-        reliable = absence.certain or ring.node not in lost
+        reliable = absence.certain or ring.node not in lost  # the witness had quorum, or at least wasn't lost itself
         if ring.kind == "ring" and period.low <= ring.at <= period.high and reliable:
             for line in between(members.own[ring.node], period.low, ring.at, "link-down"):
                 if members.name(line.text.partition("host: ")[2].split()[0]) == node:

@@ -49,11 +49,11 @@ def page(result: Incident) -> str:
 def _timeline(outage: PastOutage, number: int) -> tuple[Markup, list[svg.Mark]]:
     """Return the drawing of an outage, with a lane for each node and guest, and the marks for its legend."""
     low, high = outage.began
-    zero = low if low > -inf else high
+    zero = low if low > -inf else high  # the time axis counts seconds from here
     downtimes = _downtimes(outage)
     edges = [edge for downtime in downtimes for edge in (*downtime.down, *downtime.up)]
-    reach = max(filter(isfinite, edges)) - zero
-    end = min(max(reach, 60.0) * 1.08, _WIDEST)  # at least a minute, with a margin
+    last_edge = max(filter(isfinite, edges)) - zero
+    end = min(max(last_edge, 60.0) * 1.08, _WIDEST)  # at least a minute, with a margin
     lanes = [_lane(downtime, zero, end) for downtime in downtimes]
     marks: dict[str, svg.Mark] = {}  # the first of each kind
     for step in outage.chain:

@@ -129,6 +129,7 @@ def _guest(guest: Restart) -> dict[str, Any]:
 
 
 def _trouble(trouble: LoggedTrouble) -> dict[str, Any]:
+    """Return the trouble as JSON: its first line like a step of an outage, with its count and its last time."""
     (first,) = _steps([text.as_step(trouble)])
     return first | {
         "kind": trouble.first.kind,

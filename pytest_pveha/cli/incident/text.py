@@ -104,7 +104,7 @@ def trouble_steps(result: Incident) -> list[OutageStep]:
 
 
 def sources(result: Incident) -> Iterator[str]:
-    """Yield what was read."""
+    """Yield a sentence on the period that each node's journal covers, and one that names our time zone."""
     for node in result.journals.boots:
         low, high = result.journals.reach(node)
         if high < result.since:

@@ -96,7 +96,11 @@ def troubles(
 
 
 def _is_grave(members: Members, lines: Sequence[LogEvent]) -> bool:
-    """Return whether these lines, which are of one kind, may mean that guests were down."""
+    """Return whether these lines, which are of one kind, may mean that guests were down.
+
+    A failed start or a lost uplink is harmless if it was made good at once. Some warnings count only if they last;
+    pasted files may lack repetitions, so they may have longer pauses.
+    """
     kind = lines[0].kind
     if kind == "not-started":
         return not all(_runs_anyway(members, line) for line in lines)
@@ -185,7 +189,7 @@ def _of_boots(journals: NodeLogs) -> Iterator[LogEvent]:
 
 
 def _ended_freezes(members: Members) -> Iterator[LogEvent]:
-    """Yield the freezes that ended, as they do in each update."""
+    """Yield the lines in which HA froze a guest that it later thawed or started. Each update causes such lines."""
     frozen: dict[str, list[LogEvent]] = defaultdict(list)
     for line in between(members.events, -inf, inf, "frozen", "thawed", "started"):
         if line.kind == "frozen":

@@ -79,6 +79,7 @@ def draft(inventory: InventoryFile, site: Site, past: History) -> bytes:
 
 
 def _of_standby(inventory: InventoryFile, site: Site, past: History) -> str:
+    """Return the runbook of a standby site as Markdown: the steps that restore and start the first site's guests."""
     template = _templates().get_template("standby.md.j2")
     return template.render(
         model=inventory.model,

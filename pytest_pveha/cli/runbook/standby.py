@@ -45,13 +45,14 @@ def restores(site: Site, model: Inventory) -> list[PrintedStep]:
     printed = []
     for step in takeover_steps(takeover, model.objectives):
         name = f"{known} ({step.sid})" if (known := block.guests[step.sid].name) else step.sid
-        if not step.node:
+        if not step.node:  # no node can restore and start it, so it gets no command
             printed.append(PrintedStep(step, name))
             continue
         vmid = GuestId.of(step.sid).vmid
         if is_renumbered := vmid in taken:
             vmid = next(free_vmids)
         taken.add(vmid)
+        # ``tied`` has its settings that name devices or folders of the first site
         command, tied = _command(takeover, step, vmid), tuple(ties(step.settings))
         responds, check = can_respond(step.sid, step.settings), takeover.terms.of(step.sid).command
         printed.append(PrintedStep(step, name, command, is_renumbered, tied, responds, check[0] if check else ""))
@@ -61,6 +62,7 @@ def restores(site: Site, model: Inventory) -> list[PrintedStep]:
 def _command(takeover: Takeover, step: TakeoverStep, number: int) -> str:
     """Return the line that restores the guest to that number, and starts it."""
     guest = GuestId.of(step.sid)
+    # `newest` is the runbook's shell function that finds a guest's latest backup, optionally with a MAC address
     search = ["newest", takeover.source(step.sid).name, guest.number, "vm" if guest.is_vm else "ct"]
     if number != guest.vmid:  # the backups of the guest that has its number may be on the same storage
         search += sorted(addresses(step.settings))[:1]
@@ -68,7 +70,7 @@ def _command(takeover: Takeover, step: TakeoverStep, number: int) -> str:
     onto = f"--storage {quote(takeover.terms.storage)}"
     commands = [f"qmrestore {backup} {number} {onto}" if guest.is_vm else f"pct restore {number} {backup} {onto}"]
     commands += [f"qm set {number} --{key} {EMPTY_DRIVE}" for key in takeover.missing_images(step.sid, step.node)]
-    if not ties(step.settings):
+    if not ties(step.settings):  # a guest that names devices or folders of the first site isn't started
         commands.append(f"{'qm' if guest.is_vm else 'pct'} start {number}")
         if step.delay:
             commands.append(f"sleep {step.delay}")
