@@ -39,8 +39,9 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
     site, gaps = status.evidence, dict(foreseen)
     for guest in status.of(Kind.GUEST):
         answer = site.answers.get(guest.id)
-        any_run_proves_it = guest.way == QUICK
+        any_run_proves_it = guest.way == QUICK  # ``way`` is the run that would prove it, and QUICK the smallest
         has_boot_time = any_run_proves_it and answer is not None and answer.forecast.boot is not None
+        # NOT_TRIED stays a gap: it is about what the guest needs on its recovery node, and not about its boot
         if has_boot_time and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
             del gaps[guest.id]  # the plan can't time its boot, but an earlier run has
         if lack := site.lack_of_memory(guest.id):
@@ -49,14 +50,17 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
 
 
 def outlook_of(status: Status) -> RecordOutlook:
-    """Return the gaps that no run can close, whether the acceptance is under way, and whether it will reject."""
-    lasting = [*status.unprovable, *(needed for needed in status.due if needed.way is None)]
+    """Return the gaps that no run can close, whether the acceptance is under way, and whether it will reject.
+
+    A requirement's ``way`` is the run that would prove it. One that is due and has no way waits for a person.
+    """
+    beyond_any_run = [*status.unprovable, *(needed for needed in status.due if needed.way is None)]
     gaps = []
-    for needed in lasting:
+    for needed in beyond_any_run:
         why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
     can_go_on = any(needed.way is not None for needed in status.due)
-    will_reject = any(needed.state is State.FAILED for needed in lasting)
+    will_reject = any(needed.state is State.FAILED for needed in beyond_any_run)
     return RecordOutlook(gaps, is_begun=can_go_on and bool(status.having(State.PROVEN)), will_reject=will_reject)
 
 

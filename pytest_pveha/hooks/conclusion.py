@@ -230,7 +230,10 @@ def _command_to_continue_update() -> str:
 
 
 def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
-    """Return the advice after an update: how to repair a node, to continue, or to bring production back."""
+    """Return the advice after an update: how to repair a node, to continue, or to bring production back.
+
+    Nodes are ``distrusted`` while the update keeps production off them, because they haven't passed their checks.
+    """
     codes = {finding.code for test in verdict.tests for finding in test.findings}
     lines = []
     for row in verdict.updated_nodes:
@@ -273,6 +276,8 @@ def conclude_incomplete(
     progress: Progress, run: Run, verdict: Verdict | None, why: str, *, heal_seals: bool = False
 ) -> int:
     """Print why the record is incomplete, how the site was left, and what to type. Return the exit code.
+
+    The record is incomplete if a file of the run's evidence couldn't be written, such as on a full disk.
 
     Args:
         verdict: None if the run could not be judged.

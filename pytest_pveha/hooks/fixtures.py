@@ -142,12 +142,12 @@ def protected(guest: Guest, site: Site, request: pytest.FixtureRequest) -> Guest
     """``guest``, if it must be backed up, and the run's budget for restores isn't used up."""
     site_guests.protected(guest, site)
     whole_run = open_run(request.config)
-    terms = site.backups.block.restore if site.backups else None
+    restore_settings = site.backups.block.restore if site.backups else None
     unlimited = whole_run.asked.scope == "all" or request.config.getoption(RESTORE_ALL)
-    if terms is not None and terms.budget is not None and not unlimited:
+    if restore_settings is not None and restore_settings.budget is not None and not unlimited:
         budgets = request.config.stash.setdefault(_BUDGETS, {})
         test = without_target(request.node.nodeid)  # all guests of one test share a budget
-        budget = budgets.setdefault(test, restores.Budget(whole_run.observer, terms.budget))
+        budget = budgets.setdefault(test, restores.Budget(whole_run.observer, restore_settings.budget))
         request.addfinalizer(budget.begin())  # noqa: PT021  only sites with a budget need one
     return guest
 
@@ -157,9 +157,9 @@ def whole_tier(site: Site, request: pytest.FixtureRequest) -> restores.RestoredT
     """One tier of ``backup.restore.whole_tiers``, with its guests in start order."""
     assert site.backups is not None
     assert site.backups.block.restore is not None
-    within = site.backups.block.restore.whole_tiers[request.param]
-    tier = restores.whole_tier(open_run(request.config).observer, request.param, within)
-    site_guests.protected(tier.guests[0], site)
+    restore_rto = site.backups.block.restore.whole_tiers[request.param]
+    tier = restores.whole_tier(open_run(request.config).observer, request.param, restore_rto)
+    site_guests.protected(tier.guests[0], site)  # skips the test if the tier needs no backup
     return tier
 
 
@@ -242,13 +242,13 @@ def _nodes_for_role(site: Site, config: pytest.Config, request: pytest.FixtureRe
     """Return the nodes that play the test's role, and journal them. Skip the test if they don't suit it."""
     test = suite_test(request.node)
     assert test is not None
-    cast, skip_reasons = _once_per_event(request, "cast", lambda: _choose(site, test, request))
+    chosen_nodes, skip_reasons = _once_per_event(request, "cast", lambda: _choose(site, test, request))
     run = open_run(config)
-    run.cast.of_test[test.id] = cast
-    run.begin(test.id, test.title, run.expected, {str(request.param): ", ".join(cast)})
+    run.cast.of_test[test.id] = chosen_nodes
+    run.begin(test.id, test.title, run.expected, {str(request.param): ", ".join(chosen_nodes)})
     if why := skip_reasons.get(test.id):
         raise skip_for(why)
-    return cast
+    return chosen_nodes
 
 
 def _choose(
@@ -262,9 +262,9 @@ def _choose(
     role: str = "other-1" if test.pin.node and place_of(request.param) else request.param
     run, manager = open_run(request.config), site.cluster.leading()
     facts, tests = before_a_test(run), suite_tests(request.session.items)
-    judging, turns = judging_with(test, tests), turns_for(tests, facts)
-    names, rooms = site.nodes.names, site.layout.rooms
-    master, fit = manager.master, facts.fits(judging)
+    sharing_tests, turns = judging_with(test, tests), turns_for(tests, facts)
+    node_names, rooms = site.nodes.names, site.layout.rooms
+    master, fit_of_node = manager.master, facts.fits(sharing_tests)
     ha_guests_by_node = manager.having(site.guests.sids)
 
     # Roles are defined by the CRM master, so another master can give this role to a better suited node.
@@ -272,7 +272,7 @@ def _choose(
     if "procedure" in request.fixturenames and (replication := run.declared.model.replication):
         replicated_by_node = manager.having(replication.guests)  # the runbook is about the loss of their room
     with run.deciding.open():
-        new_masters = leaders(role, names, master, replicated_by_node or {}, rooms, fit, turns)
+        new_masters = leaders(role, node_names, master, replicated_by_node or {}, rooms, fit_of_node, turns)
     why_not_moved = None
     if new_masters:
         why_not_moved = _make_master(site.nodes.only(*(site.nodes[name] for name in new_masters)), request)
@@ -284,15 +284,15 @@ def _choose(
         test.of_all_roles, footprint.families, turns, waits_for_watchdog=footprint.waits_for_watchdog
     )
     with run.deciding.open():
-        cast = cast_side(role, names, master, ha_guests_by_node, rooms, earlier_choices, fit)
+        cast = cast_side(role, node_names, master, ha_guests_by_node, rooms, earlier_choices, fit_of_node)
         if why_not_moved:  # then the test goes on only if another node can play its role
-            needs_exact_node = test.pin.node or role not in LED
+            needs_exact_node = test.pin.node or role not in LED  # LED has crm-master and other-1
             if needs_exact_node or (ha_guests in test.needs and cast and facts.lacks(ha_guests, cast[0])):
                 raise skip_for(MASTER_NOT_MOVED(master, why_not_moved, role=role, why=why_not_moved))
         if cast is None:
             raise SiteError(f"no node of the inventory plays {role}; the CRM master is {master or '(none)'}")
         run.cast.note(test.of_all_roles, footprint.families, cast, tries_watchdog=footprint.tries_watchdog)
-        return cast, {judge.id: facts.skips(judge, cast[0]) for judge in judging if is_single(role)}
+        return cast, {judge.id: facts.skips(judge, cast[0]) for judge in sharing_tests if is_single(role)}
 
 
 def _once_per_event(request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:

@@ -11,7 +11,10 @@ from pytest_pveha.terms.head_start import HEAD_START
 
 
 def await_turn() -> None:
-    """Wait if pytest has a head start, and end it if its turn never comes. SIGINT is blocked until then."""
+    """Wait for our turn, if ``pveha demo`` has started this pytest early to let it load its modules.
+
+    A byte on a pipe gives the turn, and SIGINT is blocked until then. If the pipe closes instead, pytest exits.
+    """
     if (descriptor := os.environ.pop(HEAD_START, None)) is None:
         return
     with os.fdopen(int(descriptor), "rb") as pipe:

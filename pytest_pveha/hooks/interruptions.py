@@ -34,10 +34,14 @@ class Interruptions:
         """Whether the run has ended, and its evidence is being sealed: nothing interrupts that."""
         self._in_test = False
         self._timed_out_after = 0.0
+        """pytest-timeout's limit in seconds, once the present test has exceeded it."""
         self._previous_alarm: Any = None
+        """The handler of SIGALRM that ours replaces while the alarm is set."""
         self._previous_handlers: dict[int, Any] = {}
+        """A signal's number → the handler to restore."""
         self._stderr = os.dup(2)  # pytest does not capture yet
         self._output: Outlet | None = None
+        """Our wrapper of standard output, which notices when nobody reads it any more."""
 
     @property
     def _run(self) -> Run | None:

@@ -32,6 +32,7 @@ def _cases(verdict: Verdict) -> Iterator[tuple[str, str | None, Iterable[tuple[s
         failure = None if entry.is_accepted else message(entry)
         yield entry.id, failure, properties(entry, simulated=verdict.simulated)
     for row in verdict.updated_nodes:
+        # the update has stopped in the middle of this node's turn
         if row.state in (UNPROVEN, PROVEN, HARMFUL):
             reasons = [why for name, why in verdict.not_proven if name == RUN]
             yield f"update[{row.node}]", "\n".join([f"{row.node}: {STATES[row.state]}", *reasons]), ()

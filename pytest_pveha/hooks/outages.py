@@ -52,11 +52,15 @@ class Outages:
     def __init__(self) -> None:
         self._test: str | None = None
         self._outages: dict[str, LiveOutage] = {}
+        """A guest's id → its latest outage in the present test."""
         self._lines: list[Line] = []
         """What the present test has written about its probes."""
         self._last_good: dict[str, int] = {}
+        """A guest's id → when it last responded (mono ns)."""
         self._updated_at = 0
+        """When the outages were last updated (mono ns)."""
         self._read = 0
+        """The number of journal lines that we have read."""
 
     def now(self, run: Run) -> list[LiveOutage]:
         """Update the outages from the new journal lines and the guests' responses. Return those of the present test."""

@@ -226,15 +226,16 @@ class Outcomes:
         for evacuation in run.asked.staging.emptied:
             if evacuation.node == pin.node and evacuation.shutdowns:
                 return False  # those guests would be down for longer than the plan has said
-        for judging in same_fault:
-            judging.pin = pin
+        for moving_test in same_fault:
+            moving_test.pin = pin
         with run.deciding.open():
+            # GOOD or PARTLY: the node has what at least some of these tests need, and the fault is allowed there
             suits = self._decision_facts(run).fits(same_fault)(pin.node) <= Fit.PARTLY
         if suits:
             self._progress.prose(f"  {old_pin.node} couldn't be emptied, so this test takes {pin.node}")
             return True
-        for judging in same_fault:
-            judging.pin = old_pin
+        for moving_test in same_fault:
+            moving_test.pin = old_pin
         return False
 
     def _permit_and_stage(self, run: Run, test: SuiteTest, takes: float) -> None:
@@ -243,6 +244,7 @@ class Outcomes:
         Raises PreflightRefused or skips the test if it may not. ``takes`` is its expected length in seconds.
         """
         run.guard.endangered = ()
+        # this test hits no node, so production first returns to the emptied one
         if test.pin.all_at_home and not run.over:
             run.stage.empty(None)
         try:
@@ -250,6 +252,7 @@ class Outcomes:
         except PreflightRefused as error:
             if run.guard.gate.shut:  # the journal still gets the plan's decisions
                 self._plan_remaining_tests(run, test)
+            # the window has no time for it, so the node's next test must move the guests
             if any(why.code == TOO_LATE.name for why in carried_by(error)):
                 pass_on_evacuation(test, _tests_after(test))
             raise
@@ -264,7 +267,9 @@ class Outcomes:
             decision = facts.decide(test, targets, self._judged)
         _obey(decision)
 
+        # earlier results may forbid this test to take single guests down
         run.guard.endangered = facts.stops(test, self._judged)
+        # a pinned node that isn't emptied has the one power loss that ``production: once`` allows
         run.guard.may_crash = bool(test.pin.node) and not test.pin.emptied
         run.guard.emptied = test.pin.node if test.pin.emptied else ""
         if test.pin.node:
@@ -281,14 +286,16 @@ class Outcomes:
         """
         if down_for:
             run.await_backups(down_for)
+        # decide as a plan does, which also asks the safety checks that otherwise come right before the fault
         facts = replace(self._decision_facts(run), running=False)
         targets = candidates(run.declared, facts.scene, subject_of(test))
         with one_pass(run.clock):
             decision = facts.decide(test, targets, self._judged)
         _obey(decision)
         if decision.doubts:  # temporary work is in the way: the interlock waits for it, or raises
-            first_way, *_ = ways(test, targets, facts.scene, facts.osds_on)
-            run.guard.interlock(first_way[0], ())
+            # ``ways`` has, for each possible choice of nodes, what each of the test's faults takes away
+            losses, *_ = ways(test, targets, facts.scene, facts.osds_on)
+            run.guard.interlock(losses[0], ())
 
     def _decision_facts(self, run: Run) -> DecisionFacts:
         return replace(before_a_test(run), keep_going=self._keeps_going(run))
@@ -411,7 +418,7 @@ class Outcomes:
         if verdict is None:
             return None
         did_harm = verdict.verdict in ("rejected", "invalid", "dirty")  # a fixture may inject faults too
-        # only such results decide whether later tests may run
+        # only harm, a watchdog's test, and the repetition of an earlier failure decide whether later tests may run
         if did_harm or test.footprint.tries_watchdog or test.id in run.asked.history.failed:
             self._judged.append(_result(run, test, verdict))
         self._progress.result(verdict)

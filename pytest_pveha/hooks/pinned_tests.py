@@ -115,20 +115,21 @@ class PinnedTests:
         inventory, test_guests = self.inventory, self.staging.guests
         if self._update is not None:
             return self._arrange_update(tests, history, self._update), {}
+        # restores need no test guests, unless the acceptance record needs this run's trials
         if only_restores(tests, inventory.own_ids) and not self._completes_record:
             self.staging = Staging()
             return list(tests), {}
         left_out = {test: why for test in tests if (why := without_network(test, test_guests))}
         if empties_nodes(inventory.production) and test_guests and any(test.declared for test in tests):
             try:
-                with studied(inventory, history, test_guests) as (site, known):
+                with studied(inventory, history, test_guests) as (site, facts):
                     # without production, no node needs emptying
-                    if any(guest.id not in inventory.own_ids for guest in known.scene.guests):
+                    if any(guest.id not in inventory.own_ids for guest in facts.scene.guests):
                         hitting = (test for test in tests if hits_production(test, inventory))
                         left_out |= {test: why_spared(test, inventory) for test in hitting}
                         tests = by_node(tests, inventory.production) if reorder else tests
                         staying = [test for test in tests if test not in left_out]
-                        pins = self._pinned(staying, site, known, one_run=one_run)
+                        pins = self._pinned(staying, site, facts, one_run=one_run)
                         left_out |= pins.left_out
                         self._stage(pins)
             except PvehaError as error:
@@ -166,42 +167,49 @@ class PinnedTests:
         return tuple({why.subject: why for why in (*earlier, *pins.without_turn)}.values())
 
     def _affordable(self, pins: Pins, tests: Sequence[SuiteTest], site: Site) -> Pins:
-        """Return pins that avoid the nodes whose downtime exceeds the consent's ``max_downtime``, if that applies."""
+        """Return pins that avoid the nodes whose guests' downtime exceeds the consent's ``max_downtime``.
+
+        Pins say which test hits which node. Without such a limit, or while a plan proposes a new consent, they stay.
+        """
         consent = self.inventory.model.consent
         if self._new_consent or consent is None or consent.max_downtime is None:
             return pins
         planner, pace = Planner(self._config, self.inventory), read_pace(site, self.staging.guests)
-        known = DecisionFacts(self.inventory, pins.known.history, pins.known.scene)  # as a run has it for its price
+        facts = DecisionFacts(self.inventory, pins.known.history, pins.known.scene)  # as a run has it for its price
 
         def downtimes(tried: Pins) -> dict[str, int]:
+            """Return the seconds for which each guest would be down with these pins."""
             kept = [test for test in tests if test not in tried.left_out]
             staging = replace(self.staging, emptied=tuple(tried.emptied))
-            return planner.price(kept, known, pace, {}, staging).downtimes
+            return planner.price(kept, facts, pace, {}, staging).downtimes
 
         return pins.within(consent.max_downtime, tests, downtimes)
 
     def _arrange_update(self, tests: Sequence[SuiteTest], history: History, update: UpdateRequest) -> list[SuiteTest]:
-        """Choose the update's nodes, set ``turns`` and ``staging``, and return the tests that stay, pinned."""
+        """Choose the update's nodes, set ``turns`` and ``staging``, and return the tests that stay, pinned.
+
+        A PvehaError while choosing is kept for ``trouble``. All tests then stay as they are.
+        """
         if self._trouble is not None:
             return list(tests)
         try:
             turns.require_trials(self.staging)
-            with studied(self.inventory, history, self.staging.guests) as (site, known):
+            with studied(self.inventory, history, self.staging.guests) as (site, facts):
                 software, rebalances = due.read(site), held_settings.rebalances(site)
-                self.turns = turns.decide(known, software, update, new_consent=self._new_consent)
-                node_of_test = turns.with_nodes(tests, self.turns.nodes, known, update, new_consent=self._new_consent)
-                pins = replace(self._pins(site, known), chosen=node_of_test)
+                self.turns = turns.decide(facts, software, update, new_consent=self._new_consent)
+                node_of_test = turns.with_nodes(tests, self.turns.nodes, facts, update, new_consent=self._new_consent)
+                pins = replace(self._pins(site, facts), chosen=node_of_test)
                 pins.give(list(node_of_test))
         except PvehaError as error:
             self._trouble = error
             return list(tests)
         kept = [test for test in node_of_test if test not in pins.left_out]
         turns.refuse_together(kept)
-        fenced = [node_of_test[test] for test in kept if not turns.is_update(test)]
+        nodes_to_fence = [node_of_test[test] for test in kept if not turns.is_update(test)]
         self.staging = replace(
             self.staging,
             emptied=tuple(pins.emptied),
-            update=tuple(turns.announcement(self.turns, software, update, fenced, rebalances=rebalances)),
+            update=tuple(turns.announcement(self.turns, software, update, nodes_to_fence, rebalances=rebalances)),
             taken_over=update.earlier.left,
             awaits_repair=update.earlier.awaits_repair,
             wait=turns.wait_after_first(self.turns, update),
@@ -215,18 +223,22 @@ class PinnedTests:
         return any(why.code in NOT_GRANTED for why in test.pin.refused) or not granted(test, self.inventory)
 
     def _pins(self, site: Site, known: DecisionFacts) -> Pins:
-        """Return the ``Pins`` that will give the tests their nodes, set up by the options and the consent."""
+        """Return the ``Pins`` that will give the tests their nodes, set up by the options and the consent.
+
+        On a simulated site without a consent, guests may be shut down, unless the plan proposes a consent that doesn't
+        ask for that.
+        """
         test_guests = self.staging.guests
         asks_for_shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
         evacuations = Evacuations(
             self.inventory, site, test_guests, assume_shutdowns=asks_for_shutdowns or not self._new_consent
         )
-        consent_is_open = self._new_consent or self.inventory.model.consent is None
+        consent_is_unwritten = self._new_consent or self.inventory.model.consent is None
         return Pins(
             known,
             evacuations,
             partial(homes_on, site, test_guests),
-            consent_is_open,
+            consent_is_unwritten,
             asks_for_shutdowns=asks_for_shutdowns,
             master_last=acceptance.is_chosen(self._config),
         )

@@ -76,20 +76,26 @@ class Progress:
         self._config = config
         self._clock = LiveClock()
         self._tests: frozenset[str] = frozenset()
+        """The ids of the tests that will run."""
         self._uncounted: set[str] = set()
         """The tests that don't apply to the site. Plan and verdict don't count them either."""
         self._present = ""
+        """The present test's id."""
         self._number = 0
+        """The N in ``test N of M``."""
         self._ended = False
         self._seconds_ahead = 0.0
         """Seconds that the tests after the present one will take."""
         self._begun_events: set[str] = set()
         """The events whose time is no longer ahead."""
         self._start, self._expected = 0.0, 0.0
+        """When the present test began, and how long it should take, in the site's seconds."""
         self._first_test_at: tuple[float, float] | None = None
         """When the first test began, in the site's time and in ours."""
         self._waiting_for, self._printed_at = "", 0.0
+        """The wait that was printed last, and when."""
         self._broken = ""
+        """The active faults, as a log has last named them."""
         self._next_count_at = 0.0
         """When a count is shown next."""
         self._title = ""
@@ -294,7 +300,7 @@ class Progress:
 
     def _log(self, now: float, waiting_for: str, saw: str, broken: str) -> None:
         """Print a new fault at once. Otherwise print the wait every five minutes, or the time left if it repeats."""
-        self._uncaptured(_check_output)
+        self._uncaptured(_check_output)  # a log prints seldom, so ask whether its reader is still there
         if broken and broken != self._broken:
             self.line(f"  broken: {broken}")
             self._printed_at = self._real()

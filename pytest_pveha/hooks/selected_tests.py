@@ -152,16 +152,20 @@ class SelectedTests:
         self.not_all_collected = False
         """Whether a file of tests could not be collected."""
         self._not_drawn: set[str] = set()
+        """The ids of the tests that the campaign can't draw, because the consent doesn't grant them."""
         self._asked: list[SuiteTest] = []
         """The selected tests, before they are distributed over nights and fitted to the site."""
         self._own_tests: set[str] = set()
+        """The ids, without targets, of the tests that the site has written itself."""
         self._deselected: list[SuiteTest] = []
         self._wrongly_marked: dict[str, SuiteTest] = {}
+        """Id → each unselected test whose mark has a mistake."""
         self._left_out: dict[_Heading, list[dict[str, Any]]] = defaultdict(list)
+        """A heading such as “waived” → the plan's rows of the tests that are left out under it."""
         self._unsuited: dict[str, set[str]] = {}
         """A test's id without its target → the guests that were found to lack what it needs."""
         self._systems: dict[str, dict[str, System]] = {}
-        """The same id of a restore → the guests' systems, once the site was asked."""
+        """A restore test's id without its target → guest → its identity and system, once the site was asked."""
         self._every_target = False
         """Whether tests get the targets of the widest scope."""
 
@@ -199,19 +203,23 @@ class SelectedTests:
     def _targets(self, metafunc: pytest.Metafunc, inventory: InventoryFile) -> dict[str, list[str]]:
         """Return the ids that each parametrised fixture gets in that test."""
         function = metafunc.definition
-        marker = function.get_closest_marker("roles")
+        roles_marker = function.get_closest_marker("roles")
         takes_all_targets = self._every_target or only_reads(function)
-        every = takes_all_targets or self._takes_every_node(metafunc)  # ``_leave_out_surplus`` thins them out later
-        scope = "all" if every else self.scope
-        names = targets(inventory, scope, marker.args if marker else ROLES)
+        # ``_leave_out_surplus`` thins the nodes out later
+        takes_widest_scope = takes_all_targets or self._takes_every_node(metafunc)
+        scope = "all" if takes_widest_scope else self.scope
+        targets_by_fixture = targets(inventory, scope, roles_marker.args if roles_marker else ROLES)
         if uses_our(metafunc, "guest"):
             if scope != "all":
                 unsuited = self._unsuited.get(function.nodeid, set())
-                names["guest"] = self._guests(function, lambda sid: sid not in unsuited)
-            names["guest"] = [*self._test_guests(function, inventory, every=every), *names["guest"]]
+                targets_by_fixture["guest"] = self._guests(function, lambda sid: sid not in unsuited)
+            targets_by_fixture["guest"] = [
+                *self._test_guests(function, inventory, every=takes_widest_scope),
+                *targets_by_fixture["guest"],
+            ]
         if uses_our(metafunc, "node") and not takes_all_targets:
-            names["node"] = self._nodes(function, inventory) or names["node"]
-        return names
+            targets_by_fixture["node"] = self._nodes(function, inventory) or targets_by_fixture["node"]
+        return targets_by_fixture
 
     def _takes_every_node(self, metafunc: pytest.Metafunc) -> bool:
         """Return whether the test gets a role for each node, although the scope is smaller."""
@@ -220,7 +228,11 @@ class SelectedTests:
         return self.scope == "covering" and covering.EVENT in metafunc.fixturenames
 
     def _guests(self, function: pytest.Function, suits: Suits) -> list[str]:
-        """Return the ids of the guests whose turn it is in that test, among the granted ones that ``suits`` accepts."""
+        """Return the ids of the guests whose turn it is in that test, among the granted ones that ``suits`` accepts.
+
+        A test gets one VM and one container of each tier, and the guests that the command line names. A restore test
+        has rules of its own.
+        """
         inventory, test = self._inventory, without_target(function.nodeid)
         assert inventory is not None
         typed = self._typed(function)
@@ -235,6 +247,7 @@ class SelectedTests:
         if self._config.getoption(preset.RESTORE_ALL):
             return [guest.id for guest in guests]
         systems = self._systems.get(test, {})
+        # ``history.about`` drops the proofs of former guests that had the same VMIDs
         return self._to_restore(
             riskiest_first(guests, systems), test, history.about(identities(systems)), typed, is_allowed
         )
@@ -252,6 +265,7 @@ class SelectedTests:
         is_acceptance, has_typed = acceptance.is_chosen(self._config), bool(typed.strip())
         # an acceptance times each guest's boot, by its restart if that is permitted, and otherwise by its restore
         restarting = inventory.may_restart if is_acceptance and not has_typed else frozenset()
+        # so leave out the guests that restart, as long as another guest remains to be restored
         if restarting and any(guest.id not in restarting and is_allowed(guest.id) for guest in guests):
             guests = [guest for guest in guests if guest.id not in restarting]
         guests_in_turn = in_turn(guests, test, history.agenda)
@@ -297,6 +311,7 @@ class SelectedTests:
         """Return the test guests that a destructive test gets. A restore gets none if the site has HA guests."""
         if only_reads(function) or (backup in needs_of(function) and inventory.model.ha_guests):
             return []
+        # those in ``only_write`` only measure Ceph, on nodes that the consent doesn't name
         test_guests = [guest for guest in inventory.own if guest.id not in inventory.only_write]
         if every or self.scope == "all" or not test_guests:
             return [guest.id for guest in test_guests]
@@ -469,9 +484,9 @@ class SelectedTests:
         consent = self._inventory.model.consent if self._inventory is not None else None
         if consent is None:
             return
-        lacking = OPTIONAL_KINDS.difference(consent.faults)
+        ungranted_kinds = OPTIONAL_KINDS.difference(consent.faults)
         for test in suite_tests(items):
-            if kinds := lacking.intersection(test.footprint.families):
+            if kinds := ungranted_kinds.intersection(test.footprint.families):
                 self._leave_out(items, "not granted", {test: why.NOT_GRANTED(kind=min(kinds))})
 
     def _leave_out_site_resets(self, items: list[pytest.Item]) -> None:
@@ -506,6 +521,7 @@ class SelectedTests:
         if self.scope not in SCOPES[:2] or self._inventory is None or self.campaign is not None:
             return
         tests = covering.repeated(suite_tests(items))
+        # a run that empties nodes gives several roles to one node, so that production moves seldom
         roles_share_a_node = empties_nodes(self._inventory.production)
         if self.scope == "covering" and not roles_share_a_node and not acceptance.is_chosen(self._config):
             tests += covering.surplus(
@@ -530,7 +546,7 @@ class SelectedTests:
 
     @cached_property
     def _busy_nodes(self) -> set[str]:
-        """The nodes that run HA guests; all, if the site can't be asked."""
+        """The nodes that run HA guests; all, if the site can't be asked or if the run will add test guests."""
         assert self._inventory is not None
         nodes = self._inventory.model.nodes
         if self._may_connect and not self._inventory.own:
@@ -541,16 +557,17 @@ class SelectedTests:
     def _tries_watchdogs(self) -> bool:
         """Return whether to add watchdog tests: production relies on an untried one, and the consent allows it."""
         inventory, option = self._inventory, self._config.getoption
+        # an emptied node has no production that relies on its watchdog
         if inventory is None or empties_nodes(inventory.production) or self._only_lists:
             return False
-        if self.campaign is not None or option("--pveha-preset"):
+        if self.campaign is not None or option("--pveha-preset"):  # these choose their tests themselves
             return False
         is_new_consent = self._asks_for_consent
         if is_new_consent and not proposal_grants_more_tests(inventory, standing=bool(option("--pveha-plan-standing"))):
             return False
         if not is_new_consent and not grants_more_tests(inventory, DaemonKilled.family):
             return False
-        tried = self._history.agenda.tried_watchdogs
+        tried = self._history.agenda.tried_watchdogs  # the nodes that their watchdog has reset in an earlier test
         return not tried or any(is_new_consent or grants(inventory, target=node) for node in self._busy_nodes - tried)
 
     def _add_watchdog_tests(self, items: list[pytest.Item]) -> None:
@@ -605,7 +622,7 @@ class SelectedTests:
             self._keep_only(items, [test.id for test in acceptance.only_due(tests, ids, nodes)])
         elif ids:
             self._keep_only(items, ids)
-        elif _has_only_first_role(tests):
+        elif _has_only_first_role(tests):  # the only role is other-1, which can go to any node that is due
             for test in tests:
                 if test.role and test.footprint.hits_a_node and not test.pin.node:
                     test.due_nodes = frozenset(nodes)
@@ -719,7 +736,11 @@ class SelectedTests:
 
     @property
     def _needs_a_look(self) -> bool:
-        """Whether the status needs the cluster's present state. The stored one suffices to choose whose turn it is."""
+        """Whether the acceptance's status needs the cluster's present state, and not only the stored runs.
+
+        It does for the plan of a whole acceptance, for ``--pveha-if-due``, and for the readiness test that checks
+        whether earlier faults were repeated in time. The stored runs suffice to choose whose turn it is.
+        """
         assert self._inventory is not None
         option = self._config.option
         if not self._may_connect:
@@ -736,6 +757,7 @@ class SelectedTests:
 
     @cached_property
     def _earlier_runs(self) -> History:
+        """The history of the site's earlier runs. Reading it may take long, so it shows its progress."""
         assert self._inventory is not None
         model = self._inventory.model
         earlier = history(
@@ -836,9 +858,9 @@ class SelectedTests:
         """Return what this run is asked to do, and which tests it leaves out for which reason."""
         assert self._inventory is not None
         destructive = any(not test.only_looks for test in selected)
-        rows = self._left_out
+        left_out_rows = self._left_out
         selected_ids = {plain(test.id) for test in selected}
-        ids_with_a_row = selected_ids | {row["id"] for row in chain(*rows.values())}
+        ids_with_a_row = selected_ids | {row["id"] for row in chain(*left_out_rows.values())}
         all_tests = self._readable(suite_tests(list(every_test(session))))
         tests_by_id = {test.id: test for test in [*self._deselected, *all_tests]}
         self._refuse_waivers(session, self._inventory, {*selected_ids, *tests_by_id, *self._wrongly_marked})
@@ -849,36 +871,37 @@ class SelectedTests:
         makes_run_partial = [test for test in omitted if not test.only_looks or test.is_unmarked or not destructive]
         not_selected = [test.row(self._why_omitted(test)) for test in makes_run_partial]
         not_selected += [test.row(why.DESELECTED()) for test in self._wrongly_marked.values()]
-        not_selected += rows["not collected"] + rows["not selected"]
+        not_selected += left_out_rows["not collected"] + left_out_rows["not selected"]
         not_selected += self._targets_left_out(selected, self._inventory)
         ids_with_a_row |= {row["id"] for row in not_selected}
         left_to_the_gate = [test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in ids_with_a_row]
         tests_with_selected = tests_by_id | {test.id: test for test in selected}
-        steps = [(step, name) for name, step in self.steps.items()]
+        campaign_steps = [(step, name) for name, step in self.steps.items()]
         staging = self._pinned.staging if self._pinned and destructive else Staging()
         return Plan(
             scope=self.scope,
             selected=[test.row() for test in selected],
             not_selected=not_selected,
-            not_applicable=rows["not applicable"],
-            waived=rows["waived"],
-            unprovable=rows["unprovable"],
-            not_asked=[*left_to_the_gate, *rows["covered"]],
-            not_granted=[*rows["not granted"], *ungranted_rows(staging)],
+            not_applicable=left_out_rows["not applicable"],
+            waived=left_out_rows["waived"],
+            unprovable=left_out_rows["unprovable"],
+            not_asked=[*left_to_the_gate, *left_out_rows["covered"]],
+            not_granted=[*left_out_rows["not granted"], *ungranted_rows(staging)],
             wanted=to_prove(self._wanted(tests_with_selected.values()), self._inventory),
             history=self._history,
             destructive=destructive,
-            draw=None if self.campaign is None else self.campaign.to_json(steps),
+            draw=None if self.campaign is None else self.campaign.to_json(campaign_steps),
             staging=staging,
             purpose=self._purpose(all_tests, self._inventory),
         )
 
     def _targets_left_out(self, selected: list[SuiteTest], inventory: InventoryFile) -> Iterator[dict[str, Any]]:
         """Yield a row for each target that the usual scope has and this one lacks, or that the consent keeps out."""
+        # SCOPES goes from the narrowest to the widest
         if SCOPES.index(self.scope) < SCOPES.index(self._default_scope):
             for target in left_out(inventory, self.scope):
                 yield why.row(f"scope: {target}", target, why.OUTSIDE_SCOPE(scope=self.scope))
-        if any(place_of(test.role) for test in selected):
+        if any(place_of(test.role) for test in selected):  # roles such as other-2, which any node could play
             for name in inventory.model.nodes:
                 if not grants(inventory, target=name):
                     yield why.row(f"consent: node {name}", f"node {name}", why.NODE_NOT_GRANTED(node=name))
@@ -889,7 +912,10 @@ class SelectedTests:
         return [test for test in tests if test.id not in not_granted and test.not_applicable is None]
 
     def _purpose(self, all_tests: list[SuiteTest], inventory: InventoryFile) -> Purpose:
-        """Return what the run is for: an update, a preset that covers its tests, or else a night."""
+        """Return what the run is for, which the consent's ``purpose`` must allow.
+
+        It is an update, or else a preset that includes all selected tests. NIGHT stands for any other selection.
+        """
         if inventory.updating:
             return UPDATE
         if self.campaign is not None:  # it may draw a test again and again

@@ -112,10 +112,13 @@ class RunSession:
         self._renewals: list[str] = []
         """Warnings about the token, the consent and certificates."""
         self._exit_reason = "finished"
+        """Why pytest's loop has ended: finished, interrupted or internal error."""
         self._tests_began = False
         self._verdict: Verdict | None = None
         self._environment: dict[str, Any] = {}
+        """The content of environment.json, once the run is closed."""
         self._coming_record: ComingRecord | None = None
+        """The acceptance record to write after the seal, if the run ends with one."""
         self._run_folder: RunFolder | None = None
         if inventory is not None and not config.option.collectonly:
             self._run_folder = RunFolder(config, inventory)
@@ -219,9 +222,9 @@ class RunSession:
         """Raise pytest.UsageError, and notify, if the evidence must be signed and the key can't do that."""
         if not must_sign(inventory):
             return
-        signs = ask_signature(inventory, partial(signing_key, self._config, inventory))
-        if signs is not None and signs.verdict != "yes":
-            why = f"nothing was started, because the evidence can't be signed: {clean(signs.saw)}"
+        test_signature = ask_signature(inventory, partial(signing_key, self._config, inventory))
+        if test_signature is not None and test_signature.verdict != "yes":
+            why = f"nothing was started, because the evidence can't be signed: {clean(test_signature.saw)}"
             self._notify(inventory, "not proven", pytest.ExitCode.USAGE_ERROR, [f"{inventory.name}: {why}"])
             raise pytest.UsageError(why)
 
@@ -280,13 +283,14 @@ class RunSession:
     def _end_without_run(self, due: DueRun, inventory: InventoryFile) -> None:
         """Say that nothing is due. Exit as not proven if the site lacks a proof that no run can give now."""
         present = self._selected.status.evidence.present
+        # earlier runs have tried it in vain
         if due.given_up:
             self._not_proven(
                 inventory,
                 f"nothing was touched, because another run would only repeat the last ones. {due.given_up[0]} Correct "
                 "the cause that `pveha acceptance` names, and run once without --if-due",
             )
-        if due.waiting:
+        if due.waiting:  # a person must act first
             self._not_proven(inventory, f"nothing was touched, because this run can't help. {due.waiting[0]}")
         if present.unchecked:
             self._not_proven(inventory, f"can't tell whether a run is due. {' '.join(present.unchecked)}")
@@ -348,8 +352,8 @@ class RunSession:
         run_folder.plan = planned = planner.document(asked, tests, scene)
         if asked.destructive:
             self._outcomes.pace = read_pace(run.site, asked.staging.guests, asked.staging.trial_seconds)
-            known = DecisionFacts(inventory, asked.history, scene)
-            run_folder.plan = planner.priced(planned, tests, known, self._outcomes.pace, {}, asked.staging)
+            facts = DecisionFacts(inventory, asked.history, scene)
+            run_folder.plan = planner.priced(planned, tests, facts, self._outcomes.pace, {}, asked.staging)
             run.announce(run_folder.plan.price or Price())
         run_estimate = estimate(tests, asked.history.seconds, self._outcomes.pace, scene, run_folder.plan)
         self._outcomes.estimate = run_estimate
@@ -536,6 +540,7 @@ class RunSession:
             StoredRun.read(verdict.to_json(), self._environment)
         )
         add_summary(self._config, summary)
+        # pytest's codes for an interruption or an error stay, unless the site is dirty
         if verdict.exit_code == conclusion.DIRTY or session.exitstatus not in KEPT:
             session.exitstatus = self._exit_code_with_renewals(self._exit_code(verdict, run_folder))
         return verdict

@@ -27,11 +27,14 @@ class Prompt:
 
         Args:
             line: prints one line.
+            input_line: shows the question behind which the cursor waits.
         """
         self._line = line
         self._input_line = input_line
         self._asks = False
+        """Whether a question waits for its answer."""
         self._fd: int | None = None
+        """The terminal's descriptor; None without a terminal."""
         with contextlib.suppress(OSError):
             self._fd = os.open(device, os.O_RDONLY | os.O_NOCTTY | os.O_NONBLOCK | os.O_CLOEXEC)
 
@@ -59,7 +62,10 @@ class Prompt:
         self._input_line.close_prompt(entered=False)
 
     def typed(self) -> str | None:
-        """Return the line that was typed, if any. Don't wait, and ignore an empty line unless we have asked."""
+        """Return the line that was typed, or None if there is none yet. This never waits.
+
+        The line closes an open question. A bare Enter is an empty answer to that, and is ignored if none is open.
+        """
         terminal = self._readable()
         if terminal is None or not select.select([terminal], [], [], 0)[0]:
             return None

@@ -45,11 +45,14 @@ class UpdateSession(Steering):
         self._tests: list[SuiteTest] = []
         self._present: SuiteTest | None = None
         self._steps: list[NodeSteps] = []
+        """The steps of each node whose update has begun."""
         self._turn_takes = 0.0
         """The most seconds that the present node is expected to take."""
         self._has_baseline = False
         self._has_watched = False
+        """Whether the pause for watching production on the first updated node has begun."""
         self._window_is_over = False
+        """Whether the consent's window has no time for another node."""
 
     @cached_property
     def _rollout(self) -> Rollout:
@@ -160,6 +163,7 @@ class UpdateSession(Steering):
         if is_update(test):
             rollout.prove(node)
         else:
+            # any other test of an update fences the node
             verdict = rollout.run.verdict_of(test.id) or {}
             rollout.add_result(node, _FENCE, has_passed=verdict.get("verdict") == "accepted")
         tests_of_node = [other for other in self._tests if other.pin.node == node]

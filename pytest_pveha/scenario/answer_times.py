@@ -26,8 +26,11 @@ class AnswerTimes:
     def __init__(self, write: Write) -> None:
         self._write = write
         self._present_times: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
+        """(guest, probe) → step of response time → number of responses, in the present measuring period."""
         self._since = 0
+        """When that period began (mono ns)."""
         self._baseline_times: defaultdict[tuple[str, str], Counter[int]] = defaultdict(Counter)
+        """The same counts from before the test's first fault."""
         self.broken_at: int | None = None
         """When the test's first fault was about to be injected (mono ns)."""
         self._lock = threading.Lock()

@@ -50,6 +50,7 @@ class Baseline:
         self._marks = same_guest.read_marks(observer, self._guests)
         comparable = [sid for sid, marks in self._marks.items() if marks.pages or marks.name is not None]
         self._identities = identities(guest_systems(observer.site, comparable))
+        """A guest's id → what tells it from a new guest that gets its VMID."""
 
     def moved(self, before: Snapshot) -> dict[str, str]:
         """Return the guests that HA was last seen to run on another node than ``before``, with that node."""
@@ -89,12 +90,12 @@ class Baseline:
         watched = {guest.sid for guest in self._guests if guest.pages or guest.agent or guest.canary}
         running = {sid: node for sid, node in running.items() if sid in watched or sid in restarted}
         differences = self._compare(running, matters=lambda finding: True)
-        kept_running = [finding for finding in differences if finding.subject not in restarted]
-        if changed := {finding.subject for finding in kept_running if _was_seen(finding)}:
+        changes_without_restart = [finding for finding in differences if finding.subject not in restarted]
+        if changed := {finding.subject for finding in changes_without_restart if _was_seen(finding)}:
             to_read_again = [guest for guest in self._guests if guest.sid in changed]
             self._marks |= same_guest.read_marks(self._observer, to_read_again)
         findings = [*earlier, *(finding for finding in differences if finding.subject in restarted)]
-        for finding in kept_running:
+        for finding in changes_without_restart:
             findings.append(finding.at("warning").noting("it kept running, so its owners may have done that"))
         return unless(findings, yes(f"{guests_are(len(running))} the same"))
 

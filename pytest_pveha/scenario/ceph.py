@@ -50,12 +50,12 @@ def read_osd_map(observer: Observer) -> OsdMap:
 def osds_on(observer: Observer, node: Node) -> tuple[OsdDaemon, ...]:
     """The OSDs that stand on that node, up and in."""
     deadline = observer.site.clock.deadline
-    states = read_osd_map(observer).osds
+    osd_states = read_osd_map(observer).osds
     places = ask_any_node(observer, lambda asked: shell.places(asked, deadline(ASK)))
     return tuple(
-        OsdDaemon(osd, node.name, states[osd].up_from)
+        OsdDaemon(osd, node.name, osd_states[osd].up_from)
         for osd, place in sorted(places.items())
-        if place.host == node.name and osd in states and states[osd].up and states[osd].in_
+        if place.host == node.name and osd in osd_states and osd_states[osd].up and osd_states[osd].in_
     )
 
 
@@ -167,6 +167,9 @@ def progress(seconds: float) -> Condition:
 
 def outlook(observer: Observer, *nodes: Node, osds: tuple[OsdDaemon, ...] = (), noout: bool = False) -> Outlook:
     """Predict the loss of all OSDs and mons of these nodes, and of ``osds`` besides.
+
+    ``told`` is what Ceph's maps predict for the data, and ``mons`` are the mons that remain in quorum. With ``noout``,
+    nothing is marked out, so nothing is rebuilt.
 
     Raises:
         SiteError: Ceph does not tell its maps.

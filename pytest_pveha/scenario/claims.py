@@ -69,7 +69,7 @@ class Claims:
 
     def _write(self, measure: Measure, op: str, objective: Objective | float, *, in_test: bool) -> None:
         """Write a claim for each guest of the measure, with its tier's objective; a single one if it has no guest."""
-        measures_origin = origin(measure.measure)
+        defined_in = origin(measure.measure)
         for guest in measure.guests or (None,):
             value: Objective | float | None = objective
             if isinstance(objective, Objective) and guest:
@@ -87,8 +87,8 @@ class Claims:
                 unit=measure.unit,
                 default=isinstance(value, Default),
                 reported=isinstance(value, Unset),
-                package=measures_origin.get("package", ""),
-                module=measures_origin.get("module", ""),
+                package=defined_in.get("package", ""),
+                module=defined_in.get("module", ""),
                 limit_in_test=in_test,
             ).write_to(self._observer.write)
 

@@ -67,6 +67,8 @@ class Declared:
         """Return a copy for this site: with its stand-ins for a power cut, and without a disabled Ceph load.
 
         If the inventory has no block ``ceph``, setting noout becomes optional.
+
+        ``breaks`` are the kinds of fault that the test injects, and ``may`` those that it adds where they are granted.
         """
         no_load = inventory.ceph is not None and not inventory.ceph.load.enabled
         may = tuple(kind for kind in self.may if not (no_load and kind == CephLoad.kind))

@@ -105,7 +105,9 @@ class Drill:
         self._objectives = inventory.model.objectives
         self._takeover = Takeover(run.site)
         self._may_connect = grants(inventory, fault=ClosedNetwork.family)
+        """Whether the consent lets the restored copies reach each other in a closed network."""
         self._network: ClosedBridges | None = None
+        """That network, while it exists."""
         self.procedure = first_steps(inventory.model)
         """What an operator does before the restores. It has no steps unless one takes part."""
 
@@ -234,12 +236,12 @@ class Drill:
             if runs(copy).ask(self._observer).verdict != "yes":
                 self._run.hold(PAUSE)
             if runs(copy).ask(self._observer).verdict != "yes":
-                turn.line = replace(turn.line, back=None)
+                turn.line = replace(turn.line, back=None)  # it no longer counts as recovered
                 self._report(STOPPED(turn.step.sid))
             # the last copy has already run its command beside all others
             elif turn.command is not None and turn.command.verdict != "yes" and copy.sid != self._running[-1].sid:
                 self._run_command(turn, copy)
-                if turn.line.back is not None:
+                if turn.line.back is not None:  # it works now, so it needs a guest that starts after it
                     self._report(TOO_EARLY(turn.step.sid))
 
     # --- one guest
@@ -288,7 +290,7 @@ class Drill:
                     turn.line = replace(turn.line, ended=self._now())
                 raise
             turn.line = replace(turn.line, ended=self._now())
-            copies.enter_context(this_copy.pop_all())
+            copies.enter_context(this_copy.pop_all())  # it came up, so it outlives this block
         if copy.network is not None:
             turn.copy = copy
             self._await_delay(turn)

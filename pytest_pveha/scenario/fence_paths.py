@@ -35,12 +35,13 @@ class FencePaths:
         unprovable = survey(self._observer, timeout)
         is_fault_active = bool(self._session.active_faults)
 
-        if unprovable.closed and has_default_limit:
+        if unprovable.closed and has_default_limit:  # the BMCs respond to us, but to no node
             if not is_fault_active:
                 rule_out(self._warn_of_closed_network())
             self._closed_during_fault = True
         if unprovable.time and not is_fault_active:
             pytest.skip(f"not applicable: {unprovable.time}")
+        # measure → why it can't be proven here; empty if it can
         self._unprovable = {
             "broken_paths": unprovable.rights,
             "fence_path_time": unprovable.time,

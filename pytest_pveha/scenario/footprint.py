@@ -173,9 +173,11 @@ def footprint_of(
     *,
     stops_vital_unit: bool = False,
 ) -> Footprint:
-    """Return the footprint of a test with this marker, these parameters and these needs.
+    """Return what a test takes away, tries and relies on, by its marker, its parameters and its needs.
 
     Args:
+        declared: its marker ``destructive``; None if it only reads.
+        losses: how many nodes the site must survive losing at the same time.
         stops_vital_unit: the test stops corosync or pve-cluster. That costs as much as killing the daemon.
     """
     params = params or {}
@@ -220,7 +222,11 @@ def footprint_of(
 
 
 def _with_premises(footprint: Footprint, faults: Sequence[type[Fault]], *, kills_multiplexer: bool) -> Footprint:
-    """Return the footprint with its risk, with what its faults try, and with what they rely on."""
+    """Return the footprint with its risk, with what its faults try, and with what they rely on.
+
+    A test is cancelled if it relies on something that an earlier test has tried and disproved. ``kills_multiplexer``
+    means that the test kills watchdog-mux.
+    """
     tries, relies_on = Premise.NOTHING, _relied_on(footprint, faults)
     for fault in faults:
         tries |= _tried_by(fault)
@@ -252,7 +258,7 @@ def _may_harm_guests(fault: type[Fault]) -> bool:
 
 
 def _tried_by(fault: type[Fault]) -> Premise:
-    """Return what the fault puts to the test."""
+    """Return the ability of the site that the fault puts to the test. PARTS is that of losing a link or a daemon."""
     if loses_a_node(fault):
         return Premise.FAILOVER
     if fault.effect in _SHUTDOWNS:

@@ -68,10 +68,10 @@ class Homes:
         If no rule brings a guest back to the node that the inventory prefers, the answer says so. Guests that a rule
         keeps together are on one node.
         """
-        of = self.of
+        homes = self.of
         text = f"{guests_are(len(guests))} where the rules prefer"
         return self._where(
-            guests, lambda guest: of.get(guest.sid) or frozenset(self.nodes.names), text, self._remark_on_preference
+            guests, lambda guest: homes.get(guest.sid) or frozenset(self.nodes.names), text, self._remark_on_preference
         )
 
     def _where(

@@ -150,6 +150,7 @@ class Injection:
         self._begun: list[Fault] = []
         """The active faults that may still be under way."""
         self._corosync_ids: dict[str, int] = {}
+        """A node's name → its id in corosync, once we have read it."""
         self.victims: set[str] = set()
         """The targets that the test's faults were allowed to take down."""
         self.journals = Journals(observer)
@@ -260,7 +261,7 @@ class Injection:
     def _mark_bmc_logs(self, pending: _PendingFault) -> BmcLogs:
         """Remember the BMC logs of the victims that a watchdog may reset, so that new entries can be recorded."""
         nodes = []
-        is_short_cut = bool(pending.fault.reach.act.undone_by)
+        is_short_cut = bool(pending.fault.reach.act.undone_by)  # it ends before any watchdog expires
         if pending.fault.may_reset and not is_short_cut:
             for victim in pending.request.victims:
                 nodes.append(self._observer.site.nodes[victim])
@@ -354,9 +355,9 @@ class Injection:
             while clock.now().mono < trial_end:
                 observer.look()
                 clock.sleep(1)
-            if unattended:
-                dead_men_done = observer.incident.broken_at + round((TRIED + corosync.LATE) * SECOND)
-                clock.sleep_until(max(dead_men_done, clock.now().mono))
+            if unattended:  # don't heal before the nodes' undo timers must have ended the cut
+                undo_timers_done = observer.incident.broken_at + round((TRIED + corosync.LATE) * SECOND)
+                clock.sleep_until(max(undo_timers_done, clock.now().mono))
 
         # Ceph can't become clean while another fault keeps some of its copies away.
         self._wait_after_trial(lost_nodes, armed_nodes, for_ceph=observer.site.has_ceph and not active_faults)

@@ -61,6 +61,7 @@ class MeasuredMoves:
             with watch.fast():
                 observer.look()
                 watch.take_baseline()
+                # a moving guest that doesn't respond even before its move has no downtime to measure
                 silent = [
                     guest for guest in self._probed if guest.sid in moved and observer.guest_answers.silent(guest)
                 ]
@@ -87,6 +88,7 @@ class MeasuredMoves:
         claims.claim(violations([self]), none=True)
         for guest in self._probed:
             if guest.sid in evacuation.moves and guest.sid not in observer.left_to_others:
+                # a guest in ``stops`` restarts on its target, and any other migrates live
                 limit = self._objectives.rto.of(guest) if guest.sid in evacuation.stops else LIVE
                 claims.claim(downtime([guest]), at_most=Default(limit))
 

@@ -79,11 +79,13 @@ class Objectives:
         )
         """For planned work. A tier's RTO is a promise only about failures, unless this scenario has its own."""
         self.live = Live("live", self.rto.by_tier)
+        """For a migration: a short pause for a VM, and its tier's RTO for a container, which restarts."""
         self.rpo = Objective("rpo", {name: tier.rpo for name, tier in tiers.items()})
         self.write_stall = Objective("write_stall", {name: tier.write_stall for name, tier in tiers.items()})
         self.peering = PEERING
         self.peering_with_election = max(PEERING, min(self.write_stall.by_tier.values(), default=0))
         """For the return of a host. Its mon may start elections, which delay both the peering and Ceph's answers."""
+        # ``preferred`` gives a limit that only warns unless the inventory sets it; with UNSET a value is only reported
         self.slowdown = preferred(block, "slowdown")
         self.rebuild_slowdown = preferred(block, "rebuild_slowdown")
         self.unset = UNSET
@@ -134,6 +136,7 @@ def as_json(inventory: InventoryFile) -> dict[str, object]:
         guests = {sid: guest.tier for sid, guest in model.standby.guests.items()}
     return {
         **model.objectives.model_dump(),
+        # the scenarios again, with only the values that they override
         **model.objectives.model_dump(include={"scenarios"}, exclude_none=True),
         "guests": guests,
         "others": others,

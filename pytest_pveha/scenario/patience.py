@@ -37,8 +37,11 @@ class TimeLimits:
         self._fault_deadlines: list[int] = []
         """Until when (mono ns) each fault in force was declared to last."""
         self._down_since: dict[str, int] = {}
+        """A guest's id → since when it is down (mono ns)."""
         self._work: Work | None = None
+        """Follows the progress of migrations, to tell whether the recovery has stalled."""
         self._failed_condition = ""
+        """The name of a condition that has failed; empty if none has."""
         self._still_down: list[Guest] = []
         """The guests that were still down when the faults of a failed test were healed."""
 

@@ -39,11 +39,12 @@ class PowerLoss:
         self._guests = SiteGuests(site, site.guests)
 
         self.victim = victim
+        # with ``at_least=0``, finding no guest doesn't skip the test
         self.spared = self._guests.off(victim, at_least=0)
         uses_replication = site.replica_age is not None
         self.replicated = self._guests.replicas_of(lost if uses_replication else Guests([]), at_least=0)
         self.rarely_replicated = Guests([])
-        self.stored = osds_on(run.observer, victim) if site.has_ceph else ()
+        self.stored = osds_on(run.observer, victim) if site.has_ceph else ()  # the victim's OSDs
         self._runs_ha_guests = bool(site.cluster.manager().at_work(victim.name))
         self._ceph_outlook = SiteCeph(run.observer).loss_of(victim) if self.stored else None
 

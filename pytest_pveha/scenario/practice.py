@@ -44,6 +44,7 @@ class Practice:
         if not self.replicas:
             pytest.skip(f"not proven: no test guest on {victim.name} is replicated")
         self._targets = {sid: min(self.replicas.targets(sid)) for sid in self.replicas.sids}
+        """A test guest's id → the node with its replica, where the operator starts it."""
         steps = [Step("decide", _DECIDE.format(node=victim.name), STEP)]
         for sid, target in self._targets.items():
             text = f"on {target} type: {start_by_hand(sid, victim.name, target)}"

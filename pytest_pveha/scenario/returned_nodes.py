@@ -43,7 +43,10 @@ class NodeSize:
     cpus: int
 
     def lacks(self, before: NodeSize) -> list[str]:
-        """Return what is missing, in words."""
+        """Return in words the memory and CPUs that the node has lost since ``before``.
+
+        A small loss of memory doesn't count, because firmware and kernel may reserve another amount at each boot.
+        """
         missing = []
         if before.memory - self.memory > RESERVED + SHARE * before.memory:
             missing.append(f"{self.memory // MIB} MiB of memory instead of {before.memory // MIB}")
@@ -78,21 +81,21 @@ class SameNodes:
             )
 
         def read_new_sizes(observer: Observer) -> Answer:
-            now = read_sizes(observer) if booted else {}
-            self._sizes |= now
-            unknown = [name for name in old_sizes if name not in now]
+            present_sizes = read_sizes(observer) if booted else {}
+            self._sizes |= present_sizes
+            unknown = [name for name in old_sizes if name not in present_sizes]
             return cant_tell(f"the cluster doesn't report the size of {', '.join(unknown)}") if unknown else yes("")
 
         findings = []
-        if (sizes := self._wait(Condition("the nodes report their size", read_new_sizes))).verdict != "yes":
+        if (size_answer := self._wait(Condition("the nodes report their size", read_new_sizes))).verdict != "yes":
             findings.append(
-                SMALLER.unknown("we can't tell whether the nodes have their memory and CPUs", "", sizes.saw)
+                SMALLER.unknown("we can't tell whether the nodes have their memory and CPUs", "", size_answer.saw)
             )
         for name, size in old_sizes.items():
             if name in self._sizes and (missing := self._sizes[name].lacks(size)):
                 findings.append(SMALLER(name, missing=missing))
-        lrms = self._wait(Condition("the LRMs have confirmed their services", _confirmed))
-        findings += lrms.found(LRM_IDLE, "Every LRM confirms its guests")
+        lrm_answer = self._wait(Condition("the LRMs have confirmed their services", _confirmed))
+        findings += lrm_answer.found(LRM_IDLE, "Every LRM confirms its guests")
         return unless(findings, yes("each node that booted has its memory and CPUs, and the LRMs work"))
 
     def _wait(self, condition: Condition) -> Answer:

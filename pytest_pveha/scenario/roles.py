@@ -195,7 +195,8 @@ def possible(role: str, nodes: Sequence[str], fit: Fits, *, hands_over: bool) ->
     if len(sorted_fits) < max(place, 1):
         unsuitable = [name for name in nodes if not fit(name).suits]
         return [name for name in unsuitable if fit(name) is not Fit.BARRED] or unsuitable
-    if role in LED and hands_over:
+    # a lower fit is a better one; find the worst with which a node may still get the role
+    if role in LED and hands_over:  # crm-master and other-1, which a hand-over can give to the best node
         worst_fit = sorted_fits[0]
     elif 0 < place < len(sorted_fits):
         worst_fit = sorted_fits[place]  # one more than the role's place, because the master may be one of the best
@@ -224,6 +225,7 @@ def cast_side(
     """
     if role in ROOM_ROLES:
         return _room_for(role, master, rooms) if master in nodes else None
+    # “crm-master+2” gives “crm-master” and “2”; “others-2” gives nothing and “2”
     with_master, _, other_count = role.removeprefix("others-").rpartition("+")
     if role.startswith("others-") or with_master:
         side = [master] if with_master else []
@@ -272,20 +274,24 @@ def leaders(
         return () if busy.keys() & {*other_room} else other_room
     others = tuple(name for name in nodes if name != master)
     if role == "crm-master" and fit(master) is not Fit.GOOD:
-        best = min(map(fit, nodes))
-        if best.suits and best < fit(master):
-            return tuple(name for name in others if fit(name) is best)
+        best_fit = min(map(fit, nodes))
+        if best_fit.suits and best_fit < fit(master):  # lower is better
+            return tuple(name for name in others if fit(name) is best_fit)
     if role == "other-1" and others and _is_best_victim(master, others, fit, turns):
         return others
     return ()
 
 
 def _is_best_victim(master: str, others: Sequence[str], fit: Fits, turns: Turns) -> bool:
-    """Return whether the master suits the test better than all others, or suits as well and has its turn first."""
-    best = fit(next(_best_first(others, fit)))
-    if best is not Fit.GOOD:
-        return fit(master).suits and fit(master) < best
+    """Return whether the master suits the test better than all others, or suits as well and has its turn first.
+
+    The master must then hand its role over, so that it can play ``other-1``. A lower ``Fit`` is a better one, and a
+    lower number in ``turns`` comes first.
+    """
+    best_other_fit = fit(next(_best_first(others, fit)))
+    if best_other_fit is not Fit.GOOD:
+        return fit(master).suits and fit(master) < best_other_fit
     if not turns or fit(master) is not Fit.GOOD:
         return False
-    not_after_master = (name for name in others if turns[name] <= turns[master])
-    return not any(fit(name) is Fit.GOOD for name in not_after_master)
+    due_no_later = (name for name in others if turns[name] <= turns[master])
+    return not any(fit(name) is Fit.GOOD for name in due_no_later)

@@ -109,6 +109,7 @@ class Scenario:
         self._keep_going = keep_going
         self._left_changed = False
         self._subject = ""
+        """The guest that failed expectations are about, inside of ``about``."""
         self._session = FaultSession(observer, register, dead_men)
         self._watch = Watch(observer, dead_men.run, before, objectives, addresses)
         self._injection = Injection(
@@ -252,6 +253,7 @@ class Scenario:
         give_up = self._time_limits.give_up
         try:
             met = wait_until(condition, seconds, self._observer, give_up=give_up)
+            # such a condition may hold only because a move or shutdown has barely begun, so ask again after that
             if condition.held_before and self._injection.wait_for_begun_faults(give_up):
                 met = wait_until(condition, seconds, self._observer, give_up=give_up)
         except NotThere as error:
@@ -260,7 +262,7 @@ class Scenario:
             self._write_failed_expectation(line, error)
             if not self._keep_going:
                 raise
-            if isinstance(error, NotMet) and not topic:
+            if isinstance(error, NotMet) and not topic:  # all tests of the event fail, so later waits may end early
                 self._time_limits.failed(condition)
         else:
             replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)

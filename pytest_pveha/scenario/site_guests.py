@@ -42,6 +42,7 @@ class SiteGuests(Guests):
         nodes = _several(nodes)
         manager = self._site.cluster.manager()
         homes = {sid: name for name in nodes.names for sid in manager.at_work(name)}
+        # a guarded LRM holds its lock and a watchdog, so its node resets itself without quorum
         guarded = [name for name in nodes.names if name in manager.lrms and manager.lrms[name].guarded]
         guests = Stranded((guest for guest in self if guest.sid in homes), homes, guarded)
         if not homes:
@@ -93,6 +94,7 @@ class SiteGuests(Guests):
         """
         home = self.home_of(guest)
         nodes = self._allowed_by_ha(guest, home, facts)
+        # guests on a private bridge of that node would lose each other
         if beside := sorted(neighbours(facts, guest.sid)):
             pytest.skip(f"not proven: {guest.sid} reaches {', '.join(beside)} only on their common node")
         objections = against_migration if live else against_relocation
@@ -104,10 +106,10 @@ class SiteGuests(Guests):
     def _allowed_by_ha(self, guest: Guest, home: Node, facts: MoveFacts) -> list[Node]:
         """Return the other nodes to which HA moves the guest alone, and leaves it. Skips the test if there is none."""
         rules = self._site.cluster.ha_rules()
-        if why := rules.untold().get(guest.sid):
+        if why := rules.untold().get(guest.sid):  # a rule that we don't understand concerns the guest
             pytest.skip(f"not proven: {why}")
         kept_together: set[str] = set()
-        for together, sids in company(rules):
+        for together, sids in company(rules):  # the resource affinities, positive or negative
             if together and guest.sid in sids:
                 kept_together |= sids
         if partners := sorted(kept_together - {guest.sid}):
@@ -145,6 +147,7 @@ class SiteGuests(Guests):
             for sid, service in self._services.items()
             if sid in networks and service.state == "started"
         }
+        # guest → the nodes to which it can migrate, and on which HA leaves it
         allowed = {sid: keepable(rules, self._site.nodes.names, sid) & suitable(facts.state, sid) for sid in running}
         allowed |= dict.fromkeys(running.keys() & rules.untold().keys(), frozenset[str]())  # we don't know their rules
         allowed[guest.sid] = frozenset(node.name for node in possible)
@@ -226,12 +229,14 @@ def untried(
         members = sorted(guest for guest in running if network in networks.get(guest, ()))
         tried = {running[guest] for guest in members}
         possible = frozenset[str]().union(*(may[guest] for guest in members))
-        tries = Counter[str]()
+        nodes_per_guest = Counter[str]()
         for node in sorted(possible - tried):
             # each node goes to the guest that has the fewest so far
-            visitor = min((guest for guest in members if node in may[guest]), key=lambda guest: tries[guest])
-            tries[visitor] += 1
-            if visitor == sid:
+            assigned_guest = min(
+                (guest for guest in members if node in may[guest]), key=lambda guest: nodes_per_guest[guest]
+            )
+            nodes_per_guest[assigned_guest] += 1
+            if assigned_guest == sid:
                 targets.add(node)
     return frozenset(targets)
 

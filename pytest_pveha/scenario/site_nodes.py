@@ -177,7 +177,10 @@ class SiteNodes(Nodes):
 
 
 def idle(site: Site, minority: Nodes) -> Nodes:
-    """Return these nodes if they run no HA guest; otherwise skip the test."""
+    """Return these nodes if HA has nothing on them; otherwise skip the test.
+
+    Stopped HA guests count too if they keep the LRM active, because its watchdog would then reset the node.
+    """
     manager = site.cluster.manager()
     if busy := [name for name in minority.names if manager.at_work(name)]:
         pytest.skip(f"not applicable: HA guests run on {', '.join(busy)}")

@@ -37,6 +37,7 @@ class SiteRing(Ring):
         Skips the test if the cut ends before quorum is lost, or if the short trial before it would last too long.
         """
         duration = self.harmless_cut()
+        # ``blip`` is that cut's length, ``forms`` the time until quorum is lost, and TRIED the trial's longest time
         if self.blip < self.forms or not self.harmless(TRIED):
             pytest.skip(
                 f"not applicable: a cut of {duration} ends before quorum is lost ({self.forms:.1f} s), or the trial of "

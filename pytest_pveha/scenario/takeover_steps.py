@@ -101,16 +101,18 @@ class _Capacity:
         """Read how much memory each node of the standby has for copies. Nothing is reserved yet."""
         self._takeover = takeover
         self._free = Counter(free_memory(takeover.site.memory()))
+        """Node → bytes, as are the three below."""
         self._promised = Counter[str]()
         """Memory that the standby's own guests may still claim."""
         for guest in takeover.site.cluster.guests().values():
             if guest.status == "running":
                 self._promised[guest.node] += max(0, guest.memory - guest.used)
         self._reserved_memory = Counter[str]()
+        """What the copies that are placed so far will take."""
         self._reserved_space = Counter[str]()
 
     def too_large(self, step: TakeoverStep) -> Finding | None:
-        """Return why the guest fits on no node, even alone."""
+        """Return why the guest fits on no node even alone: too little space, or else memory. None if it fits."""
         if self._fitting_alone(step):
             return None
         node = max(self._takeover.nodes_for(step.sid), key=self._space)

@@ -104,9 +104,11 @@ class Watch:
         self._writing_since: int | None = None
         """When the last canary that the test watches began to write (mono ns)."""
         self._fast_depth = 0
+        """How many blocks of ``fast`` are open."""
         self._affected: frozenset[str] = frozenset()
         """The guests that the present faults, or the last ones, reach."""
         self._rates: dict[str, int] = {}
+        """A guest or service → its probes per second; empty while none is limited."""
         self._many_agents = many_agents(site.guests)
         self._ever_affected: set[str] = set()
         """The guests that a fault of this test has reached. Their agents are asked even if there are many."""
@@ -407,6 +409,7 @@ class Watch:
         while self._slow_probes.starting and not deadline.expired():
             site.clock.sleep(SAMPLER_DELAY)
         self._has_baseline = True
+        # the canaries, in which we keep writing, need some writes before the fault too
         if self._writing_since is not None:
             site.clock.sleep_until(self._writing_since + CANARIES_WRITE)
 

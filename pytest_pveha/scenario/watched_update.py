@@ -86,6 +86,7 @@ class Update:
         self._objectives = objectives
         places = {sid: Placement.of(place) for sid, place in sorted(before.guests.items())}
         self._running = {sid: place.node for sid, place in places.items() if place.state == "running"}
+        """The id of each guest that runs before the update → its node."""
         self._guests = [guest for guest in (*site.guests, *site.without_ha) if guest.sid in self._running]
         self._probed = Guests(guest for guest in self._guests if guest.probes or guest.asked_slowly)
         self._responded: list[Guest] = []
@@ -93,7 +94,9 @@ class Update:
         self._checks = RepeatedChecks(observer, levels, since="the update")
         self._watch = Watch(observer, run, before, objectives, Addresses(observer, self._running))
         self._program = ""
+        """The program that makes the update; empty without a command."""
         self._quiet_since: int | None = None
+        """Since when the cluster has been whole, with no work under way (mono ns)."""
 
     @contextmanager
     def watched(self, lines: Callable[[], Sequence[Line]]) -> Iterator[None]:

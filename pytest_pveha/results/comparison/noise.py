@@ -146,6 +146,7 @@ def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Comp
     worse_events, better_events = _changed_events(pairs)
     state: State = "same"
     if worse_events:
+        # one event suffices only for the site's own phases; other times depend on which guests it has hit
         is_drastic = of in SITE and any(_is_drastic(pair.sample, pair.earlier) for pair in pairs)
         state = "worse" if worse_events >= EVENTS or is_drastic else "watch"
     elif better_events >= EVENTS:
@@ -186,9 +187,10 @@ def _medians(pairs: Sequence[_Pair]) -> tuple[float, float]:
 
 
 def _key(sample: Sample) -> tuple[str, str]:
-    """Return what earlier samples must share: the subject and, unless the phase is the site's own, the fault.
+    """Return (subject, circumstances). A sample is only compared with earlier ones that have the same key.
 
-    A guest's downtime depends on the test, and on whether its node was the one to fall, which changes from run to run.
+    The circumstances are the kind of fault, or nothing for the phases in ``SITE``, such as boots, which depend on
+    the site. A guest's downtime depends on the test, and on whether its node was the one to fall in that run.
     """
     if sample.of == "downtime" and sample.fault != UPDATE:
         return sample.subject, f"{sample.event} {'down' if sample.low else 'spared'}"
@@ -209,15 +211,15 @@ def _is_drastic(sample: Sample, earlier: Sequence[Sample]) -> bool:
 def _direction(sample: Sample, earlier: Sequence[Sample]) -> int:
     """Return 1 if the value is clearly higher than all earlier ones, -1 if it is clearly lower, else 0.
 
-    "Clearly" means beyond their range, Proxmox's timers and the usual spread, and ``LEAST`` away from their median.
+    "Clearly" means beyond their range, Proxmox's timers and the usual spread, and ``LEAST`` (15 %) off their median.
     """
     middle = _median(earlier)
     spread = _SPREAD.get(sample.of, ROUNDS if sample.unit == "s" else 0.0)
-    timers = TIMERS.get((sample.of, sample.subject), ())
-    least = min(*timers, *(row.low for row in earlier), math.inf) - spread
-    most = max(*timers, *(row.high for row in earlier), -math.inf) + spread
-    if sample.low > most and sample.value >= middle * (1 + LEAST):
+    timer_bounds = TIMERS.get((sample.of, sample.subject), ())
+    lowest_usual = min(*timer_bounds, *(row.low for row in earlier), math.inf) - spread
+    highest_usual = max(*timer_bounds, *(row.high for row in earlier), -math.inf) + spread
+    if sample.low > highest_usual and sample.value >= middle * (1 + LEAST):
         return 1
-    if sample.high < least and sample.value <= middle / (1 + LEAST):
+    if sample.high < lowest_usual and sample.value <= middle / (1 + LEAST):
         return -1
     return 0

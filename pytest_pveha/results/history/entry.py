@@ -303,7 +303,8 @@ def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
     An event, which is a fault that several tests share, gets an entry too if the first of those tests qualifies. Moves
     and trials that ran meanwhile are subtracted, because a plan adds their time itself.
     """
-    accepted = {test.id for test in tests if test.verdict in ("accepted", "not applicable")} - _postponed(lines)
+    # a restore that was postponed has only skipped itself, which says nothing about its length
+    qualifying = {test.id for test in tests if test.verdict in ("accepted", "not applicable")} - _postponed(lines)
     start_by_test: dict[str, int] = {}
     seconds: dict[str, float] = {}
     first_test_of_event: dict[str, str] = {}
@@ -322,6 +323,6 @@ def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
             took = line.mono - begin
             if line.test in moves_and_trials:  # subtract its time, by letting each begun test start that much later
                 start_by_test = {test: start + took for test, start in start_by_test.items()}
-            elif first_test_of_event.get(line.test, line.test) in accepted:
+            elif first_test_of_event.get(line.test, line.test) in qualifying:
                 seconds[plain(line.test)] = took / SECOND
     return seconds

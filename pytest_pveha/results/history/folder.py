@@ -56,7 +56,7 @@ def read_folder(folder: Path) -> HistoryEntry:
         EvidenceError: the folder has changed since it was sealed, or cannot be read.
     """
     journals: list[list[Line]] = []
-    extended = extended_by_heal(folder)
+    extended = extended_by_heal(folder)  # set if a heal has appended lines after the seal, which don't count
 
     def judge_again(run: Path) -> bytes:
         # ``verify_run`` calls this first. Keep the journal for the rest, because reading it takes a while.

@@ -150,12 +150,16 @@ def _summed(
 
 
 def _without_former_guests(entries: Sequence[HistoryEntry], present: Mapping[str, str]) -> list[HistoryEntry]:
-    """Return the entries, oldest first, without the proofs and boots of guests whose VMID was reused since."""
-    kept, later_identities, replaced = [], dict(present), set[str]()
+    """Return the entries, oldest first, without the proofs and boots of guests whose VMID was reused since.
+
+    An identity tells a guest from others that have had its VMID, and ``present`` has today's. We go from the newest run
+    to the oldest, so a VMID whose identity changes is dropped from all runs before that.
+    """
+    kept, later_identities, reused_ids = [], dict(present), set[str]()
     for entry in sorted(entries, key=lambda entry: entry.folder, reverse=True):
-        replaced |= _replaced(entry.identities, later_identities)
+        reused_ids |= _replaced(entry.identities, later_identities)
         later_identities |= entry.identities
-        kept.append(entry.without(replaced) if replaced else entry)
+        kept.append(entry.without(reused_ids) if reused_ids else entry)
     return kept[::-1]
 
 

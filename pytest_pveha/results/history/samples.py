@@ -218,27 +218,31 @@ def _by_ha(test: TestFacts) -> Iterator[_Duration]:
 
 
 def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
-    """Return the least and most seconds from the node's power-on or reset until it rejoined; None if unknown."""
+    """Return the least and most seconds from the node's power-on or reset until it rejoined; None if unknown.
+
+    ``begin`` is when the test's fault took effect (mono ns). The boot counts from the power-on if the BMC was seen to
+    report “off”, and otherwise from the node's death.
+    """
     # ``told`` has the observed changes of a value, each between the moments ``low`` and ``high``
-    lost = _change(test.told(f"membership/{node}"), "offline", begin)
-    back = None if lost is None else _change(test.told(f"membership/{node}"), "online", lost.high)
-    if back is None:
+    left_cluster = _change(test.told(f"membership/{node}"), "offline", begin)
+    rejoined = None if left_cluster is None else _change(test.told(f"membership/{node}"), "online", left_cluster.high)
+    if rejoined is None:
         return None
     heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None]
     off = _change(test.told(f"chassis/{node}"), "off", begin)
     if off is not None:
         on = _power_on(test, node, off, heals)
-        if on is None or on.latest > back.high:
+        if on is None or on.latest > rejoined.high:
             return None
-        return _between(on, _Moment(back.low, back.high))
+        return _between(on, _Moment(rejoined.low, rejoined.high))
     # it rejoined right after a cut was healed, so it may have booted long before
-    if any(back.low - _REJOINS * SECOND < at <= back.high for at in heals):
+    if any(rejoined.low - _REJOINS * SECOND < at <= rejoined.high for at in heals):
         return None
     try:
         death = death_of(test, node)
     except Inconclusive:
         return None
-    return _between(_Moment(death.low, death.high), _Moment(back.low, back.high))
+    return _between(_Moment(death.low, death.high), _Moment(rejoined.low, rejoined.high))
 
 
 def _power_on(test: TestFacts, node: str, off: Seen, heals: Sequence[int]) -> _Moment | None:

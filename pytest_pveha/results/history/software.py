@@ -17,6 +17,7 @@ def software_of(opened: Mapping[str, Any]) -> dict[str, str]:
 
     Journals of earlier versions name only the version of Proxmox VE.
     """
+    # part → node → version
     parts: dict[str, dict[str, str]] = {
         PROXMOX: {node: text(version) for node, version in mapping(opened.get("pve")).items()}
     }

@@ -83,14 +83,15 @@ def _urgency(standing: SiteStatus, now: datetime) -> tuple[int, bool, bool, str]
 def _row(standing: SiteStatus, now: datetime, reports: Path | None) -> dict[str, Any]:
     """Return the template's variables for one site."""
     declared, overdue = standing.declared, standing.overdue(now)
-    records = sorted((reports / declared.site / RECORDS).glob("*/acceptance.pdf")) if reports else []
+    record_pdfs = sorted((reports / declared.site / RECORDS).glob("*/acceptance.pdf")) if reports else []
     return {
         "name": words.clean(declared.site),
         "simulated": declared.simulated,
         "acceptance": standing.acceptance,
         "latest": None if standing.latest is None else _run(declared.site, standing.latest),
         "tested": [_run(declared.site, run) for run in standing.tested],
-        "record": quote("/".join(records[-1].parts[-4:])) if records else "",
+        # the newest record, by its path below ``reports``
+        "record": quote("/".join(record_pdfs[-1].parts[-4:])) if record_pdfs else "",
         "due": Badge(when_due(standing, now), "!" if overdue else "·", "inconclusive" if overdue else "other"),
         "why": [f"{_some(test.faults)}: {test.why}" for test in standing.due if test.moment <= now],
         "figures": changes(standing),

@@ -49,6 +49,7 @@ def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) ->
         regression.labels(*site).set(bool(status.regression))
         proven.labels(*site).set(status.proven)
         provable.labels(*site).set(status.provable)
+        # a site that was never proven is due now
         if status.proof is None or status.next_due is not None:
             due.labels(*site).set((status.next_due or now).timestamp())
     write_to_textfile(str(path), registry)

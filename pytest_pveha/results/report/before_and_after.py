@@ -72,6 +72,7 @@ def _main_rows(comparison: StoredComparison) -> list[ComparedFigure]:
 
 
 def _row(row: ComparedFigure) -> ChangedFigure:
+    """Return one compared figure in page one's words. It is marked as worse even if only one event was worse."""
     word = compared.word(row)
     return ChangedFigure(
         name=words.capital(words.measure(row.of)),

@@ -93,7 +93,7 @@ def _decisive(test: JudgedTest) -> list[Finding]:
         return [Finding("", "unknown", test.verdict, test.reason)]
     by_topic = {words.topic(first): first}
     for finding in test.findings:
-        stands_alone = test.id == GATE or "tried" in finding.fields
+        stands_alone = test.id == GATE or "tried" in finding.fields  # a trial's finding names what it has tried
         if stands_alone and finding.level == first.level:
             by_topic.setdefault(words.topic(finding), finding)
     return list(by_topic.values())
@@ -102,6 +102,7 @@ def _decisive(test: JudgedTest) -> list[Finding]:
 def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
     """Return one cause for a group of similar findings: the worst of them, and the other guests or nodes concerned."""
     first = group[0].finding
+    # a group has only each test's deciding finding, so look at all their findings for the worst and for other subjects
     same_verdict: list[Finding] = []
     for test, _ in group:
         same_verdict += [finding for finding in test.findings if finding.verdict == first.verdict]
@@ -130,7 +131,7 @@ def classic_first(entry: str) -> int:
 
 def _worst(findings: Sequence[Finding]) -> Finding:
     """Return the one of these similar findings that missed its objective by most; else the first."""
-    measured = [finding for finding in findings if "low" in finding.fields]
+    measured = [finding for finding in findings if "low" in finding.fields]  # ``low`` is a value's lower bound
     if not measured:
         return findings[0]
     measure = _claim_in(measured[0]).measure

@@ -156,12 +156,12 @@ def _reasons(guest: Forecast) -> Iterator[str]:
 
 def _shown(guest: Forecast) -> Iterator[str]:
     """Yield what was seen to work on the guest's recovery nodes, and what wasn't."""
-    shown = dict(guest.shown)
+    outcome_by_need = dict(guest.shown)
     if guest.boot and {*guest.nodes} <= {*guest.boot.nodes}:
-        shown["its own boot"] = PASSED
+        outcome_by_need["its own boot"] = PASSED
 
     def having(outcome: str) -> str:
-        return listed([need for need in shown if shown[need] == outcome])
+        return listed([need for need in outcome_by_need if outcome_by_need[need] == outcome])
 
     yield f"Worked there: {having(PASSED)}." if having(PASSED) else "Nothing was seen to work there."
     if having(FAILED):
@@ -171,7 +171,7 @@ def _shown(guest: Forecast) -> Iterator[str]:
 
 
 def _boot(boot: Timed | None) -> Iterator[str]:
-    """Yield how its boot was timed."""
+    """Yield a sentence that says how the guest's boot was timed, or that it didn't finish; none if it wasn't timed."""
     if boot and boot.unfinished:
         yield _filled(_UNFINISHED, boot)
     elif boot and boot.ended and boot.by == Timed.COPY:

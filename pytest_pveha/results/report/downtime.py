@@ -32,6 +32,7 @@ def table(verdict: StoredVerdict, names: Mapping[str, str]) -> dict[str, Any] | 
     """Return the report's section, with the worst guests first; None if no guest was down and no fault injected."""
     outages_by_guest = _by_guest(verdict.downtime)
     stops = {row.guest: row for row in verdict.stops}
+    # ``ours`` counts the crashes, restarts and migrations that nobody else has asked for
     stopped_or_unwatched = [row.guest for row in verdict.stops if not row.complete or row.ours != StopCounts()]
     guests = sorted(
         dict.fromkeys([*outages_by_guest, *stopped_or_unwatched]),
@@ -112,7 +113,11 @@ def _outages_of(sids: Iterable[str], down: Mapping[str, Sequence[Outage]]) -> li
 def _figures(
     sids: Sequence[str], down: Mapping[str, Sequence[Outage]], stops: Mapping[str, GuestStops]
 ) -> dict[str, str]:
-    """Return the cells with these guests' sums: crashes, restarts, migrations, downtime, and its part from healing."""
+    """Return the cells with these guests' sums: crashes, restarts, migrations, downtime, and its part from healing.
+
+    A sum is marked as incomplete if a guest wasn't watched throughout. So is the downtime if a guest has no outage
+    in ``down``.
+    """
     outages = _outages_of(sids, down)
     counted = [stops.get(sid, _UNCOUNTED) for sid in sids]
     is_complete = all(row.complete for row in counted)
@@ -128,6 +133,7 @@ def _figures(
 
 
 def _outage_row(outage: Outage, names: Mapping[str, str]) -> dict[str, str]:
+    """Return the cells of one outage in the report's table. ``seen`` says how it was observed."""
     return {
         "guest": words.named(outage.guest, names),
         "began": words.moment(outage.began),

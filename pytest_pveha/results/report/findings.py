@@ -96,6 +96,7 @@ def _gate(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
 
 def _tests(run: StoredRun, owner: str, due: str) -> Iterator[Problem]:
     """Yield a finding for each cause for which tests weren't accepted. Causes that differ only in numbers are one."""
+    # verdict and kind of cause → the first such cause, and all tests that have one
     by_cause: dict[tuple[str, str, str], tuple[Finding, list[JudgedTest]]] = {}
     for test in run.verdict.tests:
         if test.cause is None or test.verdict == "not applicable" or test.id == GATE:

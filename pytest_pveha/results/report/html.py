@@ -107,11 +107,13 @@ class _Page:
 
     def __init__(self, run: StoredRun, timelines: Sequence[TestTimeline]) -> None:
         self._timelines = {words.clean(timeline.test): timeline for timeline in timelines}
+        """A test's id → its timeline."""
         tests = [_with_observations(test, self._timelines.get(test.id)) for test in run.verdict.tests]
         self._verdict = replace(run.verdict, tests=tests)
         self._run = replace(run, verdict=self._verdict)
         self._environment = run.environment
         self._names = dict(run.environment.guests)
+        """A guest's id → what the report calls it."""
         for sid in run.verdict.production.test_guests:
             self._names[sid] = f"test guest {sid}"
 

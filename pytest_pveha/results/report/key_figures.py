@@ -146,15 +146,15 @@ def _slowest(name: str, measure: str, tests: Sequence[JudgedTest], names: Mappin
 def _lost_or_twice(tests: Sequence[JudgedTest], names: Mapping[str, str]) -> KeyFigure:
     """Return how many guests never answered again after a fault, or ran on two nodes at the same time."""
     name = "Guests lost or running twice"
-    recoveries, placements = _judged_claims(tests, *_RECOVERY), _judged_claims(tests, *_TWICE)
+    recoveries, double_run_claims = _judged_claims(tests, *_RECOVERY), _judged_claims(tests, *_TWICE)
     # a recovery without an upper bound means that the guest never responded again
     lost = {claim.subject for claim in recoveries if claim.verdict == "rejected" and claim.high is None}
-    twice = {claim.subject for claim in placements if claim.verdict == "rejected"}
+    twice = {claim.subject for claim in double_run_claims if claim.verdict == "rejected"}
     if lost or twice:
         return KeyFigure(name, "rejected", str(len(lost | twice)), about=_which_guests(lost, twice, names))
-    if not recoveries or not placements:
+    if not recoveries or not double_run_claims:
         return KeyFigure(name, NOT_TESTED, "not measured", about="no test of this run measured both")
-    unknown = any(claim.low is None or claim.high is None for claim in (*recoveries, *placements))
+    unknown = any(claim.low is None or claim.high is None for claim in (*recoveries, *double_run_claims))
     if unknown or any(map(_ended_early, tests)):
         return KeyFigure(name, "inconclusive", "none seen", about="not every test could tell")
     watched = len({claim.subject for claim in recoveries})

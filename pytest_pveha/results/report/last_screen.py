@@ -144,6 +144,7 @@ def of_acceptance(
     of_this_run = summarise(run)
     parts = [Part(Need.NOTES, [Styled(terminal.heading(run))]), *measured(record)]
     verdict_lines = [terminal.verdict_line(record)]
+    # if the verdicts differ, show both, and the run's last; if only their reasons differ, add the run's reason
     if not run.verdict.is_accepted and words.word(of_this_run.verdict) != words.word(record.verdict):
         shortened = replace(of_this_run, sentence=words.short(of_this_run.sentence, _LONGEST))
         verdict_lines = [Styled(f"record: {record.headline}", terminal.colour(record.verdict))]

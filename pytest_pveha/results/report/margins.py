@@ -20,16 +20,17 @@ def origin(claim: Claim) -> float:
 def used(claim: Claim) -> float | None:
     """Return the share of the objective that the claim used up: 1 is the limit, more is past it.
 
-    This counts the worst value that the error bounds allow. None if there is no such share, as of a count.
+    This counts the worst value that the error bounds allow, from that of an undisturbed site: 0 seconds, or a slowdown
+    of 1. For a minimum, the ratio is inverted. None if there is no such share, as of a count.
     """
-    low, high, limit, start = claim.low, claim.high, claim.objective, origin(claim)
+    low, high, limit, undisturbed = claim.low, claim.high, claim.objective, origin(claim)
     if claim.unit == "count" or claim.op == "none":
         return None
-    if limit is None or limit <= start or low is None:
+    if limit is None or limit <= undisturbed or low is None:
         return None
     if claim.is_minimum:
-        return (limit - start) / (low - start) if low > start else math.inf
-    return math.inf if high is None else (high - start) / (limit - start)
+        return (limit - undisturbed) / (low - undisturbed) if low > undisturbed else math.inf
+    return math.inf if high is None else (high - undisturbed) / (limit - undisturbed)
 
 
 def strain(claim: Claim) -> tuple[int, float]:

@@ -160,7 +160,10 @@ class PlanPage:
         return [test for test in self.document.destructive_tests if test.id not in barred and test.event_id in seconds]
 
     def _page(self, cut: Cut, width: int) -> Iterator[str]:
-        """Yield the plan's lines from top to bottom, without what ``cut`` leaves out."""
+        """Yield the plan's lines from top to bottom, without what ``cut`` leaves out.
+
+        ``cut`` is an ordered level: the higher it is, the more is shortened or dropped to fit one screen.
+        """
         if self.document.destructive_tests:
             yield from production_lines(self.document, self._running, self.risks, cut, width)
             yield ""
@@ -294,17 +297,18 @@ def _timetable(tests: Sequence[PlanEntry], seconds: Mapping[str, float], barred:
     An event that is missing in ``seconds`` won't run, and ``barred`` may say why.
     """
     yield " from  fault"
-    begin = 0.0
+    seconds_so_far = 0.0
 
     def reach(test: PlanEntry) -> str:
+        """Return what the test's fault affects, or why the test won't run."""
         if test.event_id not in seconds:
             return f"{barred[test.id]}, see below" if test.id in barred else "not applicable as the cluster is now"
         return "production has left that node" if test.emptied else test.blast
 
     for (breaks, reached), group in groupby(_events(tests), key=lambda test: (test.breaks, reach(test))):
         alike = list(group)
-        hours, minutes = divmod(round(begin / 60), 60)
-        begin += sum(seconds.get(test.event_id, 0.0) for test in alike)
+        hours, minutes = divmod(round(seconds_so_far / 60), 60)
+        seconds_so_far += sum(seconds.get(test.event_id, 0.0) for test in alike)
         times = f" ({len(alike)} times)" if len(alike) > 1 else ""
         what = f"{', '.join(breaks) or UNSAID} on {_places(alike)}{times}"
         line = f"{hours:>2}:{minutes:02}  {what}"
@@ -319,8 +323,8 @@ def _faults_in_short(tests: Sequence[PlanEntry], cut: Cut) -> str:
         for kind in kinds or ["unnamed faults"]:
             of_kind.setdefault(kind, []).append(test)
     if len(of_kind) > 2 * NAMED or cut >= Cut.LISTS:
-        often = (f"{kind} ({len(alike)})" if len(alike) > 1 else kind for kind, alike in of_kind.items())
-        return f"faults: {', '.join(often)}"
+        with_counts = (f"{kind} ({len(alike)})" if len(alike) > 1 else kind for kind, alike in of_kind.items())
+        return f"faults: {', '.join(with_counts)}"
     with_targets = (f"{kind} on {_places(alike)}" for kind, alike in of_kind.items())
     return f"faults: {'; '.join(with_targets)}"
 
@@ -511,6 +515,7 @@ def _harm_of_test(document: RunPlan, test: PlanEntry) -> Iterator[str]:
 
 def _guests_that_go_down(document: RunPlan, test: PlanEntry) -> Iterator[str]:
     """Yield a line for each possible target of the test, with the guests that may then go down."""
+    # plans of earlier versions don't say it
     spares_guests = test.only_restores if test.spares_guests is None else test.spares_guests
     if spares_guests:
         yield "no guest goes down"
@@ -569,17 +574,17 @@ def _conclusion(
     count = len(document.destructive_tests)
     if not count:
         return "NOTHING would be broken"
-    barred = {name for name, decision in decisions.items() if decision.refused}
+    refused_by_site = {name for name, decision in decisions.items() if decision.refused}
     unconsented = {name for name, reasons in refusals.items() if reasons}
     if unconsented:
-        return f"REFUSED now: {len(unconsented | barred)} of {count}; nothing was touched"
+        return f"REFUSED now: {len(unconsented | refused_by_site)} of {count}; nothing was touched"
     if approval:
         return "REFUSED now: the consent grants it, and the second signature is missing; nothing was touched"
-    all_are_barred = barred and len(barred) == len(decisions)
-    if any(reason.blocks for reason in trouble) or all_are_barred:
+    site_refuses_all = refused_by_site and len(refused_by_site) == len(decisions)
+    if any(reason.blocks for reason in trouble) or site_refuses_all:
         return "REFUSED now: the consent grants it, and the cluster is not ready for it; nothing was touched"
-    if known := _foreseen(decisions):
-        return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"
+    if foreseen_trouble := _foreseen(decisions):
+        return f"NOT ALL CLEAR: of {_count(count)}, {foreseen_trouble}; the others are granted; nothing was touched"
     if any(reason.rejects for reason in trouble):
         return "NOT ALL CLEAR: the tests are granted, but a readiness check will reject the run; nothing was touched"
     return _granted(document, decisions, running)

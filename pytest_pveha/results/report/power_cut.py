@@ -123,6 +123,7 @@ def _lane_of_guest(claim: Claim, names: GuestNames, *, is_accepted: bool) -> Lan
         watched = durations.length(earliest)
         still_down = Bar(0.0, earliest, "down", (f"down, and not back after {watched}", "down"))
         return Lane(name, (still_down,), claim.objective)
+    # only an accepted test shows that the guest kept responding, so only then does the bar reach the right edge
     until = None if is_accepted else latest + _SEEN_RESPONDING
     bars = (
         Bar(0.0, earliest, "down", (f"down, and back after {claim.figure}", f"down: {claim.figure}", claim.figure)),

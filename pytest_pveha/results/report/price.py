@@ -120,6 +120,7 @@ def _summary(guests: Sequence[GuestPrice]) -> str:
 
 def _table(guests: Sequence[GuestPrice], cut: Cut, width: int) -> Iterator[str]:
     """Yield the table of costs, the worst guests first. Guests with equal counts share a row, which shows the worst."""
+    # (crashes, restarts, migrations, goes down, goes down without HA) → guests; the worst key is the greatest
     groups: dict[tuple[int, ...], list[GuestPrice]] = {}
     for guest in guests:
         figures = list(guest.counts)
@@ -136,7 +137,7 @@ def _table(guests: Sequence[GuestPrice], cut: Cut, width: int) -> Iterator[str]:
 
 
 def _wrapped_row(cells: str, guests: str, cut: Cut, width: int) -> list[str]:
-    """Return a row of the table, with its list of guests wrapped to the width. ``_JOINED`` is a blank that holds."""
+    """Return a row of the table, with its list of guests wrapped to the width. ``_JOINED`` is a no-break blank."""
     indent = len("crashes  ") if cut >= Cut.NAMES else len(cells)  # a crowded screen indents only by the first column
     lines = textwrap.wrap(
         guests,
@@ -233,16 +234,18 @@ def _later_runs(turns: Sequence[EmptiedNode]) -> Iterator[str]:
     """Yield what the proposed consent lets later runs do, when other nodes have their turns."""
     if not turns:
         return
-    restarted, off, downtimes = list[str](), list[str](), list[int]()
+    restarted, shut_down, downtimes = list[str](), list[str](), list[int]()
     for turn in turns:
-        restarted += turn.stops.keys() & turn.moves.keys()
-        off += turn.shutdowns
+        restarted += turn.stops.keys() & turn.moves.keys()  # a guest that stops and moves starts on another node
+        shut_down += turn.shutdowns
         downtimes += (turn.downtime or {}).values()
     sentences = [f"Later runs with this consent move the guests of {', '.join(turn.node for turn in turns)} too."]
     if restarted:
         sentences.append(f"They restart {', '.join(sorted(restarted))}.")
-    if off:
-        sentences.append(f"They SHUT DOWN {', '.join(sorted(off))}, for up to {_minutes(max(downtimes, default=0))}.")
+    if shut_down:
+        sentences.append(
+            f"They SHUT DOWN {', '.join(sorted(shut_down))}, for up to {_minutes(max(downtimes, default=0))}."
+        )
     yield " ".join(sentences)
 
 

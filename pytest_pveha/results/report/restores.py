@@ -32,6 +32,7 @@ def lines(restores: Restores | None) -> list[str]:
 
 
 def _guest_row(guest: GuestRestore, names: Mapping[str, str]) -> dict[str, Any]:
+    """Return the cells of one guest: its last proven restore, and under ``here`` its result in this run, if any."""
     return {
         "guest": words.named(guest.guest, names),
         "proven": words.moment(guest.proven) if guest.proven else "never",

@@ -174,7 +174,11 @@ def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
 
 
 def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
-    """Return the result of a classic test. Its note says why, if no figure does or the acceptance changes the word."""
+    """Return the row of a classic test: its word, its figure, and a note.
+
+    The site's acceptance may overrule the word that this run alone would give. The note then says why, and also if the
+    test has failed without a figure that shows it.
+    """
     result_word, claim, note = word_of_classic(row, progress), row.claim, _own_note(row)
     if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure

@@ -110,7 +110,10 @@ def _not_proven(needs: Sequence[AcceptanceCriterion]) -> str:
 
 
 def production(harm: Harm, names: Mapping[str, str]) -> list[Fact]:
-    """Return the line about production, if there is one. What wasn't watched throughout is never called unharmed."""
+    """Return page one's line about the harm to production, in a list that is empty if nothing was recorded.
+
+    It says “no crash” only if every guest was watched throughout, and otherwise “no crash seen”.
+    """
     if not harm.stops and not harm.stalls:
         return []
     crashes = sum(row.ours.crashes for row in harm.stops)

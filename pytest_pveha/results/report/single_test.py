@@ -116,6 +116,7 @@ class _Test:
     # --- its figures
 
     def _claim(self, claim: Claim) -> dict[str, Any]:
+        """Return the cells of one claim. A value without an objective gets a badge that says it is only reported."""
         return {
             "measure": words.measure(claim.measure),
             "subject": words.subject(claim, self._names),

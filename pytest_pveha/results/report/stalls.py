@@ -38,7 +38,7 @@ def in_short(stalls: Sequence[Stall]) -> str:
 
 
 def exceptions(stalls: Sequence[Stall]) -> str:
-    """Return sentences about what that figure leaves out."""
+    """Return sentences about the stalls that page one's figure leaves out: of cut-off guests, and unmeasured ones."""
     sentences = []
     if cuts := [row for row in stalls if row.cut_off]:
         sentences.append(f"Guests that were cut off from Ceph waited {_length(max(cuts, key=middle))}.")
@@ -58,6 +58,7 @@ class StallRow(NamedTuple):
 
 
 def in_words(stall: Stall) -> StallRow:
+    """Return the report's row for a time in which the guests' disks had to wait for Ceph."""
     return StallRow(
         test=results.with_target(stall.test),
         began=words.moment(stall.began),

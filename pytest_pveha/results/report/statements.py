@@ -41,7 +41,10 @@ def statements(verdict: StoredVerdict) -> list[Statement]:
 
 
 def statement(row: JudgedStatement, known: Mapping[str, JudgedTest]) -> Statement:
-    """Return a stored statement with the result that readers see. ``known`` has the run's tests by their ids."""
+    """Return a statement about the site, which several tests prove together, with the result that readers see.
+
+    ``row`` is the judge's stored result, and ``known`` has the run's tests by their ids.
+    """
     text, reason = row.question, row.reason
     tests = tuple(known[test.id] for test in row.tests if test.id in known)
     if row.verdict == WARNING and {test.verdict for test in row.tests} == {NOT_APPLICABLE}:
@@ -76,9 +79,10 @@ def _as_far_as_asked(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> Sta
 
 
 def _unproven(tests: Sequence[JudgedTest]) -> list[JudgedTest]:
-    """Return the tests that keep their statement open.
+    """Return the tests that keep their statement open: they weren't accepted, or passed only with a caveat.
 
-    As for the record, it is enough that a test has shown all of its promise on one node. An isolated node is lost too.
+    As for the record, a caveat doesn't matter if the same test has passed without one on another node. That a node was
+    isolated instead of losing power never matters, because it was lost too.
     """
     proven_functions = set()
     for test in tests:

@@ -260,14 +260,14 @@ def what_failed(main: VerdictReason, entries: Sequence[JudgedTest], which: str =
 
 def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
     """Return the subject for the tests with that verdict: the entry ``first`` by name, and the others by number."""
-    tests = [test.verdict for test in entries if is_test(test.id)]
+    verdicts = [test.verdict for test in entries if is_test(test.id)]
     if not is_test(first):
         return f"the step “{results.name(first)}”"
     which = results.name(first) if words.is_readiness_check(first) else f"the test “{results.name(first)}”"
-    passed = {without_target(test.id) for test in entries if test.is_accepted}
-    if verdict == "not proven" and without_target(first) in passed:  # its row says that it is proven
+    passed_functions = {without_target(test.id) for test in entries if test.is_accepted}
+    if verdict == "not proven" and without_target(first) in passed_functions:  # its row says that it is proven
         which = f"a repetition of {which}"
-    more = tests.count(verdict) - 1
+    more = verdicts.count(verdict) - 1
     return f"{which} and {words.count(more, 'other test')}" if more > 0 else which
 
 
@@ -341,6 +341,7 @@ def _not_accepted(verdict: StoredVerdict, reasons: Sequence[VerdictReason]) -> s
         return words.joined(_NOTHING_BROKEN[verdict.gate.verdict], why)
     if not reasons:
         return "Nothing is proven."
+    # the cause is about the whole run, and names no test
     if verdict.verdict == "not proven" and not reasons[0].entries:
         return words.joined(reasons[0].sentence, "" if is_update else _how_far(tests))
     return what_failed(reasons[0], verdict.counted_tests, "the update" if is_update else "")
@@ -409,7 +410,7 @@ def _steps(run: StoredRun, *, signable: bool) -> tuple[NextStep, ...]:
     if environment.record and progress is not None:
         if progress.steps:
             return progress.steps
-        if progress.is_complete and not environment.next:
+        if progress.is_complete and not environment.next:  # ``next`` has the run's own steps
             return (NextStep(f"Sign the acceptance record. {when_to_repeat(progress)}", ()),)
     if environment.next is None and signable:  # earlier versions stored no steps
         command = f"pveha acceptance {shell_word(environment.inventory or 'INVENTORY')}"

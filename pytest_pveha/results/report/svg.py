@@ -158,7 +158,10 @@ def steps(ident: str, title: str, description: str, rows: Sequence[PhaseBar]) ->
 def lanes(
     ident: str, title: str, description: str, rows: Sequence[Lane], marks: Sequence[Mark], *, fault: bool = True
 ) -> Markup:
-    """Draw a lane for each probe: thin while it answers, hatched while it doesn't, dotted where nobody can tell."""
+    """Draw a lane for each probe: thin while it answers, hatched while it doesn't, dotted where nobody can tell.
+
+    The marks' numbers stand above the lanes, in tiers that are 18 high. ``fault`` draws a line at time zero.
+    """
     edges = [edge for row in rows for segment in row.segments for edge in (segment.start, segment.end)]
     scale = _Scale(min(edges, default=0.0), max(edges, default=0.0), _LABELS, WIDTH - 24)
     flags, tiers = _flags(scale, marks)
@@ -361,6 +364,7 @@ def _flags(scale: _Scale, marks: Iterable[Mark]) -> tuple[list[tuple[Mark, float
 
 
 def _flag(scale: _Scale, mark: Mark, y: float) -> Markup:
+    """Draw a mark's number in a circle at height ``y``, with its label and time as a tooltip."""
     x = scale.x(mark.at)
     return Markup('<g><title>{}: {}</title><circle {} cx="{}" cy="{}" r="8"/>{}</g>').format(
         mark.label,

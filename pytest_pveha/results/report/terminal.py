@@ -77,7 +77,7 @@ def page_one(summary: Summary) -> list[Styled]:
     """Return what was measured, what that covers, and the causes with their remedies."""
     lines = [*_results(summary.results)]
     if summary.questions:
-        lines += [Styled(""), Styled(f"{OPTIONAL}:"), *_results(summary.questions)[1:]]
+        lines += [Styled(""), Styled(f"{OPTIONAL}:"), *_results(summary.questions)[1:]]  # without its empty line
     if summary.scope:
         lines.append(Styled(""))
     for fact in summary.scope:

@@ -237,7 +237,10 @@ class Forecast:
         return row | ({"since": self.since} if self.stale is None else {"stale": self.stale})
 
     def lacking(self, size: int) -> Forecast:
-        """Return the forecast for a recovery node that lacks ``size`` bytes. It may become accepted if that is 0."""
+        """Return the forecast for a recovery node that lacks ``size`` bytes of memory for the guest.
+
+        A forecast that was only partly proven becomes accepted if nothing else is missing.
+        """
         if size == self.lacks_memory:
             return self
         forecast = replace(self, lacks_memory=size, stored={**self.stored, "lacks_memory": size})
@@ -251,7 +254,10 @@ class Forecast:
         return self.in_time is InTime.YES and not self.lacks_memory and not self.unseen
 
     def waiting(self, seconds: float) -> Forecast:
-        """Return the forecast with ``waits``, its time for start tasks, raised to ``seconds``, and a later end."""
+        """Return the forecast for a guest that may wait ``seconds`` for its start, such as behind other guests' starts.
+
+        If that is longer than the forecast has assumed, the latest time of its return grows by the difference.
+        """
         if self.waits is None or self.expected is None or seconds <= self.waits:
             return self
         earliest, latest = self.expected
@@ -299,8 +305,8 @@ class ClassicTest:
         with_worst = [test for test in result.tests if any(claim is worst for claim in test["claims"])]
         with_phases = [test for test in (*with_worst, *result.tests) if test.get("phases")]
         # the first of them that has the classic test's own verdict, or else the first at all
-        timed = min(with_phases, key=lambda test: test["verdict"] != result.verdict, default={})
-        claims = Claim.each(timed.get("claims", ()))
+        shown_test = min(with_phases, key=lambda test: test["verdict"] != result.verdict, default={})
+        claims = Claim.each(shown_test.get("claims", ()))
         return ClassicTest(
             id=result.classic.id,
             name=result.classic.name,
@@ -309,7 +315,7 @@ class ClassicTest:
             note=result.note,
             claim=Claim.from_json(worst) if worst else None,
             felt=Claim.from_json(result.felt) if result.felt else None,
-            phases=Phase.each(timed.get("phases", ())),
-            isolated="isolation" in timed.get("means", ()),
+            phases=Phase.each(shown_test.get("phases", ())),
+            isolated="isolation" in shown_test.get("means", ()),
             recoveries=[claim for claim in claims if claim.measure == "recovery_time" and claim.low is not None],
         )
