@@ -236,7 +236,10 @@ class GuestRestored(Fault):
         Note(f"backup job {job.id} now excludes {', '.join(numbers) or 'no guest'}").write_to(observer.write)
 
     def _gone(self, observer: Observer) -> Answer:
-        """Whether the copy, its disks and our restore are gone. Another guest under that number stays."""
+        """Whether the copy, its disks and our restore are gone. Another guest under that number stays.
+
+        ``self.copy`` is the restored guest's id, and its ``settings`` are None if no guest has that id.
+        """
         site = observer.site
         settings = site.copies.settings(self.copy, self.node)
         our_restores = site.copies.restores(self.copy, self.node, self.since, user=self.user)
@@ -266,11 +269,11 @@ class GuestRestored(Fault):
         site, deadline = observer.site, observer.site.clock.deadline
         settings = site.copies.settings(self.copy, self.node)
         our_restores = site.copies.restores(self.copy, self.node, self.since, user=self.user)
-        if settings is None:
+        if settings is None:  # no guest has the copy's id, but a failed restore may have left a volume
             return bool(our_restores) and self._free_leftover(observer, our_restores[0])
         if not self.owns(settings, restored=bool(our_restores)):
             return False
-        if self._removals(observer):  # a second one would only fail at the lock
+        if self._removals(observer):  # a task already destroys it, and a second one would only fail at the lock
             return True
         running = next((task for task in our_restores if task.running), None)
         if running is not None:

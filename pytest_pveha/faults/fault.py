@@ -445,7 +445,7 @@ def about(fault: Fault, site: Site | None = None) -> dict[str, Any]:
 
     # both sets get guests and nodes: those that go down, and those that only stall
     down, hung = reach.guests.down, reach.guests.hung
-    if reach.act.undone_by:  # a short cut ends before any node is reset
+    if reach.act.undone_by:  # a short cut, which the nodes undo by that time, ends before any of them is reset
         hung |= lost_nodes
     else:
         down |= lost_nodes

@@ -301,6 +301,7 @@ class _Outside:
                 f"{name} joined the cluster again while it was to be isolated, so nothing is proven; does its "
                 f"firewall remove other rules when it boots?"
             )
+        # ``due`` is when the reset must have happened; None if the node's watchdog guards nothing
         if self.due is None or self.went_down or observer.site.clock.now().mono < self.due:
             return
         with suppress(SiteError):  # its shell may not be up yet: the next look asks again

@@ -152,7 +152,10 @@ class Partition(Fault):
         return rules.TrafficFilter(addresses, KNET)
 
     def took_effect(self, observer: Observer) -> Answer:
-        """Whether each node counts only its own side. For a short cut or a pair, check the links instead."""
+        """Whether each node counts only its own side. For a short cut or a pair, check the links instead.
+
+        In a ``pair``, only two nodes lose each other. With ``apart``, each cut-off node is a side of its own.
+        """
         if self.brief or self.pair:
             return self._links_down(observer)
         # These answers time a loss of quorum. So each look asks all that may lose it, and the others only afterwards.

@@ -52,7 +52,8 @@ def reset_at(site: Site, victim: Node) -> Switched:
 def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
     """Return the undo with which two other nodes, in other rooms if possible, reset the victim if it isn't back.
 
-    Without a BMC, or a PDU that nodes can switch off and on, no node can do that.
+    Without a BMC, or a PDU that nodes can switch off and on, no node can do that: the empty ``on_every()`` arms none.
+    ``kept`` begins the paths of the undo's files on those nodes.
     """
     site = observer.site
     victim = site.nodes[name]

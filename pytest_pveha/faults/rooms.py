@@ -301,7 +301,8 @@ class FeedCut(Fault):
         for answer in (dark_bmc(node, chassis[node.name]) for node in nodes):
             if answer.verdict != "yes":
                 return answer
-        # the nodes died by the latest moment at which the cluster was seen to lose one; 0 sets no earliest time
+        # A ``change`` is the earliest and the latest moment at which a node left. All had died by the latest of these;
+        # 0 sets no earliest time.
         left_at = [change[1] for name in self.nodes if (change := observer.change(f"membership/{name}")) is not None]
         return yes(f"{', '.join(self.nodes)} have no mains, nor their BMCs", (0, max(left_at)) if left_at else None)
 

@@ -342,7 +342,8 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
     A network on the same NICs as an earlier one gets none. Equally fast nodes take turns to receive, the last first.
 
     Args:
-        networks: the nodes' addresses in each.
+        networks: for each network, node → its address there.
+        wired: each node's interfaces, to find the NICs below an address.
     """
 
     def nics_to(name: str, address: str) -> Nics:
@@ -357,17 +358,19 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
         if len(names) < 2:
             continue
         # any other node of this network shows a node's NICs in it; we take the previous one
-        ports = {name: nics_to(name, addresses[names[index - 1]]) for index, name in enumerate(names)}
+        nics_by_node = {name: nics_to(name, addresses[names[index - 1]]) for index, name in enumerate(names)}
         # a node is as fast as its fastest NIC
-        speeds = {name: max((speed for _, speed in nics), default=0.0) for name, nics in ports.items()}
-        if not_yet_loaded := [name for name in reversed(ports) if (name, ports[name]) not in loaded_ports]:
+        speeds = {name: max((speed for _, speed in nics), default=0.0) for name, nics in nics_by_node.items()}
+        if not_yet_loaded := [
+            name for name in reversed(nics_by_node) if (name, nics_by_node[name]) not in loaded_ports
+        ]:
             streams_to = Counter(stream.receiver for stream in streams)
             receiver = min(not_yet_loaded, key=lambda name: (speeds[name], streams_to[name]))
             fastest_first = sorted((name for name in names if name != receiver), key=speeds.__getitem__, reverse=True)
             by_file = migration.known_by_file(nodes[receiver])
             for name in fastest_first[:SENDERS]:
                 streams.append(Stream(name, receiver, addresses[receiver], by_file, nics_to(receiver, addresses[name])))
-        loaded_ports.update(ports.items())
+        loaded_ports.update(nics_by_node.items())
     return tuple(streams)
 
 

@@ -297,8 +297,8 @@ def _slowed(
         senders = nodes.named(name for name, _, _ in ways)
         hooks_by_node = tuple(senders.each(hooks).items())
         has_spare = bool(loss) and all(spare(links, slowed_links) for links in senders.each(corosync.links).values())
-    too_much = excess(timeouts.tolerated(len(ids)), *delay_jitter_loss, has_spare=has_spare)
-    if too_much:
+    why_too_much = excess(timeouts.tolerated(len(ids)), *delay_jitter_loss, has_spare=has_spare)
+    if why_too_much:
         undone_by = corosync.ring(site.cluster).undone_by
         endangered, seconds, grace = nodes, min(parse_duration(at_most), undone_by - SOON), SOON
     else:
@@ -314,7 +314,7 @@ def _slowed(
             tuple(ids.items()),
             timeout_fields,
             *delay_jitter_loss,
-            too_much,
+            why_too_much,
             undone_by,
         ),
         SlowNetwork.kind,

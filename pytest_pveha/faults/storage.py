@@ -201,6 +201,7 @@ class StorageCut(Undone, Fault):
         observer.look()
         nodes = observer.site.nodes
         reached = []
+        # firewall rules cut the ``servers`` off; ``failed`` are the paths that rules can't cut, such as Fibre Channel
         if self.servers:
             reached += [name for name in self.nodes if storages.reaches(nodes[name], *self.servers[0])]
         reached += [node for node, path in paths_now(observer, self.failed) if path.works]

@@ -118,14 +118,14 @@ def storage_path_loss(
     Channel, multipathd fails the paths.
     """
     candidates = (node.name,) if node else everybody(faults.run, "a storage's port").names
-    to_port = [(name, path) for name, _, path in storage.paths(candidates) if path.port == link.port]
-    lost = [(name, path) for name, path in to_port if link.carries(path)]
-    if not lost:
+    paths_to_port = [(name, path) for name, _, path in storage.paths(candidates) if path.port == link.port]
+    lost_paths = [(name, path) for name, path in paths_to_port if link.carries(path)]
+    if not lost_paths:
         raise refusal(WRONG_TARGET, f"{', '.join(candidates)} has no path to {link.port} of storage {storage.name}")
     # rules cut a whole portal, so they serve only if all its paths are to go
-    servers = _portals_to_filter([path for _, path in lost]) if lost == to_port else ()
-    nodes = tuple(dict.fromkeys(name for name, _ in lost))
-    disks = tuple((name, path.device) for name, path in lost)
+    servers = _portals_to_filter([path for _, path in lost_paths]) if lost_paths == paths_to_port else ()
+    nodes = tuple(dict.fromkeys(name for name, _ in lost_paths))
+    disks = tuple((name, path.device) for name, path in lost_paths)
     # QEMU connects to these storages itself, without multipath
     if single_path_storages := [name for name, portal in storage.in_qemu.items() if portal in servers]:
         raise RuledOut(f"storage {single_path_storages[0]} uses {link.port} too, and has no other path")
@@ -273,11 +273,13 @@ class StorageFailover(Fault):
         """Whether the operator or the command says that it is given back. The test waits for the paths."""
         observer.look()
         failover = self._failover(observer)
+        # an operator who was asked for the failover, and didn't refuse, must also confirm the giveback
         if failover.operator is not None and owed(observer, f"{self.name}-over"):
             answer = observer.questions.said(f"{self.name}-back")
             if answer is None or answer.word != "done":
                 return no(f"no operator has said that storage {self.storage} is given back")
             return yes(f"{answer.user} says that storage {self.storage} is given back")
+        # ``failover.back`` is the inventory's command for the giveback, if any
         if failover.back and observer.last(f"failover/{self.name}") != "back":
             return no(f"storages.{self.storage}.failover.back hasn't succeeded")
         return yes(f"storage {self.storage} is given back" if failover.back else "nothing is to be given back")

@@ -108,7 +108,11 @@ class AlertListener:
             self._written_until = self._streak.last
 
     def _compare(self, alerts: Sequence[Alert], answered: Instant) -> None:
-        """Write what is new and what has ended. An alert that returns, as after a restart of the source, isn't new."""
+        """Write what is new and what has ended. An alert that returns, as after a restart of the source, isn't new.
+
+        An alert's key is its id, its start and its subjects: the parts of the site that its text names. ``_firing`` has
+        the keys of the last reading, and ``_lines`` the journal line of every key ever seen.
+        """
         earlier_subjects = self._subjects_by_text
         texts = [alert.text for alert in alerts]
         self._subjects_by_text = {
@@ -127,7 +131,7 @@ class AlertListener:
                 self._lines[key] = AlertLine(
                     number, name, subjects, topics, self._asked, answered.mono, started, alert.muted
                 )
-            # at the first reading, an alert that names no part of the site is left out
+            # at the first reading (no ``_streak`` yet), an alert that names no part of the site is left out
             if key not in self._firing and (subjects or self._streak is not None):
                 self._lines[key].write_to(self._write)
         self._firing = set(now_firing)

@@ -104,9 +104,9 @@ def data_served(nodes: Nodes, mons: Nodes) -> Condition:
             return no(f"{len(inactive)} of {len(pgs)} placement groups are not active")
         acting = {osd for pg in pgs for osd in pg.acting}
         hosts = {places[osd].host for osd in acting if osd in places}
-        rooms = {node.room for node in nodes if node.name in hosts}
+        serving_rooms = {node.room for node in nodes if node.name in hosts}
         saw = f"{len(pgs)} placement groups are active, on OSDs of {or_nobody(hosts)}"
-        return yes(saw) if rooms == {mon.room} else no(saw)
+        return yes(saw) if serving_rooms == {mon.room} else no(saw)
 
     return Condition("Ceph serves all data from one room", ask, limit=ceph.PEERS)
 

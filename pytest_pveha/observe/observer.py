@@ -335,8 +335,8 @@ class Observer:
             has_changed = self.note(key, state, asked, answered, "ssh")
             if state == "absent":
                 continue
-            earliest, latest = begun(processes, sid)
-            # a guest that was restarted between two looks runs at both, and its process is another one
+            earliest, latest = begun(processes, sid)  # the bounds of the process's start
+            # a guest that was restarted between two looks runs at both, but its start is later than the one we knew
             if has_changed or earliest > self._started.get(key, latest) + ANEW:
                 self._note_start(sid, node.name, earliest, latest)
             self._started[key] = latest

@@ -87,15 +87,15 @@ def within_memory(nodes: Nodes) -> Condition:
         memory = memory_of(ClusterState(observer.site).state)
         if unknown := [name for name in nodes.names if name not in memory.nodes]:
             return cant_tell(f"the memory of {', '.join(unknown)} is not told")
-        sizes = {}
+        figures_by_node = {}
         for name in nodes.names:
             total, _ = memory.nodes[name]
-            sizes[name] = f"{name} has {gib(total)}, and its guests have {gib(memory.promised(name))}"
-        is_overfull = {name: memory.is_overfull(name) for name in sizes}
-        if overfull := [sizes[name] for name in sizes if is_overfull[name]]:
+            figures_by_node[name] = f"{name} has {gib(total)}, and its guests have {gib(memory.promised(name))}"
+        is_overfull = {name: memory.is_overfull(name) for name in figures_by_node}
+        if overfull := [figures_by_node[name] for name in figures_by_node if is_overfull[name]]:
             return no("; ".join(overfull))
-        if unreported := [sizes[name] for name in sizes if is_overfull[name] is None]:
+        if unreported := [figures_by_node[name] for name in figures_by_node if is_overfull[name] is None]:
             return cant_tell(f"{'; '.join(unreported)}; how much they use isn't reported yet")
-        return yes("; ".join(sizes.values()))
+        return yes("; ".join(figures_by_node.values()))
 
     return Condition(f"the guests on {', '.join(nodes.names)} fit into memory", ask, limit=limits.ASKING)

@@ -168,7 +168,7 @@ def one_side(one: Nodes, other: Nodes) -> Condition:
     """All nodes of one side are quorate, and none of the other side."""
 
     def ask(observer: Observer) -> Answer:
-        first, second = _quorate(observer, one), _quorate(observer, other)
+        first, second = _quorate(observer, one), _quorate(observer, other)  # each: node → whether it is quorate
         parts = []
         for side in (first, second):
             quorate = sorted(name for name in side if side[name])
@@ -367,18 +367,18 @@ def divided(observer: Observer) -> str:
     Empty if all are quorate. We ask each node, because the API shows only the view of the node that serves it.
     """
     site = observer.site
-    quorate: dict[str, bool] = {}
+    quorate_by_node: dict[str, bool] = {}
     for node in site.nodes:
         with suppress(SiteError):
-            quorate[node.name] = node.votes(site.clock.deadline(GLANCE)).quorate
-    without_quorum = [name for name in quorate if not quorate[name]]
+            quorate_by_node[node.name] = node.votes(site.clock.deadline(GLANCE)).quorate
+    without_quorum = [name for name in quorate_by_node if not quorate_by_node[name]]
     if not without_quorum:
         return ""
     text = f"no quorum on {', '.join(without_quorum)}"
-    if with_quorum := [name for name in quorate if quorate[name]]:
+    if with_quorum := [name for name in quorate_by_node if quorate_by_node[name]]:
         text += f", though there is on {', '.join(with_quorum)}"
     with suppress(SiteError):
-        answering = Nodes(site.nodes[name] for name in quorate)
+        answering = Nodes(site.nodes[name] for name in quorate_by_node)
         if down := links_down(observer, Nodes(site.nodes[name] for name in without_quorum), answering):
             text += f" (down: {', '.join(down)})"
     return text

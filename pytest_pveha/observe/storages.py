@@ -54,7 +54,10 @@ def at_hand(observer: Observer, nodes: Iterable[str]) -> dict[str, list[str] | N
 
 
 def without_unused(site: Site, found: Active, now: Active) -> dict[str, list[str] | None]:
-    """Return ``found`` without the storages that have gone off, and that no guest uses. Nobody waits for those."""
+    """Return ``found`` without the storages that have gone off, and that no guest uses. Nobody waits for those.
+
+    ``found`` and ``now`` map each node to its active storages; None if they couldn't be read.
+    """
     lost: set[str] = set()
     for node, had in found.items():
         lost |= set(had or ()) - set(now.get(node, had) or ())

@@ -88,17 +88,17 @@ def rebooted(node: Node, before: Snapshot) -> Condition:
 def ha_working(nodes: Nodes) -> Condition:
     """The CRM master and every node's LRM have written since the first question, every node is online, and no HA
     service is still on its way, in the inventory or not."""
-    asked_at: list[float] = []
+    question_times: list[float] = []
 
     def ask(observer: Observer) -> Answer:
-        asked_at.append(observer.site.clock.now().utc / SECOND)
+        question_times.append(observer.site.clock.now().utc / SECOND)
         view = observer.look()
         if view.manager is None:
             return view.unseen()
         manager = view.manager
-        if not manager.master or manager.timestamp <= asked_at[0]:
+        if not manager.master or manager.timestamp <= question_times[0]:
             return no(f"the CRM master ({manager.master or 'nobody'}) has not written yet")
-        late = [node.name for node in nodes if not _wrote(manager, node.name, asked_at[0])]
+        late = [node.name for node in nodes if not _wrote(manager, node.name, question_times[0])]
         if late:
             return no(f"the LRM of {', '.join(late)} has not written yet")
         not_online = [node.name for node in nodes if manager.nodes.get(node.name) != "online"]

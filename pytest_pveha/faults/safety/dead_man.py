@@ -415,8 +415,8 @@ class DeadMen:
         """
         fired: dict[str, list[Fired]] = {}
         for name in sorted(self.nodes_still_armed.intersection(nodes)):
-            for fault, not_disarmed in list(self._still_armed.items()):
-                if name not in not_disarmed:
+            for fault, armed_nodes in list(self._still_armed.items()):
+                if name not in armed_nodes:
                     continue
                 fired.setdefault(fault, [])
                 try:
@@ -424,8 +424,8 @@ class DeadMen:
                 except SiteError as error:
                     tolerate(f"{name} may still have an undo timer of {fault}", error)
                     break
-                not_disarmed.discard(name)
-                if not not_disarmed:
+                armed_nodes.discard(name)
+                if not armed_nodes:
                     del self._still_armed[fault]
         return {fault: dead_men for fault, dead_men in fired.items() if dead_men}
 

@@ -71,7 +71,8 @@ class QuorumGuard:
             return
         votes = self._votes()
         self._due = self._observer.site.clock.now().mono + EVERY
-        # the quorum device's vote stays until its connection has timed out
+        # No harm if it counts more nodes than were cut off with it (``_size``), or still has the quorum device's vote,
+        # which stays until that connection has timed out.
         if votes is None or not votes.quorate or votes.nodes > self._size or votes.device:
             self._was_quorate = False
             return

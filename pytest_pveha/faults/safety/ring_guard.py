@@ -80,7 +80,10 @@ class RingGuard:
         self.read()
 
     def _read_before_fault(self) -> None:
-        """Read the counters, twice if a node doesn't answer. Without them we would miss the first lost tokens."""
+        """Read the counters, twice if a node doesn't answer. Without them we would miss the first lost tokens.
+
+        If a node stays silent, that prevents a fault which must end when corosync's margin shrinks (``_stops``).
+        """
         answers = self._ask()
         if not all(isinstance(reading, Stats) for reading in answers.values()):
             answers |= {name: reading for name, reading in self._ask().items() if isinstance(reading, Stats)}
@@ -119,7 +122,7 @@ class RingGuard:
                 line.write_to(self._observer.write)
                 findings += self._dangers(line, reading)
         silent_twice, self._silent = sorted(self._silent & silent.keys()), set(silent)
-        if self._stops and findings:
+        if self._stops and findings:  # ``_stops``: corosync is meant to tolerate the fault
             raise harm_seen(*findings)
         if self._stops and silent_twice:
             raise StopAsked(f"we undid the fault, because we can't watch corosync's margin ({silent[silent_twice[0]]})")

@@ -147,7 +147,7 @@ class Sentinel:
 
     def learn(self, view: View, guests: Mapping[str, GuestRow]) -> None:
         """Remember the members, failed services and running guests before a fault. A nested fault adds to them."""
-        if not self._standing:
+        if not self._standing:  # no other fault is active
             self._forget()
         if view.membership is not None:
             self._online |= {name for name, online in view.membership.online.items() if online}

@@ -80,7 +80,7 @@ def _services(scene: Scene) -> Answer:
     expected = {
         sid: "stopped" if state == "disabled" else state
         for sid, state in wanted.items()
-        if wanted_at_first is None or wanted_at_first.get(sid) == state
+        if wanted_at_first is None or wanted_at_first.get(sid) == state  # unchanged, as far as we know
     }
     findings = []
     for sid, row in sorted(manager.services.items()):

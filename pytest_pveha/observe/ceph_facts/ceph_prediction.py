@@ -167,23 +167,23 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
     stays_in = lost if noout else _not_marked_out(ceph, lost)
     damage = _damage(ceph, lost, stays_in)
     usable = frozenset(osd for osd in ceph.up - lost if ceph.osd_map.osds[osd].in_)
-    no_place, rebuilt = [], []
+    why_no_place, rebuilt_pools = [], []
     for pool in _pools_in(ceph, damage.copies_to_rebuild):
         if why := _why_no_room(ceph, pool, usable):
-            no_place.append(why)
+            why_no_place.append(why)
         elif damage.copies_to_rebuild[pool.id]:
-            rebuilt.append(pool)
-    rebuild_bytes = sum(damage.copies_to_rebuild[pool.id] * _bytes_per_copy(ceph, pool) for pool in rebuilt)
-    receivers = _receivers(ceph, rebuilt, usable, lost)
+            rebuilt_pools.append(pool)
+    rebuild_bytes = sum(damage.copies_to_rebuild[pool.id] * _bytes_per_copy(ceph, pool) for pool in rebuilt_pools)
+    receivers = _receivers(ceph, rebuilt_pools, usable, lost)
     # without a rebuild, no other OSD gets fuller
-    fill = _fill(ceph, usable) if rebuilt else _average_fill(ceph, lost)
+    fill = _fill(ceph, usable) if rebuilt_pools else _average_fill(ceph, lost)
     return Prediction(
         osds=lost,
         undersized=tuple(damage.undersized),
         inactive=tuple(damage.inactive),
         unreadable=tuple(damage.unreadable),
         unsure=tuple(damage.unsure),
-        no_place=tuple(no_place),
+        no_place=tuple(why_no_place),
         stays_in=stays_in,
         rebuild_bytes=rebuild_bytes,
         receivers=len(receivers),
@@ -205,7 +205,8 @@ def _damage(ceph: CephMap, lost: frozenset[int], stays_in: frozenset[int]) -> _D
         states = set(pg.state.split("+"))
         if lost_copies:
             states.discard("laggy")  # it waits for the lost OSD until Ceph marks that down (seen on 18.2.7)
-        if pool is None or not states <= _KNOWN:  # in other states, an acting OSD may lack a whole copy
+        # only in the ``_KNOWN`` states does every acting OSD have a whole copy
+        if pool is None or not states <= _KNOWN:
             damage.unsure.append(pg.id)
             continue
         if lost_copies:
@@ -319,7 +320,7 @@ def _not_marked_out(ceph: CephMap, lost: frozenset[int]) -> frozenset[int]:
     staying_in: set[int] = set()
     for kind in NOT_MARKED_OUT:
         for members in ceph.domains(kind).values():
-            if members <= down:
+            if members <= down:  # all OSDs of this domain are down
                 staying_in |= members & lost
     osd_count = len(ceph.osd_map.osds)
     in_count = sum(osd.in_ for osd in ceph.osd_map.osds.values())

@@ -218,16 +218,16 @@ def _fit(
 
     The second attempt ignores ``preferred``. The third also counts only the memory that each VM really holds.
     """
-    state, needed = facts.state, dict[str, int]()
+    state, bytes_by_guest = facts.state, dict[str, int]()
     for group in choices:
-        needed |= {sid: needs(state.guests[sid]) for sid in group}
-    moves = _place(state, choices, needed, room, services, preferred)
-    if moves.keys() != needed.keys():  # filling some targets first may leave no gap for a large guest
-        moves = _place(state, choices, needed, room, services, {})
-    if moves.keys() != needed.keys():  # the targets are overcommitted only if they must be
-        needed = {sid: needs_to_move(state.guests[sid], facts.held_memory) for sid in needed}
-        moves = _place(state, choices, needed, room, services, {})
-    return _Placement(moves, {sid: size for sid, size in needed.items() if sid not in moves})
+        bytes_by_guest |= {sid: needs(state.guests[sid]) for sid in group}
+    moves = _place(state, choices, bytes_by_guest, room, services, preferred)
+    if moves.keys() != bytes_by_guest.keys():  # filling some targets first may leave no gap for a large guest
+        moves = _place(state, choices, bytes_by_guest, room, services, {})
+    if moves.keys() != bytes_by_guest.keys():  # the targets are overcommitted only if they must be
+        bytes_by_guest = {sid: needs_to_move(state.guests[sid], facts.held_memory) for sid in bytes_by_guest}
+        moves = _place(state, choices, bytes_by_guest, room, services, {})
+    return _Placement(moves, {sid: size for sid, size in bytes_by_guest.items() if sid not in moves})
 
 
 @dataclass(frozen=True, slots=True)
@@ -324,13 +324,14 @@ class _Packing:
         """
         facts, state = self.facts, self.facts.state
         without_ha = allowed - state.ha.services.keys()
-        sizes = {}
+        bytes_by_group = {}
         for group in groups:
             if without_ha.issuperset(group) and not any(any(against_stop(facts, sid)) for sid in group):
-                sizes[group] = sum(needs_to_move(state.guests[sid], facts.held_memory) for sid in group)
-        needed_by_nodes = facts.needed([*down, *chain(*sizes)]) if sizes else {}
+                bytes_by_group[group] = sum(needs_to_move(state.guests[sid], facts.held_memory) for sid in group)
+        needed_by_nodes = facts.needed([*down, *chain(*bytes_by_group)]) if bytes_by_group else {}
         return sorted(
-            (group for group in sizes if needed_by_nodes.keys().isdisjoint(group)), key=lambda group: -sizes[group]
+            (group for group in bytes_by_group if needed_by_nodes.keys().isdisjoint(group)),
+            key=lambda group: -bytes_by_group[group],
         )
 
     def _held(self, sid: str) -> int:
@@ -384,7 +385,11 @@ def _place(
     services: Sequence[Collection[str]],
     preferred: Mapping[Group, Collection[str]],
 ) -> dict[str, str]:
-    """Return the target of each guest that fits: away from its service's other members, where most memory is free."""
+    """Return the target of each guest that fits: away from its service's other members, where most memory is free.
+
+    ``choices`` maps each group of guests that move as one to its possible targets; the ``preferred`` ones win if they
+    fit. ``needed`` has each guest's bytes, and ``room`` each target's.
+    """
     sizes = {group: sum(needed[sid] for sid in group) for group in choices}
     totals = {node: total for node, (total, _) in state.memory.items()}
     free_bytes, moves = dict(room), dict[str, str]()

@@ -82,6 +82,7 @@ class Memory:
 
         missing_bytes = {}
         for sid, nodes in coming.items():
+            # the guest competes for memory in every set of nodes that includes all of its own
             excesses = [excess(group) for group in bytes_by_node_set if group.issuperset(nodes)]
             if len(nodes) > 1:  # HA may choose the fullest
                 excesses += [excess(frozenset({node})) + sizes[sid] for node in nodes]
@@ -100,8 +101,8 @@ class Memory:
         reserves = {node: reserve for node in sorted(targets) if (reserve := self.reserve(node)) is not None}
         # nothing is certain about a guest that may go to a node whose swap and KSM we couldn't read
         coming = {sid: nodes for sid, nodes in coming.items() if reserves.keys() >= set(nodes)}
-        homes = {self.running[sid] for sid in coming}.intersection(merged_on)
-        merged_bytes = sum(by_ksm for _, by_ksm in filter(None, map(self.reserve, sorted(homes))))
+        merging_homes = {self.running[sid] for sid in coming}.intersection(merged_on)
+        merged_bytes = sum(by_ksm for _, by_ksm in filter(None, map(self.reserve, sorted(merging_homes))))
         room = {node: max(0, self._left(node, reserve) + merged_bytes) for node, reserve in reserves.items()}
         left_over = never_placed({sid: self._least(self.guests[sid]) for sid in coming}, room, coming)
         unfit = {guest.sid: guest.figures("even with ballooning, KSM and swap") for guest in left_over}

@@ -155,7 +155,8 @@ def _placed(
         if why_not := tied_to_home.get(node) or state.lacks(sid, node):
             why_by_node[node] = why_not
     if why_by_node:
-        # after a failed start HA tries another node (max_relocate), but it can't migrate a guest without its disks
+        # The failure is certain if the guest can start on no possible node, or is tied to home for each chosen one.
+        # After a failed start HA tries another node (max_relocate), but it can't migrate a guest without its disks.
         certain = tied_to_home.keys() >= {*chosen} or why_by_node.keys() >= {*possible}
         return replace(outcome, fate="cannot-start", certain=certain, why=next(iter(why_by_node.values())))
     if NOWHERE in place.nodes:

@@ -140,16 +140,16 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, RecoveryTarget]:
     counting_modes = (True, False) if ha.counts_others is None else (ha.counts_others,)
     to_fence = sorted({ha.services[sid].node for sid in sids})
     if len(to_fence) <= 3:
-        fence_orders, unknown = list(_rounds(to_fence)), recovery.unknowable(sids)
+        fence_orders, why_unknowable = list(_rounds(to_fence)), recovery.unknowable(sids)
     else:  # more nodes have too many orders, so only the rules narrow the result
-        fence_orders, unknown = [[tuple(to_fence)]], recovery.unknowable(sids) or _ORDER
+        fence_orders, why_unknowable = [[tuple(to_fence)]], recovery.unknowable(sids) or _ORDER
     targets: dict[str, RecoveryTarget] = {}
     for rounds in fence_orders:
         order = [sid for nodes in rounds for sid in ha.recovered_from(nodes)]
         # within the first order, results can differ only by the way of counting
         why_differs = _VERSION if rounds is fence_orders[0] else _ORDER
         for counts_others in counting_modes:
-            _widen(targets, recovery.follow(order, counts_others=counts_others, unknown=unknown), why_differs)
+            _widen(targets, recovery.follow(order, counts_others=counts_others, unknown=why_unknowable), why_differs)
     return targets
 
 
@@ -202,6 +202,7 @@ class _Recovery:
     """The recovery on the nodes that are left."""
 
     def __init__(self, ha: HaState, lost: Collection[str], mode: str) -> None:
+        """Prepare to follow HA's choices without the ``lost`` nodes. ``mode`` is the scheduler that the site uses."""
         self._ha = ha
         self._online = {name: load for name, load in ha.nodes.items() if name not in lost}
         self._first_choice = ha_homes.first_choice(ha.rules, self._online)

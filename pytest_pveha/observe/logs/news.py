@@ -430,10 +430,11 @@ class Expected:
         # the line reports a duration that is longer than expected
         if self.within is not None and (headline.seconds(line) or 0.0) > self.within:
             return False
-        about = headline.subject(line)
+        named_node = headline.subject(line)
+        # ``self.about`` are the nodes that the line may name; ``headline.about`` is the pattern that finds the name
         if not self.about or not headline.about:
             return True
-        return bool(self.about & (named if about is None else {about}))
+        return bool(self.about & (named if named_node is None else {named_node}))
 
     def is_in_time(self, line: JournalLine) -> bool:
         """Whether the line was written while such lines were expected."""
@@ -489,13 +490,15 @@ def without_standby_paths(node: Node, lines: Sequence[JournalLine]) -> list[Jour
 
     The kernel, udev and LVM read each disk that they find, and a standby controller refuses that.
     """
-    disks = [match[1] if line.unit == "kernel" and (match := _REFUSED.search(line.text)) else "" for line in lines]
+    failed_disk_per_line = [
+        match[1] if line.unit == "kernel" and (match := _REFUSED.search(line.text)) else "" for line in lines
+    ]
     standby = set[str]()
-    if any(disks):
+    if any(failed_disk_per_line):
         with suppress(SiteError):  # if the paths can't be read, all errors are kept
             for lun in multipath.read(node).luns:
                 standby.update(path.device for path in lun.paths if path.standby)
-    return [line for line, disk in zip(lines, disks, strict=True) if disk not in standby]
+    return [line for line, disk in zip(lines, failed_disk_per_line, strict=True) if disk not in standby]
 
 
 def unexpected(

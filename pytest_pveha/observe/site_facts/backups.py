@@ -150,8 +150,9 @@ def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) ->
         except SiteError as error:
             seen.unsure[sid] = f"we can't tell whether {backup.volume} is of this {sid}: {error}"
             return
-        if not contents.is_of_another(settings):
+        if not contents.is_of_another(settings):  # it is the guest's own
             return
+        # otherwise skip it, and record whether it is certainly or only perhaps another guest's
         if contents.is_surely_of_another(settings):
             seen.foreign.setdefault(sid, backup)
         else:

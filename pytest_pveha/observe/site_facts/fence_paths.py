@@ -160,7 +160,10 @@ class _Survey:
         self.asked.sort(key=lambda path: (path.peer, path.target))
 
     def shows_closed_network(self) -> bool:
-        """Return whether each BMC responded to us, and none to any node that has the program to ask it."""
+        """Return whether each BMC responded to us, and none to any node that has the program to ask it.
+
+        At least one node must have had that program (``reply.missing`` says that it hadn't).
+        """
         tried = False
         for asked in self.asked:
             if self._site.nodes[asked.target].bmc is None:
@@ -203,23 +206,23 @@ class _Survey:
 
     def _ask_in_turn(self, peer: Node) -> None:
         """Let ``peer`` query each BMC when it has its turn there. A BMC that has refused a login isn't asked again."""
-        trouble = ""
+        peer_trouble = ""
         while self._turns.left(peer.name) and not self._stop.is_set():
             target = self._turns.take(peer.name)
             if target is None:
                 self._clock.sleep(AGAIN)
                 continue
-            asked = _PathResult(peer.name, target, trouble=trouble)
-            known = self.known[target]
-            if known.refused:
-                asked.trouble = f"not asked: the BMC of {target} refused {known.refused}; {ONCE}"
-            elif not trouble and known.commands is not None:
+            result = _PathResult(peer.name, target, trouble=peer_trouble)
+            bmc_facts = self.known[target]
+            if bmc_facts.refused:
+                result.trouble = f"not asked: the BMC of {target} refused {bmc_facts.refused}; {ONCE}"
+            elif not peer_trouble and bmc_facts.commands is not None:
                 try:
-                    self._ask(FencePath(peer, target, known.commands, self._clock), asked)
+                    self._ask(FencePath(peer, target, bmc_facts.commands, self._clock), result)
                 except SiteError as error:  # the peer itself does not answer, so its other paths cannot be tried
-                    trouble = asked.trouble = str(error)
-            self.asked.append(asked)
-            self._turns.ended(target, silent=asked.reply is not None and asked.reply.silent)
+                    peer_trouble = result.trouble = str(error)
+            self.asked.append(result)
+            self._turns.ended(target, silent=result.reply is not None and result.reply.silent)
 
     def _ask(self, path: FencePath, asked: _PathResult) -> None:
         asked.reply = path.power_state(self._seconds)
@@ -268,23 +271,23 @@ def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable
         asked for asked in paths.asked if asked.target in agent_by_node and asked.reply and asked.reply.missing
     ]
     tried = [asked for asked in paths.asked if asked not in without_agent]
-    replies = [asked.reply for asked in tried if asked.reply is not None and asked.reply.power]
+    good_replies = [asked.reply for asked in tried if asked.reply is not None and asked.reply.power]
     # a path that failed is a real finding, so nothing is excused then
-    if not agent_by_node or len(replies) < len(tried):
+    if not agent_by_node or len(good_replies) < len(tried):
         return Unprovable()
     real_bmcs = [asked for asked in tried if asked.target not in agent_by_node]
     programs = ", ".join(sorted(set(agent_by_node.values())))
     not_installed = _not_installed(programs, without_agent)
 
     # a claim is excused only if everything that could be tried meets it
-    rights = time = identity = ""
+    rights_excuse = time_excuse = identity_excuse = ""
     if all(_may_switch_power(paths.known[asked.target], asked).verdict == "yes" for asked in real_bmcs):
-        rights = not_installed or f"{programs} can't tell whether its user may switch power"
+        rights_excuse = not_installed or f"{programs} can't tell whether its user may switch power"
     if all(_is_own_bmc(nodes[asked.target], paths.known[asked.target], asked).verdict == "yes" for asked in real_bmcs):
-        identity = f"{programs} can't tell whose power it switches; only a power cut shows that"
-    if all(reply.least <= within for reply in replies):
-        time = not_installed
-    return Unprovable(rights, time, identity)
+        identity_excuse = f"{programs} can't tell whose power it switches; only a power cut shows that"
+    if all(reply.least <= within for reply in good_replies):
+        time_excuse = not_installed
+    return Unprovable(rights_excuse, time_excuse, identity_excuse)
 
 
 def _not_installed(programs: str, paths: list[_PathResult]) -> str:
@@ -341,13 +344,13 @@ def _may_switch_power(known: _BmcFacts, asked: _PathResult) -> Answer:
     """Say whether our user may switch power, by the session's privilege and by the user's: the lower one counts."""
     if asked.reply is None or not asked.reply.power:
         return cant_tell("it did not respond")
-    level, access = asked.told.get("level"), known.access
-    if level is not None and level.upper() not in _MAY_SWITCH:
-        return no(f"the session was granted {level} only")
+    session_level, access = asked.told.get("level"), known.access
+    if session_level is not None and session_level.upper() not in _MAY_SWITCH:
+        return no(f"the session was granted {session_level} only")
     if access is not None and access.may_switch is False:
         return no(f"user {access.user} is {access.level or 'less than an operator'} there; give it OPERATOR")
-    if level is not None:
-        return yes(f"the session was granted {level}")
+    if session_level is not None:
+        return yes(f"the session was granted {session_level}")
     if access is not None and access.may_switch:
         return yes(f"user {access.user} is {access.level}")
     return cant_tell(f"the BMC does not say what our user may do{f': {known.trouble}' if known.trouble else ''}")

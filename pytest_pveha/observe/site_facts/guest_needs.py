@@ -102,6 +102,7 @@ class Needs:
             elif mapping in once(cluster.broken_mappings, kind, node):
                 yield f"the device of {kind} mapping {mapping}"
         for bridge in sorted(hardware.bridges):
+            # ``links``: each of the node's interfaces → whether a NIC connects it to the outside
             if bridge not in (links := self._at(node, guest_process.links)):
                 yield f"bridge {bridge}"
             elif self._at(home, guest_process.links).get(bridge) and not links[bridge]:

@@ -204,13 +204,13 @@ class Takeover:
     def _lacking(self, sid: str, node: str) -> Iterator[str]:
         """Yield each thing that the guest in the backup needs and wouldn't find on ``node``, such as a bridge."""
         site, needed = self.site, hardware(self.saved(sid).contents.settings)
-        onto, is_vm = self.storage(self.terms.storage), GuestId.of(sid).is_vm
-        if not (onto.on(node) and ("images" if is_vm else "rootdir") in onto.content):
-            yield f"storage {onto.name} for the disks of {'VMs' if is_vm else 'containers'}"
+        target_storage, is_vm = self.storage(self.terms.storage), GuestId.of(sid).is_vm
+        if not (target_storage.on(node) and ("images" if is_vm else "rootdir") in target_storage.content):
+            yield f"storage {target_storage.name} for the disks of {'VMs' if is_vm else 'containers'}"
         links = self._once(guest_process.links, site.nodes[node])  # ``_once`` caches the read
         yield from (f"bridge {bridge}" for bridge in sorted(needed.bridges.difference(links)))
-        count, features = self._once(site.cluster.processor, node)
-        if needed.processors > count:
+        processor_count, features = self._once(site.cluster.processor, node)
+        if needed.processors > processor_count:
             yield f"{needed.processors} processors"
         # only the type counts: the kernel has no name for many of the flags that a VM may add
         if absent := needed_features(needed.processor) - features:

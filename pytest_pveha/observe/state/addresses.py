@@ -59,19 +59,21 @@ class Addresses:
         """
         site, sid = self._observer.site, guest.sid
         cards = site.cluster.cards(sid, node)
-        probed = {host: address_of(guest.moved.get(host, host)) for host in _hosts(guest)}
-        replacements = {old: new for old in probed.values() if (new := successor(old, self._cards[sid], cards))}
+        address_by_host = {host: address_of(guest.moved.get(host, host)) for host in _hosts(guest)}
+        replacements = {
+            old: new for old in address_by_host.values() if (new := successor(old, self._cards[sid], cards))
+        }
         if not replacements:
             return {}
-        taken = {address_of(other.moved.get(host, host)) for other in site.guests for host in _hosts(other)}
-        if taken.intersection(replacements.values()):  # another guest would answer there
+        probed_addresses = {address_of(other.moved.get(host, host)) for other in site.guests for host in _hosts(other)}
+        if probed_addresses.intersection(replacements.values()):  # another guest would answer there
             return {}
         # its configuration names an IP address, so that is static: stop following it
         if not all(map(is_mac, site.cluster.guest_addresses(sid, node))):
             del self._cards[sid]
             return {}
         self._cards[sid] = cards
-        guest.moved.update({host: replacements[old] for host, old in probed.items() if old in replacements})
+        guest.moved.update({host: replacements[old] for host, old in address_by_host.items() if old in replacements})
         self.changes += [
             f"guest {sid} got a new address, {old} → {new}, and was probed there; correct its probes in the inventory"
             for old, new in replacements.items()

@@ -58,6 +58,7 @@ def compare(
         hit: the nodes whose losses are put down to their reboot; by default all that have rebooted.
     """
     found, left = _without(found, ours), _without(left, ours)
+    # ``expected`` is what healing should have reached: the site as found, with people's changes
     expected = as_people_left_it(observer, found, left).site
     expected = replace(expected, settings=settings_as_left(observer, found, left.settings))
     expected = replace(expected, storages=without_unused(observer.site, found.storages, left.storages))
@@ -68,7 +69,8 @@ def compare(
         observer, found.configuration, found.configured_at, left.configuration, rebooted
     )
     started_by_boot = {sid: left.guests[sid] for sid in left_running(observer, as_before_faults(observer, found), left)}
-    only_by_people = without_trace(replace(found, guests=found.guests | started_by_boot), left, observer.requested)
+    # people's changes come from two sources that may overlap: kinds that only people make, and moves traced to them
+    evidently_by_people = without_trace(replace(found, guests=found.guests | started_by_boot), left, observer.requested)
     moved_by_people = [f"guest {row}" for row in moved(found, expected)]
     unhealed = snapshot.differences(expected, left, observer.requested)
     return WhatDiffers(
@@ -79,8 +81,8 @@ def compare(
         lost=config_changes.lost,
         unused_storages=[row for row in snapshot.lost_storages(found.storages, left.storages) if row not in unhealed],
         by_others=[
-            *only_by_people,
-            *(row for row in moved_by_people if row not in only_by_people),
+            *evidently_by_people,
+            *(row for row in moved_by_people if row not in evidently_by_people),
             *settings.changed(found.settings, expected.settings),
             *config_changes.theirs,
         ],

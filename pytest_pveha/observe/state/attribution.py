@@ -84,16 +84,17 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Hea
     running_again = {sid: found.guests[sid] for sid in started_again(found, before, now)}
     found = replace(before, guests=before.guests | running_again)
     changes = list(_settled_changes(found, now))
+    # this adds people's changes to ``observer.explained``; guests are ``unclear`` only if the site can't be read
     unclear, why = _attribute(observer, found, now, changes)
     changed_by_people = observer.left_to_others | {change.subject for change in changes if change in observer.explained}
     kept_places = {sid: now.guests[sid] for sid in changed_by_people if sid in found.guests and sid in now.guests}
-    services = {sid: now.services[sid] for sid in kept_places if sid in now.services}
-    meant = replace(found, guests=found.guests | kept_places, services=found.services | services)
+    kept_services = {sid: now.services[sid] for sid in kept_places if sid in now.services}
+    heal_to = replace(found, guests=found.guests | kept_places, services=found.services | kept_services)
     try:
-        return HealTarget(_with_partners(observer, meant, now), unclear, why)
+        return HealTarget(_with_partners(observer, heal_to, now), unclear, why)
     except SiteError as error:
         observer.tolerate(_UNCLEAR, error)
-        return HealTarget(meant, unclear | _misplaced(meant, now), f"{_UNCLEAR}: {error}")
+        return HealTarget(heal_to, unclear | _misplaced(heal_to, now), f"{_UNCLEAR}: {error}")
 
 
 def _attribute(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequence[Change]) -> tuple[set[str], str]:
@@ -187,7 +188,10 @@ def _tasks_of(observer: Observer, run: HealedRun, sid: str, since: float) -> lis
 
 
 def _maybe_retired(observer: Observer, found: Snapshot, now: Snapshot) -> list[str]:
-    """Return the guests that HA keeps stopped, perhaps at the healed run's request."""
+    """Return the guests that HA keeps stopped, and for which the run that ``pveha heal`` repairs made a request.
+
+    That run may have asked for these stops, or a person may have since (retired them). Empty outside ``pveha heal``.
+    """
     if observer.healed_run is None or found.wanted is None or now.wanted is None:
         return []
     stopped = {sid for sid, state in now.wanted.items() if state == "stopped"}

@@ -130,7 +130,8 @@ def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: 
     """Return the guests for which a task proves that people have moved, stopped or started them.
 
     A move that only a changed rule explains doesn't count, because HA itself keeps the guest there. Nor does a pause,
-    because no guest is paused after a reboot.
+    because no guest is paused after a reboot. ``found`` is the site at the run's start, and ``before`` adds people's
+    changes that are already recorded.
     """
     heal_target = as_people_left_it(observer, found, now).site  # also updates observer.explained
     sids = set(started_again(found, before, now))
@@ -139,9 +140,9 @@ def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: 
     sids.update(started_by_people(observer, before, now))
     for change, cause in observer.explained.items():
         sid = change.subject
-        is_current = (change.before, change.after) == (before.guests.get(sid), now.guests.get(sid))
-        is_kept = heal_target.guests.get(sid) == change.after
-        if cause.task is None or not (is_current and is_kept) or sid in observer.requested:
+        is_still_in_effect = (change.before, change.after) == (before.guests.get(sid), now.guests.get(sid))
+        healing_keeps_it = heal_target.guests.get(sid) == change.after
+        if cause.task is None or not (is_still_in_effect and healing_keeps_it) or sid in observer.requested:
             continue
         has_arrived = change.what == ChangeKind.MOVED and _runs_where_ha_wants(now, sid)
         if has_arrived or change.what == ChangeKind.STOPPED:

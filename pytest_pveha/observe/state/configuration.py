@@ -175,14 +175,14 @@ def _is_kept_running(resource: str | None) -> bool:
 def changes(found: Configured, now: Configured) -> list[Change]:
     """Return the items that differ. Parts that weren't read both times aren't compared (see ``unread``).
 
-    New guests and HA resources are left to ``snapshot.by_others``.
+    A part is a node, a pool, a guest or a file. New guests and HA resources are left to ``snapshot.by_others``.
     """
     parts = found.keys() & now.keys()
     differing = []
     if _FILES in parts:
         # the files were read both times, so a file that only one side has is new or gone
-        no_files = (NODE, POOL, RESOURCES, _RATIOS, *GUESTS)
-        parts |= {part for part in found.keys() ^ now.keys() if not part.startswith(no_files)}
+        non_file_prefixes = (NODE, POOL, RESOURCES, _RATIOS, *GUESTS)
+        parts |= {part for part in found.keys() ^ now.keys() if not part.startswith(non_file_prefixes)}
         for part in sorted(found.keys() - now.keys()):
             if part.startswith(GUESTS):
                 differing.append(Change(ChangeKind.CONFIGURED, part, "", "there", None))
@@ -279,31 +279,34 @@ def compare(
         hit: the nodes that our faults took down meanwhile.
     """
     differing = changes(found, now)
-    authors, unread = by_whom(observer, since, differing)
+    authors, unread_sources = by_whom(observer, since, differing)
     without_author = [change for change in differing if change not in authors]
     changed_on_other_nodes = {
         change.item for change in without_author if change.subject.startswith(NODE) and _name(change) not in hit
     }
-    findings, lost, unexplained = [], {}, []
-    theirs = [f"{in_words(change)} ({who})" for change, who in authors.items()]
+    findings, finding_by_loss, unexplained = [], {}, []
+    harmless_or_by_others = [f"{in_words(change)} ({who})" for change, who in authors.items()]
     for change in without_author:
         if not (is_loss(change) or is_of_file(change)):  # it is new or better
-            theirs.append(in_words(change))
+            harmless_or_by_others.append(in_words(change))
             continue
-        finding = _finding(change, _code(change, hit, changed_on_other_nodes), unread)
+        finding = _finding(change, _code(change, hit, changed_on_other_nodes), unread_sources)
         findings.append(finding)
         if finding.counts and not is_of_file(change):
-            lost[in_words(change)] = finding
+            finding_by_loss[in_words(change)] = finding
         else:
             unexplained.append(in_words(change))
     failures_first = sorted(findings, key=lambda finding: not finding.counts)
-    return ConfigurationChanges(tuple(failures_first), lost, tuple(unexplained), tuple(theirs))
+    return ConfigurationChanges(
+        tuple(failures_first), finding_by_loss, tuple(unexplained), tuple(harmless_or_by_others)
+    )
 
 
 def _code(change: Change, hit: Collection[str], on_others: Collection[str]) -> Code:
     """Return the code of the finding for a change whose author is unknown.
 
     Args:
+        hit: the nodes that our faults took down.
         on_others: the items that also changed on nodes that no fault hit, as they do in a rollout.
     """
     if change.subject.startswith(NODE):

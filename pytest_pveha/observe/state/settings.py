@@ -182,9 +182,9 @@ def in_words(change: Change) -> str:
     key = change.subject
     before, after = ("absent" if value is None else value for value in (change.before, change.after))
     if key == _OSDS and UNKNOWN not in (before, after):
-        was, is_ = (_parse_osds(text) for text in (before, after))
-        names = [name for name in {**was, **is_} if was.get(name) != is_.get(name)]
-        rows = [f"osd.{name}: {was.get(name, 'absent')} → {is_.get(name, 'absent')}" for name in names]
+        old_osds, new_osds = (_parse_osds(text) for text in (before, after))
+        names = [name for name in {**old_osds, **new_osds} if old_osds.get(name) != new_osds.get(name)]
+        rows = [f"osd.{name}: {old_osds.get(name, 'absent')} → {new_osds.get(name, 'absent')}" for name in names]
         return f"{key}: {', '.join(rows)}"
     return f"{key}: {before} → {after}"
 
@@ -218,21 +218,21 @@ def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Coll
     """Return the keys of the HA resources that other people have changed, and of the rules that only follow them."""
     differing = _differing(found, now)
     clues = ChangeClues(requested=requested)
-    theirs = {  # a person (``STAYS``) must have made each change of the resource
+    keys_by_others = {  # a person (``STAYS``) must have made each change of the resource
         key
         for key in differing
         if key.startswith(RESOURCE)
         and all(done_by(who_did(change, clues), STAYS) for change in _resource_changes(key, found, now))
     }
     # a resource that is removed also leaves its rules, and a new one may have a new rule
-    added_or_removed = {key.removeprefix(RESOURCE) for key in theirs if key not in found or key not in now}
+    added_or_removed = {key.removeprefix(RESOURCE) for key in keys_by_others if key not in found or key not in now}
     for key in differing:
         if key.startswith(RULE):
             before = _rule_without(added_or_removed, found.get(key))
             after = _rule_without(added_or_removed, now.get(key))
             if same_setting(key, before, after):
-                theirs.add(key)
-    return theirs
+                keys_by_others.add(key)
+    return keys_by_others
 
 
 def _resource_changes(key: str, found: Mapping[str, str], now: Mapping[str, str]) -> list[Change]:

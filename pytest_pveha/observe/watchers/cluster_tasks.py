@@ -59,6 +59,7 @@ class ClusterTasks:
             self._read()
             now = self._observer.site.clock.now()
             site = self._observer.site
+            # pairs of a task as the API lists it, and the same task as a ``PveTask``
             seen = [self._tasks[key] for key in sorted(self._tasks)]
             tasks = [task for _, task in seen if not task.refused]
             power_offs = []
@@ -82,7 +83,7 @@ class ClusterTasks:
                 for listed, task in seen
                 if listed.took is not None and not task.refused
             )
-            aborted = []
+            aborted = []  # the failed migrations, which are recorded only while an update is watched
             if self.in_update:
                 aborted = [record(task, SLACK) for task in tasks if task.failed and task.type in MIGRATIONS]
             TasksLine(rows, durations, self._failed(), aborted).write_to(self._observer.write)

@@ -73,17 +73,21 @@ class Explained:
         return (*self._always, *limited)
 
     def _look(self, view: View) -> None:
-        """Note for each healed fault when the cluster was whole again: quorate, with all nodes, and no fence due."""
+        """Note for each healed fault when the cluster was whole again: quorate, with all nodes, and no fence due.
+
+        ``cause.healed`` and ``cause.whole`` are moments, infinite until they have come. For ``cause.resets`` seconds
+        after the healing, a node may still be reset.
+        """
         if view.membership is None:
             return
         now = self._now()
         fence_due = view.manager is not None and {"unknown", "fence"} & {*view.manager.nodes.values()}
-        whole = view.membership.quorate and all(view.membership.online.values()) and not fence_due
+        is_whole = view.membership.quorate and all(view.membership.online.values()) and not fence_due
         for cause in self._causes:
-            if whole and cause.healed < now < cause.whole:  # the first such look after the healing
+            if is_whole and cause.healed < now < cause.whole:  # the first such look after the healing
                 cause.whole = now
-            elif not whole and now < cause.healed + cause.resets:  # a watchdog has reset the victim after the healing
-                cause.whole = inf
+            elif not is_whole and now < cause.healed + cause.resets:
+                cause.whole = inf  # a watchdog has reset the victim after the healing
 
     def _now(self) -> float:
         return self._observer.site.clock.now().utc / SECOND

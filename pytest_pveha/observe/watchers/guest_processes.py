@@ -127,8 +127,8 @@ class GuestProcesses:
         At the node's first answer, every guest there is recorded as running.
         """
         asked, answered = processes.asked_at.mono, processes.answered_at.mono
-        last_asked, old_starts = self._last.get(node, (None, {}))
-        new_starts = {sid: begun(processes, sid) for sid in processes.ages}
+        last_asked, old_starts = self._last.get(node, (None, {}))  # guest → its latest possible start
+        new_starts = {sid: begun(processes, sid) for sid in processes.ages}  # guest → (earliest, latest)
         at_first_answer = self._at_first_answer.setdefault(node, set(new_starts))
         if last_asked is None:
             self._observer.unwatched_ends.compare(node, processes)  # catch what ended since the previous test

@@ -70,26 +70,29 @@ class NewAddresses:
                 self._clock.sleep_until(self._clock.now().mono + EVERY)
 
     def check(self) -> None:
-        """Ask each guest that runs but stays silent for new addresses, at doubling intervals after its boot."""
+        """Ask each guest that runs but stays silent for new addresses, at doubling intervals after its boot.
+
+        ``_silences`` has no entry for a guest that responds, None for one that is down, and otherwise when to ask it.
+        """
         previous_check, self._checked = self._checked, self._clock.now().mono
-        lives = cache(self._lives)
+        node_responds = cache(self._lives)
         for guest in self._addresses.guests:
             sid, now = guest.sid, self._clock.now().mono
             if not self._observer.guest_answers.silent(guest):
                 self._silences.pop(sid, None)
                 continue
-            node, begun = self._processes.place(sid)
+            node, process_start = self._processes.place(sid)
             service = self._observer.last(f"service/{sid}")
             if not node or (service and Placement.of(service) not in (("started", node), ("freeze", node))):
                 self._silences[sid] = None  # it is down, which explains its silence
             elif sid not in self._silences:
                 self._silences[sid] = _Silence(previous_check, now + EVERY)
             elif (silence := self._silences[sid]) is None:  # it was down, and runs again
-                booted = max(now, begun + BOOTS)
+                booted = max(now, process_start + BOOTS)
                 self._silences[sid] = _Silence(booted, booted)
             elif now >= silence.due and not self._over:
                 with suppress(SiteError):  # without an answer, its silence counts as an outage
-                    if lives(node):
+                    if node_responds(node):
                         self._ask(guest, node, silence.since)
                 silence.pause = min(2 * silence.pause, SELDOM)
                 silence.since, silence.due = now, self._clock.now().mono + silence.pause

@@ -310,13 +310,12 @@ class Sampler:
             return
         least_wait = (until - due) // LEAST
         until = max(until, self._clock.now().mono + least_wait)
-        # the clock is told which sockets an earlier call has already waited for
-        known = {descriptor for descriptor, question in waiting.items() if question.known}
+        already_awaited = {descriptor for descriptor, question in waiting.items() if question.known}
         ports = {descriptor: question.probe.port for descriptor, question in waiting.items()}
-        decided = self._clock.connected(ports, until, known)
+        outcome_by_socket = self._clock.connected(ports, until, already_awaited)
         for descriptor, question in waiting.items():
             question.known = True
-            if (outcome := decided.get(descriptor)) is not None and question.sock is not None:
+            if (outcome := outcome_by_socket.get(descriptor)) is not None and question.sock is not None:
                 # a connection that was reset since then had been made
                 code = question.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) or errno.ECONNRESET
                 self._finish_by_errno(question, 0 if outcome.connected else code, outcome.mono)
@@ -332,11 +331,11 @@ class Sampler:
         for name, queue in list(self._questions.items()):
             while queue:
                 question = queue[0]
-                if question.sock is not None:
+                if question.sock is not None:  # the connect is still open
                     if following is not None and following <= question.sent + patience:
                         break
                     self._finish(question, "bad", "no answer", now)
-                    self._add_to_streak(question, question.out)
+                    self._add_to_streak(question, question.out)  # ``out``: by when it had been sent
                 else:
                     self._add_to_streak(question)
                 queue.popleft()

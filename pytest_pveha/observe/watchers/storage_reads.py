@@ -72,14 +72,14 @@ def _files(node: Node, storage: Served) -> tuple[list[str], list[str]]:
     """
     if node.name in storage.images:
         return [storage.images[node.name]], []
-    known = {lun.wwid for lun in storage.luns[node.name]}
-    luns = [lun for lun in multipath.read(node).luns if lun.wwid in known and lun.working]
+    wwids = {lun.wwid for lun in storage.luns[node.name]}
+    luns = [lun for lun in multipath.read(node).luns if lun.wwid in wwids and lun.working]
     if not luns:
         raise SiteError(f"{node.name} has no working path to {storage.name}")
-    used = []
+    paths_in_use = []
     for lun in luns:
         if lun.device:
-            used += [path for path in lun.working if path.in_use]
+            paths_in_use += [path for path in lun.working if path.in_use]
     # LUNs share paths, so keep one disk for each
-    paths = {(path.source, path.port or path.device): f"/dev/{path.device}" for path in used}
-    return [f"/dev/{lun.device or lun.paths[0].device}" for lun in luns[:LUNS]], list(paths.values())
+    disk_by_route = {(path.source, path.port or path.device): f"/dev/{path.device}" for path in paths_in_use}
+    return [f"/dev/{lun.device or lun.paths[0].device}" for lun in luns[:LUNS]], list(disk_by_route.values())

@@ -268,7 +268,7 @@ FORWARDS = objection(
 
 def routes(survey: CephSurvey, reach: Reach) -> Objections:
     """Object if the remaining nodes reach each other's OSDs only through a victim, or their routes are unknown."""
-    if not reach.nodes or reach.quorum.intended:
+    if not reach.nodes or reach.quorum.intended:  # no node is lost, or the test is meant to cost the quorum
         return
     ceph_routes = survey.ceph_routes
     unread = ceph_routes.unread

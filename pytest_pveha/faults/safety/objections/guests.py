@@ -194,7 +194,8 @@ def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
         # we don't understand the guest's HA rule, which matters only if HA recovers it at all
         if sid in unknown_rules and outcome.fate != "not-recovered":
             yield RULE_UNKNOWN(sid, unknown_rules[sid])
-        # a node that is emptied, or whose shutdown migrates its guests, would wait for this guest for ever
+        # a node that is only emptied (so not in ``reach.nodes``), or whose shutdown migrates its guests, would wait for
+        # this guest for ever
         elif sid in without_node and (outcome.home not in reach.nodes or _shutdown_waits_for_guests(survey, reach)):
             yield RULED_OUT(why=f"{outcome.home} can't be emptied, because HA's rules leave {sid} no other node")
         elif sid in without_node and sid not in survey.stay_down:

@@ -105,6 +105,7 @@ TOO_FEW = objection(
 
 def enough(survey: VoteSurvey, reach: Reach) -> Objections:
     """Object unless the cluster is quorate now, and keeps enough votes without the victims."""
+    # ``intended``: the test is about losing quorum. ``quorum.device``: the fault takes the quorum device away.
     if reach.quorum.intended or _undescribed_device(survey):  # ``override`` objects to such a device
         return
     if not survey.counted:
