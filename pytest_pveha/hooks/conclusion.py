@@ -162,7 +162,7 @@ def site_afterwards(run: Run, verdict: Verdict) -> Styled:
     remains += verdict.left.differences
     if run.declared.updating and verdict.updated_nodes and remains:
         advice = ""  # the commands for the update follow
-    elif run.registered:
+    elif run.registered:  # `pveha heal` still has something to do for this run
         advice = f" Run `pveha heal {inventory}`."
     else:
         advice = f" Run `pveha check {inventory}`."

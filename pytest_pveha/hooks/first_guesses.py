@@ -65,6 +65,7 @@ def advice(error: AttributeError, nodes: Iterable[Node]) -> str:
         return ""
     if isinstance(handle, str) and GuestId.of(handle).kind in ("vm", "ct") and hasattr(Guest, name):
         return f'{handle} is only the id of a guest. Write `guests["{handle}"].{name}`, or loop over the fixture guests'
+    # the module or class whose attributes the correction suggests
     holder = handle if isinstance(handle, ModuleType) else type(handle)
     for node in nodes:  # each driver has a class of its own
         if handle is node.bmc:

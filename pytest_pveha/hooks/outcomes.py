@@ -274,7 +274,8 @@ class Outcomes:
         run.guard.emptied = test.pin.node if test.pin.emptied else ""
         if test.pin.node:
             run.stage.empty(run.guard.emptied or None, partial(self._approve_moves, run, test))
-        if run.site.guests != self._guests and run.declared.own:  # test guests have come or gone, so renew the fixture
+        # if test guests have come or gone, pytest must forget its cached fixture ``guests``
+        if run.site.guests != self._guests and run.declared.own:
             self._guests = run.site.guests
             _forget("guests", test.item)
 

@@ -157,7 +157,7 @@ class Progress:
         self._only_looks, self._held_title = only_looks, ""
         if not only_looks:
             self._sum_up_checks()
-        if test not in self._uncounted:
+        if test not in self._uncounted:  # those don't apply to the site
             self._number += 1
         self._present, self._title, self._shown_verdict = test, title, ""
         self._first_test_at = self._first_test_at or (now, self._real())

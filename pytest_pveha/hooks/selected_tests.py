@@ -288,7 +288,10 @@ class SelectedTests:
     def _in_restore_budget(
         self, queue: Sequence[Guest], waived: set[str], test: str, history: History, is_allowed: Suits
     ) -> set[str]:
-        """Return the guests that fit into ``backup.restore.budget``, and the waived ones; none without a budget."""
+        """Return the guests that fit into ``backup.restore.budget``, and the waived ones; none without a budget.
+
+        ``queue`` has the guests in the order of their turns. A waived guest isn't restored, so it takes no time.
+        """
         assert self._inventory is not None
         block = self._inventory.model.backup
         if block is None or block.restore is None or block.restore.budget is None:
@@ -568,6 +571,7 @@ class SelectedTests:
         if not is_new_consent and not grants_more_tests(inventory, DaemonKilled.family):
             return False
         tried = self._history.agenda.tried_watchdogs  # the nodes that their watchdog has reset in an earlier test
+        # add them if no watchdog was ever tried, or a node with HA guests has an untried one and may be hit
         return not tried or any(is_new_consent or grants(inventory, target=node) for node in self._busy_nodes - tried)
 
     def _add_watchdog_tests(self, items: list[pytest.Item]) -> None:
@@ -801,9 +805,9 @@ class SelectedTests:
         """
         assert self._inventory is not None
         words = [str(word) for word in self._config.invocation_params.args]
-        marks = [following for word, following in pairwise([*words, ""]) if word == "-m"]
-        marks += [word.removeprefix("-m") for word in words if word.startswith("-m")]
-        if self._inventory.simulated or any("destructive" in expression for expression in marks):
+        mark_expressions = [following for word, following in pairwise([*words, ""]) if word == "-m"]
+        mark_expressions += [word.removeprefix("-m") for word in words if word.startswith("-m")]
+        if self._inventory.simulated or any("destructive" in expression for expression in mark_expressions):
             return
         if any(not test.only_looks for test in tests):
             raise pytest.UsageError(
@@ -855,7 +859,11 @@ class SelectedTests:
         return not words or "not" in words or any(word in test_id.lower() for word in words)
 
     def plan(self, session: pytest.Session, selected: list[SuiteTest]) -> Plan:
-        """Return what this run is asked to do, and which tests it leaves out for which reason."""
+        """Return what this run is asked to do, and which tests it leaves out for which reason.
+
+        A row is a dict with a test's id, and the reason if it is left out. ``_left_out`` has those that our own
+        selection has made, by heading. The other tests that apply and aren't selected (``omitted``) get theirs here.
+        """
         assert self._inventory is not None
         destructive = any(not test.only_looks for test in selected)
         left_out_rows = self._left_out

@@ -62,7 +62,7 @@ class AnnouncedTargets:
         Args:
             standing: what the test's active faults take away.
         """
-        if not self._in_a_row or fault.spares_guests:
+        if not self._in_a_row or fault.spares_guests:  # 0 in a row means that the test's marker sets no limit
             return
         self._check_guest(fault)
         if fault.reach.act.undone_by:  # a short cut, which ends before any watchdog expires

@@ -66,16 +66,19 @@ class Staging:
 
     @property
     def trial_seconds(self) -> float:
-        """How long the trials take: all at the beginning, and some around each evacuation."""
+        """How long the trials take: all at the beginning, and some around each evacuation.
+
+        None run at the beginning if a continued update ``awaits_repair`` of a node, because they would fail there.
+        """
         at_first = 0.0 if self.awaits_repair else sum(trial.seconds() for trial in self.trials)
         # `pveha update` tries each node once after its update, and watches the first one for ``wait`` seconds
         if self.update:
             return at_first + self.wait + sum(self.proof_seconds(evacuation.node) for evacuation in self.emptied)
-        # each entry stands for one round of trials; the first rounds come before production returns
-        nodes = [evacuation.node for evacuation in self.emptied if evacuation.guests]
+        # one round of trials comes before production returns to each node
+        node_of_each_round = [evacuation.node for evacuation in self.emptied if evacuation.guests]
         if not self.reuses_trials:  # they run again before each evacuation but the first
-            nodes += nodes[1:]
-        return at_first + sum(map(self.seconds_before_return, nodes))
+            node_of_each_round += node_of_each_round[1:]
+        return at_first + sum(map(self.seconds_before_return, node_of_each_round))
 
     def seconds_before_return(self, node: str) -> float:
         """Return how long the trials take that must pass again before production returns to the node."""

@@ -100,12 +100,12 @@ class ClusterHold:
         if self._lease is None:
             return None
         clock = self._site.clock
-        age = (clock.now().mono - self._renewed_at) / SECOND
-        only_reads = self._in_force() and age < RUNS_FOR / 2
+        since_renewal = (clock.now().mono - self._renewed_at) / SECOND
+        only_reads = self._in_force() and since_renewal < RUNS_FOR / 2
         # ask again soon after a failure, or while a renewal is overdue
         # ``RENEW`` is the usual period in seconds, ``AGAIN`` a short one, and ``RUNS_FOR`` the lifetime of the lease
         pause = RENEW if only_reads and self._was_ours else AGAIN
-        if age < RENEW or clock.now().mono - self._asked_at < pause * SECOND:
+        if since_renewal < RENEW or clock.now().mono - self._asked_at < pause * SECOND:
             return None
         self._asked_at, self._was_ours = clock.now().mono, False
         try:
@@ -113,7 +113,7 @@ class ClusterHold:
         except SiteBusy as busy:
             return str(busy)
         except SiteError as error:  # without quorum no lease can be written, and ours is still valid
-            if age >= RUNS_FOR:
+            if since_renewal >= RUNS_FOR:
                 return f"the cluster's lock ran out and could not be renewed: {error}"
             self._tolerate("the cluster's lock wasn't renewed, and we go on while it lasts", error)
             return None

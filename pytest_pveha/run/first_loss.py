@@ -47,6 +47,7 @@ def is_first_loss(run: Run, last: Set[str | None]) -> bool:
         for line, injected in of_kind(run.journal.lines, FaultInject)
         if type_of_fault.get(injected.fault) in loss_types
     }
+    # a loss by any other test would have been the first
     return bool(tests_with_loss) and tests_with_loss <= last
 
 

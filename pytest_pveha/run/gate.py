@@ -37,8 +37,8 @@ class Gate:
     def of(cls, results: Iterable[CheckResult], inventory: InventoryFile) -> Gate:
         """Sort the checks' findings: those that stop every test, only tests of one node or guest, or none."""
         answered = [result for result in results if result.answer.verdict != "not_there"]
-        shut: list[Finding] = []
-        narrow: list[Finding] = []
+        stop_every_test: list[Finding] = []
+        stop_some_tests: list[Finding] = []
         warnings: list[Finding] = []
         for finding in inventory.levels.of(finding for result in answered for finding in result.findings):
             guest = GuestId.of(finding.subject)
@@ -46,10 +46,10 @@ class Gate:
             if not finding.counts:
                 warnings.append(finding)
             elif is_about_one and finding.code not in _OF_EVERY_TEST:
-                narrow.append(finding)
+                stop_some_tests.append(finding)
             else:
-                shut.append(finding)
-        return cls(tuple(shut), tuple(narrow), tuple(warnings))
+                stop_every_test.append(finding)
+        return cls(tuple(stop_every_test), tuple(stop_some_tests), tuple(warnings))
 
 
 def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:

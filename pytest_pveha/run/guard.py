@@ -167,13 +167,14 @@ class Guard:
         frozen = reach.guests.hung if isinstance(fault, StorageCut) else ()
         reached = running_there.union(reach.guests.down, frozen) - inventory.own_ids
         protected = reached
-        if self.may_crash:  # then only the guests that have already crashed once are protected
+        if self.may_crash:  # this test has the power loss that ``production: once`` allows, but no guest crashes twice
             protected = reached & self._crashed
         if protected:
             guests = ", ".join(sorted(protected))
             why = f"{fault.kind} would reach {guests}, and {MODES[inventory.production]} in this run"
             if self.emptied in nodes and protected <= running_there:
                 why += f" ({who_brought(self._observer, protected)})"
+            # a fault that is aimed at one guest could take a test guest instead
             if fault.hits == "sid":
                 raise refusal(replace(PRODUCTION_THERE, remedy=_TAKE_TEST_GUEST), why)
             raise refusal(PRODUCTION_THERE, why)
@@ -218,7 +219,7 @@ class Guard:
         """Write the forecast for a fault that takes known nodes away without warning, and leaves the rest to HA."""
         reach = fault.reach
         orderly = fault.family == "maintenance" or reach.guests.moved_by_operator
-        # it isn't known beforehand which nodes these faults take away, if any
+        # after a split, a deliberate loss of quorum or a short cut, we can't know beforehand which nodes go, if any
         open_ended = reach.sides or reach.quorum.intended or reach.act.undone_by
         if not reach.nodes or orderly or open_ended or not self._observer.site.cluster.proxmox:
             return

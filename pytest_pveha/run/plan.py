@@ -321,6 +321,7 @@ def _targets(
     """Return the test's targets, or all candidates if they aren't known yet. ``master`` is None if it is unknown.
 
     A test with a role gets the nodes that would play it, under each CRM master that the run may choose for it.
+    ``hits`` has the nodes that earlier tests were given, and ``subject.fit`` says how well a node suits this one.
     """
     if subject.pinned and not subject.footprint.storage:
         return [subject.pinned]

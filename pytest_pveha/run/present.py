@@ -263,7 +263,7 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
         sids = [sid for sid, state in site.cluster.wanted().items() if keeps_running(state) and sid not in test_guests]
         identity_of = identities(guest_systems(site, sids))
         cluster = ClusterState(site, after_maintenance=True)
-        starts = cluster.past_starts
+        start_tasks_by_vmid = cluster.past_starts
         outlooks = outlook(cluster, rtos={}, test_guests={}, earlier=RecoveryTimes()).guests if with_outlooks else {}
 
         def read(sid: str) -> HaGuest:
@@ -272,7 +272,7 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
                 return HaGuest("", "")
             has_agent = not lacks_agent(site, sid, row.node)
             its_outlook = None if row.lock == "migrate" else outlooks.get(sid)  # its node is about to change
-            last_starts = {task.node: task for task in starts.get(GuestId.of(sid).number, ())}
+            last_starts = {task.node: task for task in start_tasks_by_vmid.get(GuestId.of(sid).number, ())}
             failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}
             return HaGuest(row.name, row.node, has_agent, identity_of.get(sid, ""), its_outlook, failed)
 

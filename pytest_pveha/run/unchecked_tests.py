@@ -26,12 +26,12 @@ def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]])
     unchecked = _awaiting_teardown(lines)
     # A node counts as proven by any test of its loss, so all tests of an event must have judged it.
     unfinished = [test for test in planned if test["id"] not in finished]
-    doubted = {test["event"] for test in unfinished}
+    doubted_ids = {test["event"] for test in unfinished}  # an id is that of an event, or of a test
     if not any(test.get("emptied") for test in unfinished):
-        doubted.add(_awaiting_network_trial(lines))  # otherwise the next run begins with that trial on all nodes
-    doubted.discard(None)  # from tests without an event, or if no trial is awaited
+        doubted_ids.add(_awaiting_network_trial(lines))  # otherwise the next run begins with that trial on all nodes
+    doubted_ids.discard(None)  # from tests without an event, or if no trial is awaited
     for test in planned:
-        if test["id"] in doubted or test["event"] in doubted:
+        if test["id"] in doubted_ids or test["event"] in doubted_ids:
             unchecked.add(test["id"])
     return sorted(unchecked & finished)
 
@@ -47,12 +47,15 @@ def _awaiting_teardown(lines: Sequence[Line]) -> set[str]:
 
 
 def _awaiting_network_trial(lines: Sequence[Line]) -> str | None:
-    """Return the test or event of the last fault, if the network trial had yet to follow before production's return."""
-    trials = {line.test for line, trial in of_kind(lines, Trial) if trial.what == NetworkTrial.name}
-    if not trials or all(change.type != Moved.__name__ for change in open_changes(lines)):
+    """Return the test or event of the last fault, if the network trial had yet to follow before production's return.
+
+    That is so if guests are still moved away, and a fault other than a restore came after the last network trial.
+    """
+    network_trial_ids = {line.test for line, trial in of_kind(lines, Trial) if trial.what == NetworkTrial.name}
+    if not network_trial_ids or all(change.type != Moved.__name__ for change in open_changes(lines)):
         return None
     for line in reversed(lines):
-        if line.kind == TestClose.KIND and line.test in trials:
+        if line.kind == TestClose.KIND and line.test in network_trial_ids:
             break
         if line.kind == FaultPlan.KIND:
             about = FaultPlan.from_json(line.data).about

@@ -159,6 +159,8 @@ def read_as_sealed(run_dir: Path, *, tolerant_tail: bool = False) -> list[Line]:
 def says_simulated(run_dir: Path) -> bool:
     """Return whether verdict.json, or else the journal's first line, says that the site was simulated.
 
+    The folder of an incident or an acceptance record has neither, and says it in its own JSON file.
+
     Raises:
         EvidenceError: neither of them says it.
     """

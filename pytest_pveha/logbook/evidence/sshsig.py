@@ -221,14 +221,14 @@ def _keygen(*words: str | bytes, text: bytes = b"", agent: str | None = None) ->
     if agent is not None and "SSH_AUTH_SOCK" in os.environ:
         environment["SSH_AUTH_SOCK"] = os.environ["SSH_AUTH_SOCK"]
     with ExitStack() as files:
-        command, passed = ["ssh-keygen"], []
+        command, descriptors = ["ssh-keygen"], []
         for word in words:
             if isinstance(word, bytes):
                 file = files.enter_context(os.fdopen(linux.memfd_create(), "wb", buffering=0))
                 os.fchmod(file.fileno(), 0o600)  # ssh-keygen refuses a private key that others may read
                 file.write(word)
-                passed.append(file.fileno())
-            command.append(word if isinstance(word, str) else f"/dev/fd/{passed[-1]}")
+                descriptors.append(file.fileno())
+            command.append(word if isinstance(word, str) else f"/dev/fd/{descriptors[-1]}")
         try:
             process = subprocess.Popen(
                 command,
@@ -236,7 +236,7 @@ def _keygen(*words: str | bytes, text: bytes = b"", agent: str | None = None) ->
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 env=environment,
-                pass_fds=passed,
+                pass_fds=descriptors,
                 start_new_session=True,  # without a terminal it can't prompt, and killing the group ends its helpers
             )
         except OSError as error:

@@ -138,7 +138,7 @@ def with_data_loss(state: ClusterState, outcome: TimedOutcome) -> TimedOutcome:
     if lag is None:
         return outcome
     now = state.site.clock.now().utc / SECOND
-    # a job that fails or has no next run keeps to no schedule, so its last sync counts
+    # a job that fails or has no next run (an infinite interval) keeps to no schedule, so its last sync counts
     ages = [now - job.last_sync for job in jobs if job.fail_count or lag.interval == float("inf")]
     if lag.interval == float("inf"):
         return replace(outcome, loses=max(ages))

@@ -29,11 +29,11 @@ def outlook(
     """
     guests = {}
     with_service_probe = {guest.sid for guest in state.site.guests if guest.probes or guest.served_slowly}
-    disks = set(test_guests.items())
-    task_seconds = _start_tasks(state)
+    guest_storage_pairs = set(test_guests.items())
+    start_seconds_by_vmid = _start_tasks(state)
     for node in state.online:
-        lost = outcomes(state, [node], MeasuredTimes(tasks=task_seconds))
-        waits = _waits(lost, task_seconds)
+        lost = outcomes(state, [node], MeasuredTimes(tasks=start_seconds_by_vmid))
+        waits = _waits(lost, start_seconds_by_vmid)
         for guest in lost:
             hardware = state.hardware(guest.sid)
             identity = hardware.system.identity if hardware else ""
@@ -41,7 +41,7 @@ def outlook(
             if guest.fate == "not-ha":
                 guests[guest.sid] = GuestOutlook(guest.name, identity=identity, settings=settings)
                 continue
-            disks.update((guest.sid, storage) for storage in _storages(hardware))
+            guest_storage_pairs.update((guest.sid, storage) for storage in _storages(hardware))
             # a restore of its backup can't show how long such a guest takes to start
             differs_from_copy = settings is not None and any(map(settings.get, _NOT_IN_A_COPY))
             guests[guest.sid] = GuestOutlook(
@@ -58,10 +58,10 @@ def outlook(
                 uses=_networks_and_storages(hardware),
                 settings=settings,
                 hosts=_hosts(state, guest.sid, node),
-                start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in task_seconds,
+                start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in start_seconds_by_vmid,
                 lacks_memory=guest.lacks_memory,
             )
-    return OutlookLine(guests, sorted(disks), earlier)
+    return OutlookLine(guests, sorted(guest_storage_pairs), earlier)
 
 
 def _storages(hardware: Hardware | None) -> set[str]:

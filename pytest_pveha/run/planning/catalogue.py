@@ -71,7 +71,7 @@ def _tests() -> Iterator[CatalogueTest]:
 
 def _listed(test: str, function: Callable[..., Any], module: Mapping[str, Any]) -> CatalogueTest:
     """Describe a test function by its marks and fixtures. If it judges an event, the event says what it breaks."""
-    fixtures = dict.fromkeys(inspect.signature(function).parameters, "")
+    fixtures = dict.fromkeys(inspect.signature(function).parameters, "")  # name → target, which isn't chosen yet
     of_file = module.get("pytestmark", [])
     marks = [*getattr(function, "pytestmark", []), *(of_file if isinstance(of_file, list) else [of_file])]
     declared = next((Declared.of(mark.kwargs) for mark in marks if mark.name == "destructive"), None)

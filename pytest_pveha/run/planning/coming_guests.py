@@ -26,7 +26,10 @@ def scene_with(scene: PlanScene, own: Sequence[OwnGuest]) -> PlanScene:
 
 
 def lacked(asked: TargetSurvey, own: Sequence[OwnGuest], need: Need, target: str) -> Finding | None:
-    """Return why the target won't have what is needed once these test guests run; None if it will."""
+    """Return why the target won't have what is needed once the test guests ``own`` run; None if it will.
+
+    The target is a node, a guest or a storage. A test guest as the target meets every need.
+    """
     on_target = [guest for guest in own if guest.node == target]
     if need is needs.no_ha_guests and on_target:
         return replace(NOT_APPLICABLE(why=f"{target} isn't idle, because it gets a test guest"), subject=target)

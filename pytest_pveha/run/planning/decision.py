@@ -122,23 +122,23 @@ class DecisionFacts:
     def _decide_about_faults(self, test: SuiteTest, targets: Sequence[str], stops: Sequence[Finding]) -> Decision:
         """Decide by the objections to each choice of nodes (a way), and by the faults' own to each target.
 
-        The test is only skipped or refused if that holds for every way, or for every target. A test that is about to
-        begin leaves these questions to its fault, unless it has several; see ``running``.
+        The test is only skipped or refused if that holds for every way, or for every target. If the test is about to
+        begin (``running``), its fault asks these questions itself, so we ask only for a test with several faults.
         """
         possible_ways = ways(test, targets, self.scene, self.osds_on, rooms_of(self.inventory).values())
-        against_ways = []
+        objections_per_way = []
         for way in possible_ways:
-            against_ways.append(self._against(way, stops, asks_interlock=len(way) > 1 or not self.running))
-        against_targets = []
+            objections_per_way.append(self._against(way, stops, asks_interlock=len(way) > 1 or not self.running))
+        objections_per_target = []
         asks_faults = test.footprint.losses > 1 or not self.running
-        if asks_faults and not _all_refused(against_ways):
-            against_targets = [self.preflights(test, target) for target in targets]
+        if asks_faults and not _all_refused(objections_per_way):
+            objections_per_target = [self.preflights(test, target) for target in targets]
 
-        for choices in (against_ways, against_targets):
+        for choices in (objections_per_way, objections_per_target):
             if _all_ruled_out(choices):
                 return Decision(skipped=_each_once(filter(_rules_out, chain(*choices))))
-        objections = _each_once(filterfalse(_rules_out, chain(*against_ways, *against_targets)))
-        if _all_refused(against_ways) or _all_refused(against_targets):
+        objections = _each_once(filterfalse(_rules_out, chain(*objections_per_way, *objections_per_target)))
+        if _all_refused(objections_per_way) or _all_refused(objections_per_target):
             return Decision(refused=tuple(filter(_is_lasting, objections)))
         return Decision(doubts=objections, predicted=self._predicted(test, possible_ways))
 

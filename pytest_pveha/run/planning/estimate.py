@@ -89,18 +89,18 @@ def estimate(
     """
     destructive = [test for test in tests if has_work(test, scene)]
     targets = document.targets_by_test if document else {}
-    seconds = {}
-    nominal_seconds = []
+    seconds_by_event = {}
+    seconds_at_usual_pace = []
     for test in injecting_tests(destructive, scene):
         nodes = targets.get(test.id, ()) if test.role else ()
-        seconds[event_of(test)] = seconds_of(test, known, pace, nodes)
-        nominal_seconds.append(seconds_of(test, known, Pace()))
-    nominal_total = sum(nominal_seconds)
+        seconds_by_event[event_of(test)] = seconds_of(test, known, pace, nodes)
+        seconds_at_usual_pace.append(seconds_of(test, known, Pace()))
+    total_at_usual_pace = sum(seconds_at_usual_pace)
     if destructive:  # the first test also creates the test guests
-        seconds[event_of(destructive[0])] += pace.setup
-        nominal_total += pace.setup
+        seconds_by_event[event_of(destructive[0])] += pace.setup
+        total_at_usual_pace += pace.setup
 
-    total = sum(seconds.values())
+    total = sum(seconds_by_event.values())
     sources = Counter(_source_of_time(test, known) for test in destructive)
     return Estimate(
         total,
@@ -108,8 +108,8 @@ def estimate(
         learned=sources["history"],
         silent=sources["none"],
         usual=sources["faults"],
-        added=total - nominal_total,
-        each=seconds,
+        added=total - total_at_usual_pace,
+        each=seconds_by_event,
     )
 
 

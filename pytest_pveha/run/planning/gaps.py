@@ -135,7 +135,10 @@ def _obstacles(asked: Plan, decisions: Mapping[str, Decision]) -> dict[str, Find
 
 
 def _classic_tests(tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]) -> Iterator[tuple[str, Finding]]:
-    """Yield each classic test that applies to the site and that no running test shows, with its first obstacle."""
+    """Yield each classic test that applies to the site and that no running test shows, with its first obstacle.
+
+    ``obstacles`` says by test id why a test won't run.
+    """
     for classic in CLASSICS:
         runs = any(classic.is_shown_by(test.id) and test.id not in obstacles for test in tests)
         reasons = [why for name, why in obstacles.items() if classic.is_shown_by(name)]
@@ -160,7 +163,10 @@ def _without_failback(
 def _nodes(
     known: DecisionFacts, staging: Staging, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
-    """Yield each node whose power loss this run won't test, with the reason."""
+    """Yield each node whose power loss this run won't test, with the reason.
+
+    ``obstacles`` says by test id why a test won't run. A test that is pinned to no node may take any.
+    """
     power_losses = [test for test in tests if EVENT in test.fixtures]
     not_emptied = {why.subject: why for why in staging.without_turn}
     unfit = {why.subject: why for why in unfit_nodes(known, tests)}
@@ -218,7 +224,12 @@ def _why_not_restored(sid: str, obstacles: Mapping[str, Finding]) -> Finding:
 def _after_crashes(
     observer: Observer, document: RunPlan, obstacles: Mapping[str, Finding], unrestored: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
-    """Yield the classic tests and VMs whose times this run won't measure, although it crashes production guests."""
+    """Yield the classic tests and VMs whose times this run won't measure, although it crashes production guests.
+
+    Args:
+        obstacles: test id → why it won't run.
+        unrestored: VM → why no restore or restart times its boot. A crash of that VM times it instead.
+    """
     # a recovery counts only if we see the guest respond
     process_only = {guest.sid for guest in observer.site.guests if guest.shows_only_its_process}
     crashed: set[str] = set()
@@ -277,7 +288,7 @@ def _containers(
     """Yield the containers whose boot neither a restore nor a restart of this run will time."""
     unrestored = _unrestored_containers(inventory, tests, obstacles)
     # a container that an evacuation stops gets its boot timed, if a network probe reaches it
-    routes = {}
+    routes = {}  # container → (its node, its target); the target is empty if it doesn't move
     for evacuation in staging.emptied:
         for sid in evacuation.stops:
             if sid in unrestored and sid in observer.site.guests.sids:

@@ -210,7 +210,7 @@ class Offers:
 
     def _untested_nodes(self) -> list[str]:
         """Return the nodes that neither this run nor a later one would test."""
-        if not any(test.pin.emptied for test in self.tests):
+        if not any(test.pin.emptied for test in self.tests):  # no test needs an empty node, so no shutdown would help
             return []
         staging = self.asked.staging
         tested = {evacuation.node for evacuation in (*staging.emptied, *staging.later_turns)}

@@ -236,7 +236,11 @@ def _for_test_guests(own: Sequence[OwnGuest]) -> float:
 
 
 def _restores(site: Site) -> dict[str, float]:
-    """Return each guest's and tier's seconds of restore beyond the marks, by the size of the first backup found."""
+    """Return each guest's and tier's seconds of restore beyond the marks, by the size of the first backup found.
+
+    A key is a guest's id, a tier's name, or ``ALL_TIERS`` for a standby's whole drill. A small guest's value is
+    negative, and doesn't shorten its tier.
+    """
     if site.backups is None or site.backups.block.restore is None:
         return {}
     preferred = site.backups.block.storage
@@ -269,7 +273,10 @@ def _replicating(site: Site) -> frozenset[str]:
 
 
 def _with_migrations(pace: Pace, site: Site) -> Pace:
-    """Return the pace with the slowest migration link, the cluster's limits, and the migrations that take long."""
+    """Return the pace with the slowest migration link, the cluster's limits, and the migrations that take long.
+
+    Those are keyed by a VM's id for its own migration, and by a node's name for that of all its HA VMs.
+    """
     cluster = site.cluster
     vms = [row for row in cluster.guests().values() if row.status == "running" and GuestId.of(row.sid).is_vm]
     network, addresses = migration.network(cluster), cluster.addresses()

@@ -82,8 +82,10 @@ def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
         return True
     if footprint.storage_loss is StorageLoss.ALL_PATHS_OF_ONE_NODE or _only_migrates_live(test):
         return False
+    # a restore harms only a copy, but any riskier test of a guest harms the guest itself
     if footprint.guest and footprint.risk > Risk.RESTORE and not footprint.spares_guests:
         return footprint.guest not in inventory.own_ids or footprint.hits_a_node
+    # the roles crm-master and other-N get their node in the plan
     has_one_known_node = test.role in LED or place_of(test.role) > 0 or bool(footprint.node)
     return footprint.hits_a_node and (footprint.losses > 1 or not has_one_known_node)
 
@@ -317,7 +319,10 @@ class Pins:
         return ""
 
     def _note_later_turns(self, nodes: Iterable[str]) -> None:
-        """Add each node that this run doesn't empty to ``later_turns``, or its obstacle to ``without_turn``."""
+        """Add each node that this run doesn't empty to ``later_turns``, or its obstacle to ``without_turn``.
+
+        Only a plan that is ``asking`` for a consent has later turns. What it asks for is then no obstacle.
+        """
         never_touch = self.known.inventory.never_touch
         for node in sorted(set(nodes) - never_touch - {planned.node for planned in self.emptied}):
             evacuation, refused = self.evacuations.of(node), self.evacuations.refusals(node)
@@ -333,7 +338,12 @@ class Pins:
                 self.later_turns.append(evacuation)
 
     def _pin(self, judging: Sequence[SuiteTest], fit: Fits, misfits: Callable[[str], int]) -> Pin:
-        """Choose the best node for one event's tests, record the choice, and return their pin; or leave them out."""
+        """Choose the best node for one event's tests, record the choice, and return their pin; or leave them out.
+
+        Args:
+            fit: returns how well a node suits these tests. Anything above PARTLY means that they can't run there.
+            misfits: returns how many of the run's events a node doesn't suit well.
+        """
         test = judging[0]
         nodes, earlier_nodes = self._candidates(test), self._nodes_of(test)
         if not nodes:

@@ -36,7 +36,7 @@ def ways(
         targets: what the test hits, or the nodes among which the run will choose.
         rooms: the nodes of each room.
     """
-    choices = [targets]
+    choices = [targets]  # each item is a list of targets
     if "room" in test.footprint.targets and len(targets) < len(scene.nodes):
         # if another node must become CRM master first, the targets are several rooms, and only one of them is lost
         choices = [room for room in rooms if set(room) <= set(targets)] or choices

@@ -58,7 +58,7 @@ class Strikes:
         for test, subject in tests:
             if not (self.new_consent or granted(test, self.inventory, on_any_target=True)):
                 continue
-            strike, place = self._strike(test, subject), place_of(test.role)
+            strike, role_number = self._strike(test, subject), place_of(test.role)
             # it hits only test guests, so production feels nothing but Ceph's stalls
             if test.pin.emptied or test.footprint.guest in self.inventory.own_ids:
                 stalls = strike.stalls * (test.footprint.in_a_row or 1)
@@ -69,8 +69,8 @@ class Strikes:
                 continue
             earlier = joined_by_test.get(test.of_all_roles)
             # only a role ``other-N`` that hits one node and no single guest can join
-            takes_turns = place > 0 and strike.count <= 1 and not strike.guests
-            if not takes_turns or (earlier and place == 1):
+            takes_turns = role_number > 0 and strike.count <= 1 and not strike.guests
+            if not takes_turns or (earlier and role_number == 1):
                 yield strike
             else:
                 joined_by_test[test.of_all_roles] = earlier.joined(strike) if earlier else strike

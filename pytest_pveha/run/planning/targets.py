@@ -54,7 +54,8 @@ def targets_asked(inventory: InventoryFile, of: str) -> Iterator[Targets]:
 def sharing_a_storage(site: Site, sid: str) -> list[str]:
     """Return the guests that may have a disk on a storage of this one, with itself; none if the site doesn't tell.
 
-    A replicated guest stands only for itself, because it starts from another node's copy.
+    A replicated guest stands only for itself, because it starts from another node's copy. A guest whose
+    disks can't be read may share any storage.
     """
     if not site.cluster.proxmox:
         return []

@@ -30,22 +30,22 @@ def counted_on(tests: Sequence[SuiteTest], inventory: InventoryFile) -> list[Sui
 
 def untried(document: RunPlan, tests: Sequence[SuiteTest], history: History) -> Iterator[str]:
     """Yield a warning if a test relies on a production node's watchdog that no earlier test or run has tried."""
-    targets = {test.id: set(test.target_names) for test in document.tests}
-    hosts = _production_hosts(document)
+    nodes_of_test = {test.id: set(test.target_names) for test in document.tests}
+    production_nodes = _production_hosts(document)
     watchdog_tests = [test for test in tests if test.footprint.tries_watchdog]
     may_be_tried: set[str] = set()
     for test in watchdog_tests:
-        may_be_tried |= targets[test.id] & hosts
+        may_be_tried |= nodes_of_test[test.id] & production_nodes
     tried = set(history.agenda.tried_watchdogs)
-    if len({test.role for test in watchdog_tests}) >= len(may_be_tried):  # each role takes another node
+    if len({test.role for test in watchdog_tests}) >= len(may_be_tried):  # enough roles to try each of these nodes
         tried |= may_be_tried
     at_risk: set[str] = set()
     for test in tests:
         # the tests are in the run's order, so this counts only for later ones
-        if test in watchdog_tests and len(targets[test.id]) == 1:
-            tried |= targets[test.id]
+        if test in watchdog_tests and len(nodes_of_test[test.id]) == 1:
+            tried |= nodes_of_test[test.id]
         elif test.footprint.waits_for_watchdog and not test.pin.emptied:
-            at_risk |= (targets[test.id] & hosts) - tried
+            at_risk |= (nodes_of_test[test.id] & production_nodes) - tried
     if at_risk:
         yield f"The watchdog is untried on {', '.join(sorted(at_risk))}. If it fails in a test, HA guests run twice."
 

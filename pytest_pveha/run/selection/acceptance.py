@@ -83,8 +83,8 @@ def own_name(test: SuiteTest) -> str:
 
 def with_own_faults(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     """Return the site's own tests that add a fault to the run."""
-    events = {test.event for test in tests if test.event and not is_own(test)}
-    return [test for test in tests if test.declared is not None and is_own(test) and test.event not in events]
+    built_in_events = {test.event for test in tests if test.event and not is_own(test)}
+    return [test for test in tests if test.declared is not None and is_own(test) and test.event not in built_in_events]
 
 
 def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection[str]) -> list[SuiteTest]:

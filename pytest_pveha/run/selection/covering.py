@@ -61,7 +61,8 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
             other_cuts.add(test.id)
     # one for each node besides the master that no other test cuts off
     needed = max(1, nodes - 1 - len(other_cuts))
-    if any(1 < role_number <= needed for _, role_number in power_losses):  # the master may be one of the busy nodes
+    # Ask the site only if its answer could drop another test. The master may be one of the busy nodes.
+    if any(1 < role_number <= needed for _, role_number in power_losses):
         needed = max(1, min(needed, busy() - 1))
     return [test for test, role_number in power_losses if role_number > needed]
 

@@ -230,7 +230,7 @@ def watchdogs_unproven(
     for result in earlier:
         # ``is_open``: the test was refused, or may have missed what it tried
         if result.is_open:
-            if result.verdict != "not proven":
+            if result.verdict != "not proven":  # its fault may have hit these nodes
                 still_proven.difference_update(result.nodes)
         elif result.verdict in ("accepted", "rejected"):
             tried.update(result.nodes)

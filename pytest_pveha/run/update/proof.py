@@ -98,7 +98,10 @@ def unshown(node: str, baseline: Sequence[Trial], required: Iterable[Trial], now
 
 
 def _whole_trials_lost(node: str, baseline: Sequence[Trial], now: Sequence[Trial]) -> Iterator[str]:
-    """Yield the trials that once passed, and of which nothing passes now, whatever hardware the guests have today."""
+    """Yield the trials that once passed, and of which nothing passes now, whatever hardware the guests have today.
+
+    The backup trial runs on one node for all, so it counts wherever it has passed.
+    """
     passes = [result for result in baseline if result.outcome == Trial.PASSED]
     for trial in sorted({result.what for result in passes if result.node == node or result.what == _BACKUP}):
         results = [result for result in now if result.what == trial]

@@ -55,6 +55,8 @@ class Rollout:
     def fix_baseline(self, nodes: Collection[str]) -> None:
         """Record the trials' results on the old software, and the checks that fail before the first command.
 
+        Nodes in the states WAITING and CURRENT still have the old software.
+
         Raises:
             PreflightRefused: the trials wouldn't show whether production can return to one of these nodes.
         """

@@ -129,7 +129,10 @@ def _production_on(node: str, known: DecisionFacts) -> set[str]:
 
 
 def _require_targets(nodes: Sequence[str], known: DecisionFacts, present: Mapping[str, NodeSoftware]) -> None:
-    """Raise UnsafeTarget if the first node's guests could only leave for older software."""
+    """Raise UnsafeTarget if the first node's guests could only leave for older software.
+
+    ``routes.age`` is a sort key in which older software is less.
+    """
     if not nodes or not _production_on(nodes[0], known):
         return
     first = nodes[0]
@@ -185,7 +188,10 @@ def announcement(
     *,
     rebalances: bool = False,
 ) -> Iterator[str]:
-    """Yield what the plan and the run say about the update as a whole."""
+    """Yield what the plan and the run say about the update as a whole.
+
+    ``turns.nodes`` are updated in this run, ``turns.current`` need no update, and ``turns.later`` weren't asked for.
+    """
     if not turns.nodes:
         yield f"Nothing is due on {', '.join(turns.current)}, and nothing was touched."
         return
