@@ -71,6 +71,7 @@ class Claims:
         """Write a claim for each guest of the measure, with its tier's objective; a single one if it has no guest."""
         defined_in = origin(measure.measure)
         for guest in measure.guests or (None,):
+            # an ``Objective`` has a limit for each tier, so only a guest turns it into a number
             value: Objective | float | None = objective
             if isinstance(objective, Objective) and guest:
                 value = objective.of(guest)

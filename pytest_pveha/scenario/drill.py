@@ -261,6 +261,7 @@ class Drill:
                     reasons = carried_by(refused)
                     if not reasons:
                         raise
+                    # the closed network exists only while several copies run together
                     if self._network is not None and all(why.code in _NO_ROOM for why in reasons):
                         turn.line = replace(turn.line, alone=reasons[0].headline)
                         return

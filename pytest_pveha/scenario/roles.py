@@ -133,8 +133,8 @@ def cast(
         hits: which nodes were chosen already.
     """
     if role == "fullest":
-        fullest = sorted(nodes, key=lambda name: -busy.get(name, 0))
-        return next(chain((name for name in fullest if fit(name).suits), fullest), None)
+        fullest_first = sorted(nodes, key=lambda name: -busy.get(name, 0))
+        return next(chain((name for name in fullest_first if fit(name).suits), fullest_first), None)
     if role == "crm-master":
         return master if master in nodes else None
     others, place = _others(nodes, master, busy, hits), place_of(role)

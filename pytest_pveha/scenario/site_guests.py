@@ -119,6 +119,7 @@ class SiteGuests(Guests):
             pytest.skip(f"not proven: by its rules {guest.sid} may run on no other node than {home.name}")
         if not (allowed := allowed & suitable(facts.state, guest.sid)):
             pytest.skip(f"not applicable: {guest.sid} is kept apart from a guest on each other node that suits it")
+        # HA may allow a node, and still take the guest back from there to one that it prefers
         stays_on = keepable(rules, self._site.nodes.names, guest.sid)
         nodes = [node for node in self._site.nodes if node.name in allowed & stays_on]
         if not nodes:
@@ -243,12 +244,12 @@ def untried(
 
 def replicas_on(site: Site, guests: Guests, nodes: Iterable[Node]) -> Replicas:
     """Return those of the guests that have an enabled replication job on these nodes; maybe none."""
-    states = {}
+    report_by_guest = {}
     for node in nodes:
         jobs = site.replication.on(node.name).values()
         clock = node.clock_offset()
         for guest in guests:
-            own = tuple(job for job in jobs if f"{job.vmid}" == GuestId.of(guest.sid).number and not job.disabled)
-            if own:
-                states[guest.sid] = JobReport(node.name, own, clock)
-    return Replicas((guest for guest in guests if guest.sid in states), states, site.clock.now())
+            its_jobs = tuple(job for job in jobs if f"{job.vmid}" == GuestId.of(guest.sid).number and not job.disabled)
+            if its_jobs:
+                report_by_guest[guest.sid] = JobReport(node.name, its_jobs, clock)
+    return Replicas((guest for guest in guests if guest.sid in report_by_guest), report_by_guest, site.clock.now())

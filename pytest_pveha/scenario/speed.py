@@ -49,18 +49,18 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
         why = "it responded or wrote too seldom" if sid in timeable else "it has neither a `tcp` probe nor a `canary`"
         note_unobserved(observer, f"speed of {sid} after its move or restart", why)
     # the first timing is short, so it only makes a guest a suspect
-    slower = {
+    suspects = {
         sid: _unsure(sid, node_by_guest[sid], "it seemed slower, and couldn't be timed again")
         for sid, _, ratio in first_timings
         if max(ratio.low, ratio.value or 0) > objective
     }
-    while slower and not deadline.expired():
-        observer.tell("guests are as fast as before", in_words(slower.values()))
-        _time_again(watch, slower, node_by_guest, objective)
-    if slower and (work := work_under_way(observer)):
-        for sid, finding in slower.items():
-            slower[sid] = _unsure(sid, node_by_guest[sid], f"{finding.details}; that may be because of {work}")
-    findings = list(slower.values())
+    while suspects and not deadline.expired():
+        observer.tell("guests are as fast as before", in_words(suspects.values()))
+        _time_again(watch, suspects, node_by_guest, objective)
+    if suspects and (work := work_under_way(observer)):
+        for sid, finding in suspects.items():
+            suspects[sid] = _unsure(sid, node_by_guest[sid], f"{finding.details}; that may be because of {work}")
+    findings = list(suspects.values())
     if isinstance(objective, Default):  # the inventory promises no speed, so a slower guest only warns
         findings = [finding.at("warning") for finding in findings]
     return unless(findings, yes(f"no guest is slower after its move or start ({len(timed)} timed)"))

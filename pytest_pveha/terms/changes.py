@@ -125,16 +125,16 @@ def own_power_offs(offs: Iterable[tuple[str, int]], node: str, tasks: Sequence[P
 
 def _tasks(change: Change, tasks: Sequence[PveTask]) -> list[PveTask]:
     """Return the tasks that may have made the change: they are about its guest and node, and their type does that."""
-    what, number = _about(change)
-    candidates = [task for task in tasks if not change.subject or (number and task.is_about(number))]
-    if what == ChangeKind.STOPPED:
+    kind, vmid = _about(change)
+    candidates = [task for task in tasks if not change.subject or (vmid and task.is_about(vmid))]
+    if kind == ChangeKind.STOPPED:
         candidates = _since_last_start(candidates)
-    if GuestId.of(change.subject).is_vm and not what & ChangeKind.MOVED:  # a request to move a VM doesn't stop it
+    if GuestId.of(change.subject).is_vm and not kind & ChangeKind.MOVED:  # a request to move a VM doesn't stop it
         candidates = [task for task in candidates if task.type != ASK_TO_MOVE]
     return [
         task
         for task in candidates
-        if task_type(task.type).does & what
+        if task_type(task.type).does & kind
         and (not task.refused or change.what == ChangeKind.CONFIGURED)  # it may have written a part before it failed
         and (not change.node or not task.node or task.node == change.node)
     ]

@@ -43,16 +43,21 @@ FIND_HANDLES: ContextVar[Callable[[object, Wanted], Collection[Any] | None]] = C
 
 
 def wanted_by(function: Callable[..., object]) -> dict[str, Wanted]:
-    """Return the parameters that take guests, nodes or OSDs. A site's own functions get their arguments unchanged."""
+    """Return the parameters that take guests, nodes or OSDs. A site's own functions get their arguments unchanged.
+
+    The annotations tell the kinds of handle, and whether a parameter takes one, several, or either.
+    """
     if not function.__module__.startswith("pytest_pveha."):
         return {}
     parameters = {}
     for name, annotation in function.__annotations__.items():
         types = str(annotation).split(" | ")
-        one = [_ONE[word] for word in types if word in _ONE]
-        several = [_SEVERAL[word] for word in types if word in _SEVERAL]
-        if (one or several) and name not in _NO_NODES:
-            parameters[name] = Wanted(tuple(dict.fromkeys(one + several)), bool(one), bool(several))
+        single_kinds = [_ONE[word] for word in types if word in _ONE]
+        plural_kinds = [_SEVERAL[word] for word in types if word in _SEVERAL]
+        if (single_kinds or plural_kinds) and name not in _NO_NODES:
+            parameters[name] = Wanted(
+                tuple(dict.fromkeys(single_kinds + plural_kinds)), bool(single_kinds), bool(plural_kinds)
+            )
     return parameters
 
 

@@ -86,7 +86,11 @@ class ChangeRequest:
 
 
 def _paths(part: str, item: str, *, new: bool) -> str | None:
-    """Return a pattern for the API paths that can change this setting; None if the API can't change it."""
+    """Return a pattern for the API paths that can change this setting; None if the API can't change it.
+
+    ``part`` is a guest, a node, a pool, the HA resources, or another section of the configuration. ``item`` is its
+    entry, such as a resource or a node's file.
+    """
     if part.startswith(GUESTS):
         return _GUEST.format(vmid=GuestId.of(part).number)
     if part == RESOURCES:

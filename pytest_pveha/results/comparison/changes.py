@@ -90,6 +90,10 @@ def _configuration(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[st
 
 
 def _changed_items(part: str, old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
+    """Return the names of the items that differ in one part of the configuration. The name "" means the whole file.
+
+    HA resources that differ only in default values count as equal.
+    """
     items = [item for item in {*old, *new} if digests_differ(old.get(item), new.get(item))]
     if part == RESOURCES:
         items = [item for item in items if not same_resource(str(old.get(item)), str(new.get(item)))]

@@ -140,6 +140,7 @@ def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Comp
     if not now:
         return Compared(of, "missing", earlier[0].unit, _median(earlier), None)
     unit = now[0].unit
+    # each pair has one sample of this run, and the earlier samples to compare it with
     pairs = _pairs(earlier, now)
     if not pairs:
         return Compared(of, "new", unit, None, _median(now))

@@ -122,30 +122,30 @@ def _summed(
     entries = _without_former_guests(entries, present)
     newest_proofs: dict[object, Proof] = {}
     seconds: dict[str, float] = {}
-    accepted: dict[str, str] = {}
-    tried: dict[str, str] = {}
+    last_accepted_at: dict[str, str] = {}
+    last_tried_at: dict[str, str] = {}
     identities: dict[str, str] = {}
-    failed: dict[str, tuple[Finding, ...]] = {}
+    open_failures: dict[str, tuple[Finding, ...]] = {}
     for entry in entries:
-        failed = {test: findings for test, findings in failed.items() if test not in entry.accepted}
-        failed |= entry.failed
+        open_failures = {test: findings for test, findings in open_failures.items() if test not in entry.accepted}
+        open_failures |= entry.failed
         identities |= entry.identities
         newest_proofs.update({(proof.cell, proof.test): proof for proof in entry.proofs})
         seconds |= entry.seconds
-        accepted |= dict.fromkeys(entry.accepted, entry.past.at)
-        tried |= dict.fromkeys(entry.tried, entry.past.at)
+        last_accepted_at |= dict.fromkeys(entry.accepted, entry.past.at)
+        last_tried_at |= dict.fromkeys(entry.tried, entry.past.at)
     return History(
         runs=tuple(entry.past for entry in entries),
         proofs=tuple(newest_proofs[cell] for cell in sorted(newest_proofs, key=str)),
         seconds=seconds,
-        accepted=accepted,
+        accepted=last_accepted_at,
         uncounted=tuple(sorted(uncounted)),
         entries=tuple(entry for entry in entries if entry.sealed),
         killed=tuple(entry for entry in entries if not entry.sealed),
-        tried=tried,
+        tried=last_tried_at,
         times=reduce(updated, (entry.times for entry in entries), RecoveryTimes()),
         identities=identities,
-        failed=failed,
+        failed=open_failures,
     )
 
 

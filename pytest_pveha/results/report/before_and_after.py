@@ -67,8 +67,8 @@ def _is_updated(comparison: StoredComparison) -> bool:
 def _main_rows(comparison: StoredComparison) -> list[ComparedFigure]:
     """Return what has changed most clearly, and always the recovery."""
     in_both = [row for row in comparison.rows if row.before is not None and row.now is not None]
-    telling = [row for row in in_both if row.state != "same" or row.before or row.now]
-    return [row for number, row in enumerate(telling) if number < _MOST_ROWS or row.of == "recovery_time"]
+    not_always_zero = [row for row in in_both if row.state != "same" or row.before or row.now]
+    return [row for number, row in enumerate(not_always_zero) if number < _MOST_ROWS or row.of == "recovery_time"]
 
 
 def _row(row: ComparedFigure) -> ChangedFigure:

@@ -106,9 +106,9 @@ def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
     same_verdict: list[Finding] = []
     for test, _ in group:
         same_verdict += [finding for finding in test.findings if finding.verdict == first.verdict]
-    alike = [finding for finding in same_verdict if words.alike(finding) == words.alike(first)]
-    worst = _worst(alike or [first])
-    related = [*alike, *(finding for finding in same_verdict if words.topic(finding) == words.topic(worst))]
+    similar = [finding for finding in same_verdict if words.alike(finding) == words.alike(first)]
+    worst = _worst(similar or [first])
+    related = [*similar, *(finding for finding in same_verdict if words.topic(finding) == words.topic(worst))]
     other_subjects = sorted({finding.subject for finding in related} - {worst.subject, ""})
     details = words.joined(
         words.as_sentence(words.short(worst.details, _LONGEST)),

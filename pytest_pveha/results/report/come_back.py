@@ -67,12 +67,12 @@ def rows(
         needs: what the acceptance needs. A guest's state there replaces its forecast's own result.
         limits: each guest's RTO.
     """
-    unlisted_needs = {need.id: need for need in needs if need.kind is Kind.GUEST}
+    needs_without_row = {need.id: need for need in needs if need.kind is Kind.GUEST}
     table = []
     for guest in sorted(forecasts, key=lambda guest: _WORST_FIRST.index(guest.outcome)):
-        need = unlisted_needs.pop(guest.sid, None)
+        need = needs_without_row.pop(guest.sid, None)
         table.append(_row(guest, results.word(need.state) if need else word(guest)))
-    for need in unlisted_needs.values():  # those that are left have no forecast
+    for need in needs_without_row.values():  # those that are left have no forecast
         table.append(ComeBackRow(need.id, f"{results.word(need.state)}\n{need.why}".rstrip(), seen="nothing"))
     table = [row._replace(rto=limit(limits[row.guest])) if row.guest in limits else row for row in table]
     # the first line of a result is its word, such as "proven"
@@ -134,6 +134,7 @@ def _reasons(guest: Forecast) -> Iterator[str]:
         yield f"It may stay down: {guest.why}."
     if guest.lacks_memory:
         yield f"{words.capital(may_lack_memory(guest.sid, guest.nodes, guest.lacks_memory).headline)}."
+    # ``shown`` maps each thing that it needs on its recovery nodes to the outcome of its trial
     if FAILED in guest.shown.values():
         yield "A trial failed on its recovery node."
     if guest.in_time in _LATE:
@@ -157,6 +158,7 @@ def _reasons(guest: Forecast) -> Iterator[str]:
 def _shown(guest: Forecast) -> Iterator[str]:
     """Yield what was seen to work on the guest's recovery nodes, and what wasn't."""
     outcome_by_need = dict(guest.shown)
+    # the guest itself has booted on every node on which HA would start it
     if guest.boot and {*guest.nodes} <= {*guest.boot.nodes}:
         outcome_by_need["its own boot"] = PASSED
 

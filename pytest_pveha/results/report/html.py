@@ -299,11 +299,12 @@ def _coverage(coverage_map: CoverageMap) -> dict[str, Any] | None:
 
 def _gate(verdict: StoredVerdict) -> dict[str, Any]:
     """Return the template's variables for the readiness checks. One that only warned gets the warning's badge."""
-    warned = {finding.code for finding in verdict.gate_findings if not finding.counts}
+    warning_codes = {finding.code for finding in verdict.gate_findings if not finding.counts}
     checks = []
     for check in verdict.gate.checks:
         codes = {finding.code for finding in check.findings}
-        result = WARNING if codes and codes <= warned else answer(check.answer)
+        # a check only warned if it has findings, and none of them counts against the verdict
+        result = WARNING if codes and codes <= warning_codes else answer(check.answer)
         advice = "" if check.answer == "yes" else check.advice
         checks.append({"title": check.title or check.id, "badge": result, "saw": check.saw, "advice": advice})
     return {"verdict": badge(verdict.gate.verdict), "checks": checks}

@@ -73,14 +73,14 @@ def _measured(verdict: StoredVerdict, names: Mapping[str, str]) -> Iterator[KeyF
         yield _slowest("Downtime of a guest", "downtime", tests, names)
         yield _slowest("Longest write stall", "write_stall", tests, names)
     else:
-        others = [test for test in tests if _OTHER_NODE.match(target_of(test.id))]
-        master = [test for test in tests if target_of(test.id).startswith("crm-master")]
-        yield _slowest("Recovery after losing a node", "recovery_time", others, names)
-        yield _slowest("Recovery after losing the CRM master", "recovery_time", master, names)
+        of_other_nodes = [test for test in tests if _OTHER_NODE.match(target_of(test.id))]
+        of_master = [test for test in tests if target_of(test.id).startswith("crm-master")]
+        yield _slowest("Recovery after losing a node", "recovery_time", of_other_nodes, names)
+        yield _slowest("Recovery after losing the CRM master", "recovery_time", of_master, names)
     # a warning's long downtime, as after a reset of the whole site, must not hide one that fails
-    judged = [_without_warnings(test) for test in tests]
-    if any(test.claims_of("service_downtime") for test in judged):
-        yield _slowest("Downtime of a service", "service_downtime", judged, names)
+    without_warnings = [_without_warnings(test) for test in tests]
+    if any(test.claims_of("service_downtime") for test in without_warnings):
+        yield _slowest("Downtime of a service", "service_downtime", without_warnings, names)
     yield _lost_or_twice(tests, names)
     if not verdict.is_watched:
         yield _slowest("Restore from backup", "restore_time", tests, names)

@@ -17,18 +17,18 @@ def matrix(paths: Sequence[PathLine]) -> dict[str, Any] | None:
     """Return the table of which node reaches which other node's BMC, and the problems; None if none was asked."""
     if not paths:
         return None
-    asked = {(path.peer, path.bmc): path for path in paths}
-    names = list(dict.fromkeys([path.peer for path in paths] + [path.bmc for path in paths]))
+    path_by_ends = {(path.peer, path.bmc): path for path in paths}
+    nodes = list(dict.fromkeys([path.peer for path in paths] + [path.bmc for path in paths]))
     rows = []
-    for peer in names:
-        cells = [None if bmc == peer else _cell(asked.get((peer, bmc))) for bmc in names]
+    for peer in nodes:
+        cells = [None if bmc == peer else _cell(path_by_ends.get((peer, bmc))) for bmc in nodes]
         rows.append({"peer": words.clean(peer), "cells": cells})
     troubles = []
-    for path in asked.values():
+    for path in path_by_ends.values():
         if problems := _troubles(path):
             name = words.clean(f"{path.peer} → {path.bmc}")
             troubles.append({"path": name, "text": words.clean("; ".join(problems))})
-    return {"bmcs": [words.clean(name) for name in names], "rows": rows, "troubles": troubles}
+    return {"bmcs": [words.clean(name) for name in nodes], "rows": rows, "troubles": troubles}
 
 
 def _cell(path: PathLine | None) -> dict[str, str]:

@@ -114,20 +114,20 @@ def draw(lanes: Sequence[Lane], marks: Sequence[Mark]) -> Picture:
     flags = _flags([*marks, *(Mark(rto, f"you allow {limit(rto)}") for rto in rtos)], axis)
     top = max(flag.y for _, flag in flags) + 2 * _GAP
     bottom = top + _ROW * len(lanes)
-    rules, labels = [], []
+    mark_lines, labels = [], []
     for mark, flag in flags:
-        rules.append(Rule(axis.x(mark.at), flag.y - FONT_SIZE + 2, bottom - _GAP, "moment"))
+        mark_lines.append(Rule(axis.x(mark.at), flag.y - FONT_SIZE + 2, bottom - _GAP, "moment"))
         labels.append(flag)
     labels += axis.labels(bottom + FONT_SIZE)
-    boxes, limits = [], []
+    boxes, rto_lines = [], []
     for number, lane in enumerate(lanes):
         y = top + _ROW * number
         its_boxes, its_labels = _draw_lane(lane, y, axis)
         boxes += its_boxes
         labels += its_labels
         if lane.rto in rtos:
-            limits.append(Rule(axis.x(lane.rto or 0.0), y - 3, y + _BAR + 3, "limit"))
-    return Picture(bottom + _AXIS, tuple(rules), tuple(boxes), tuple(limits), tuple(labels))
+            rto_lines.append(Rule(axis.x(lane.rto or 0.0), y - 3, y + _BAR + 3, "limit"))
+    return Picture(bottom + _AXIS, tuple(mark_lines), tuple(boxes), tuple(rto_lines), tuple(labels))
 
 
 def _draw_lane(lane: Lane, y: float, axis: _Axis) -> tuple[list[Box], list[Label]]:

@@ -256,11 +256,14 @@ class PlanPage:
         return [f"{word}: {reason}" for reason in self.trouble if _word_for(reason) == word]
 
     def _obstacles(self, cut: Cut) -> Iterator[str]:
-        """Yield what is known to refuse or fail tests: the site's state, the consent, and the second signature."""
+        """Yield what is known to refuse or fail tests: the site's state, the consent, and the second signature.
+
+        ``approval`` says why the signature is invalid. It is empty if that is valid, and None if none is needed.
+        """
         yield from _predicted_outcomes(self.decisions, cut)
         for word in ("would not be proven", "will reject the run", _REFUSED):
             yield from _first_of(self._trouble(word), cut)
-        if self.proposes:
+        if self.proposes:  # a new consent follows, so it doesn't matter what the present one refuses
             return
         if self.refusals and cut is not Cut.NOTHING:  # in detail, each test has its own
             reasons = Counter(chain(*self.refusals.values()))

@@ -187,14 +187,14 @@ def _stalls(stalls: Stalls, cut: Cut) -> str:
 
 def _shutdowns(document: RunPlan, cut: Cut) -> Iterator[str]:
     """Yield the lines about guests that are shut down while a node is tested, or to make room for others."""
-    staying, making_room, reasons = set[str](), set[str](), list[str]()
+    on_tested_nodes, making_room, reasons = set[str](), set[str](), list[str]()
     for emptied in document.emptied:
-        staying.update(sid for sid in emptied.shutdowns if sid not in emptied.elsewhere)
+        on_tested_nodes.update(sid for sid in emptied.shutdowns if sid not in emptied.elsewhere)
         making_room.update(emptied.elsewhere)  # guests that are shut down on other nodes
         for sid in emptied.shutdowns:
             reasons.append(f"for the tests of {emptied.node}, {sid} is SHUT DOWN: {emptied.stops[sid]}")
-    if staying and cut >= Cut.SOME_NAMES:
-        yield f"SHUT DOWN while their node is tested: {', '.join(sorted(staying))}"
+    if on_tested_nodes and cut >= Cut.SOME_NAMES:
+        yield f"SHUT DOWN while their node is tested: {', '.join(sorted(on_tested_nodes))}"
     elif reasons and cut < Cut.SOME_NAMES:
         yield from dict.fromkeys(reasons)
         yield _LOST_MACHINE

@@ -121,9 +121,9 @@ def table(
         anchors: the places of single tests' details, by the test's id.
         names: the names that people use for guests, by id.
     """
-    broken = {test.id: _broken(timelines.get(test.id)) for test in tests}
+    faults_by_test = {test.id: _broken(timelines.get(test.id)) for test in tests}
     hit_nodes: set[str] = set()
-    for faults in broken.values():
+    for faults in faults_by_test.values():
         hit_nodes.update(_nodes(faults))
     nodes = sorted(hit_nodes, key=_natural)[:OPTIONS]
     guests, more_guests = _guests(tests)
@@ -131,12 +131,12 @@ def table(
     css_classes |= {name: f"g{number}" for number, name in enumerate(guests, start=1)}
     scenarios = []
     for group in by_function(tests).values():
-        runs = tuple(_run(test, broken[test.id], anchors, names, css_classes) for test in group[:MOST_RUNS])
+        runs = tuple(_run(test, faults_by_test[test.id], anchors, names, css_classes) for test in group[:MOST_RUNS])
         scenarios.append(_scenario(group, runs))
-    verdicts = {shown.css: shown for shown in map(of_test, tests)}
+    badge_by_css = {shown.css: shown for shown in map(of_test, tests)}
     return ScenarioTable(
         scenarios=tuple(scenarios),
-        verdicts=tuple(Option(f"v-{css}", shown.text) for css, shown in verdicts.items()),
+        verdicts=tuple(Option(f"v-{css}", shown.text) for css, shown in badge_by_css.items()),
         nodes=tuple(Option(css_classes[node], node) for node in nodes),
         guests=tuple(Option(css_classes[guest], names.get(guest, guest)) for guest in guests),
         more_guests=more_guests,

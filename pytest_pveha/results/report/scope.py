@@ -141,6 +141,7 @@ def _was_only_shut_down(sid: str, stops: Sequence[GuestStops]) -> bool:
 def _longest_outage(harm: Harm) -> Iterator[str]:
     """Yield the sentences about the longest outage that surely happened, and about those of unknown length."""
     outages = downtime.ours(harm.outages)
+    # ``low`` and ``high`` are the least and most seconds that an outage lasted
     if certain := [outage for outage in outages if outage.low]:
         longest = max(certain, key=downtime.middle)
         yield f"The longest measured outage was that of {longest.guest}: {downtime.length([longest])}."

@@ -101,7 +101,10 @@ def _core_among(key: str, tests: Sequence[JudgedTest]) -> Core | None:
 
 
 def _partly_tested(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> Statement:
-    """Return an open statement, with a note about those of its tests that have passed."""
+    """Return an open statement, with a note about those of its tests that have passed.
+
+    ``row.tests`` has the verdicts that the judge stored for the statement, and ``tests`` the same tests in full.
+    """
     verdicts = {test.verdict for test in row.tests}
     sentences = [_passed([test for test in tests if test.is_accepted and test.caveat not in (STOPPED, NO_MIGRATION)])]
     if any(test.caveat == NO_CONTENT for test in tests):

@@ -134,7 +134,10 @@ def bars(ident: str, title: str, description: str, rows: Sequence[ValueBar]) -> 
 
 
 def steps(ident: str, title: str, description: str, rows: Sequence[PhaseBar]) -> Markup:
-    """Draw phases below each other. Each bar begins where the previous one ended."""
+    """Draw phases below each other. Each bar begins where the previous one ended.
+
+    A phase without an end is a moment, and gets a dot.
+    """
     reach = max((edge for row in rows for edge in (row.begin, row.end) if edge is not None), default=0.0)
     scale = _Scale(min((row.begin for row in rows), default=0.0), reach * 1.02, _LABELS, WIDTH - _FIGURES)
     height = _TOP + _ROW * len(rows)

@@ -98,6 +98,7 @@ def _claim(claim: Claim) -> str:
 
 
 def _not_proven(verdict: StoredVerdict) -> Iterator[str]:
+    """Yield what else isn't proven, apart from tests that have their own lines or weren't asked for."""
     listed_tests = {test.id for test in verdict.tests if test.id != GATE}
     left = [item for item in verdict.not_proven if item.id not in listed_tests and item.code not in UNASKED]
     if left:

@@ -54,10 +54,12 @@ class CertainCode:
     def __init__(
         self, definition: ast.FunctionDef, function: Callable[..., Any], fixtures: Mapping[str, Callable[..., Any]]
     ) -> None:
+        """Collect the test's names, and note what each argument stands for if it is a fixture of ours."""
         self._definition = definition
         self._own_code = [function, *(fixture for fixture in fixtures.values() if not is_ours(fixture))]
         code = function.__code__
         self._assignments = Counter[str]()
+        """Variable → how often the test binds or deletes it."""
         for node in ast.walk(definition):
             if isinstance(node, ast.Name) and not isinstance(node.ctx, ast.Load):
                 self._assignments[node.id] += 1
@@ -65,6 +67,7 @@ class CertainCode:
         self._globals = function.__globals__
         self._arguments = {argument.arg for argument in definition.args.args}
         self._locals: dict[str, Known] = {}
+        """Variable → what it certainly stands for. A variable that is rebound has no entry."""
         for name in self._arguments - self._assignments.keys():
             if name in fixtures and is_ours(fixtures[name]):
                 self._locals[name] = _result_of(fixtures[name])
@@ -77,6 +80,7 @@ class CertainCode:
             yield from self._of_node(statement)
 
     def _of_node(self, node: ast.AST) -> Iterator[ast.expr | ast.stmt]:
+        """Yield the parts that run whenever the node does, and then the node. Note what its variables get assigned."""
         if isinstance(node, _MAY_NOT_RUN):
             return
         for part in self._certain_parts(node):
@@ -182,7 +186,10 @@ class CertainCode:
 
 @cache
 def _names_set_in(module: ModuleType | None) -> frozenset[str]:
-    """Return the attributes, globals and faults that a module's code may define or replace when it runs."""
+    """Return the attributes, globals and faults that a module's code may define or replace when it runs.
+
+    We must not report these as typos. A patch such as ``setattr("a.b.name", …)`` gives the last part of its text.
+    """
     if module is None or module.__name__.startswith("_pytest."):
         return frozenset()
     try:
@@ -229,6 +236,10 @@ def _known(value: object) -> Known:
 
 
 def _attribute_of(owner: Known, name: str) -> Known:
+    """Return what ``owner.name`` stands for: a module's member, a property's result, or a method; else None.
+
+    A method counts only if every subclass has it with the same signature, because the object may be of a subclass.
+    """
     if isinstance(owner, ModuleType):
         return _known(getattr(owner, name, None))
     if not isinstance(owner, Instance):

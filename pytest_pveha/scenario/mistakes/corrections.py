@@ -115,24 +115,25 @@ _OWNERS: Final[dict[type, _Owner]] = {
 def correction(holder: type | ModuleType, name: str) -> str:
     """Return a message that says what to write instead of that attribute of a class or module of ours."""
     owner = _owner(holder)
-    plain = name.lower().replace("_", "")
+    bare_name = name.lower().replace("_", "")
     missing = f"{owner.title} has no `{name}`"
+    # ``faults`` maps a fault's call to the names that users try for it; ``readings`` maps such a name to our spelling
     for call, guesses in owner.faults.items():
-        if plain in guesses.split():
+        if bare_name in guesses.split():
             verb = call.partition("(")[0]
             wait = f". In that block, wait with `run.expect({_WAITS[verb]})`" if verb in _WAITS else ""
             return (
                 f"{missing}. Write `with faults.{call}:` in a test with the mark destructive, so that the run checks "
                 f"the consent and undoes the fault{wait}"
             )
-    if owner.faults is OF_NODES and plain in _ON:
+    if owner.faults is OF_NODES and bare_name in _ON:
         return f"{missing}. The run switches the node on again at the end of `with faults.power_cut(node):`"
-    if holder is Bmc and plain in _STATE:
+    if holder is Bmc and bare_name in _STATE:
         return f'{missing}. `bmc.power_state()` returns "on" or "off"'
 
     names = _public_names(holder)
-    meant = [name] if name in owner.readings else closest(name, [*owner.readings, *names])
-    spellings = [owner.readings.get(word) or f"{owner.variable}.{_spelling(holder, word)}" for word in meant]
+    likely_names = [name] if name in owner.readings else closest(name, [*owner.readings, *names])
+    spellings = [owner.readings.get(word) or f"{owner.variable}.{_spelling(holder, word)}" for word in likely_names]
     if spellings:
         return f"{missing}. Write `{'` or `'.join(dict.fromkeys(spellings))}`"
     own_fault = ". Define a fault of your own with `shell_fault` in conftest.py" if owner.variable == "faults" else ""
@@ -174,6 +175,7 @@ def _public_names(holder: type | ModuleType) -> Collection[str]:
                 names.append(name)
     else:
         names = [name for name in dir(holder) if not hasattr(tuple, name)]
+        # ``dir`` misses the attributes that only instances have
         names += holder.__annotations__ if is_dataclass(holder) else ()
         names += _set_by_constructor(holder) if holder is Objectives else ()
         names += ["name", "bmc"] if issubclass(holder, Node) else ()

@@ -100,6 +100,10 @@ class _FaultBlock:
         self._after = after
 
     def remarks(self) -> Iterator[Remark]:
+        """Yield what the test awaits or asserts at the wrong moment, in the fault's ``with`` block or after it.
+
+        ``_verb`` is the method of ``faults``, such as ``power_cut``, and ``_target`` the source of its first argument.
+        """
         for statement in self._inside:
             yield from self._of_expectation(statement)
             yield from self._of_calls(statement)
@@ -134,6 +138,7 @@ class _FaultBlock:
             yield Remark(statement, f"HA usually fences no node for planned work. Expect `{condition}({node})`")
 
     def _of_calls(self, statement: ast.stmt) -> Iterator[Remark]:
+        """Yield a remark for each call in the fault's block that sleeps, or asks about the node that the fault took."""
         for call in ast.walk(statement):
             if not isinstance(call, ast.Call):
                 continue
@@ -149,14 +154,18 @@ class _FaultBlock:
                 yield Remark(call, f"`{text}` finds none once they have left. Use the fixture `residents`")
 
     def _too_early(self, check: ast.Assert, waits: Sequence[_Wait]) -> Iterator[Remark]:
-        read = set()
+        """Yield a remark if the assert reads an attribute that changes only some time after the fault begins or ends.
+
+        Each of ``waits`` names faults (``verbs``), such attributes, and the condition to await first.
+        """
+        attributes_read = set()
         for part in ast.walk(check.test):
             if not isinstance(part, ast.Attribute) or not isinstance(owner := self._code.meaning(part.value), Instance):
                 continue
-            if part.attr not in ("node", "is_running") or owner.cls is Guest:
-                read.add(part.attr)
+            if part.attr not in ("node", "is_running") or owner.cls is Guest:  # these two count only on a guest
+                attributes_read.add(part.attr)
         for wait in waits:
-            if self._verb in wait.verbs and not read.isdisjoint(wait.attributes):
+            if self._verb in wait.verbs and not attributes_read.isdisjoint(wait.attributes):
                 expectation = f"run.expect({wait.condition.format(target=self._target)})"
                 yield Remark(
                     check, f"an assert doesn't wait for the cluster. Write, for example, `{expectation}` first"

@@ -82,13 +82,14 @@ def mistakes_in(
         return Mistakes()
     if not isinstance(definition, ast.FunctionDef):
         return Mistakes()
-    first_remarks: dict[str, Remark] = {}
+    remark_by_text: dict[str, Remark] = {}
     for remark in _remarks(definition, CertainCode(definition, function, fixtures), inventory, marked):
-        if remark.text not in first_remarks or remark.is_certain > first_remarks[remark.text].is_certain:
-            first_remarks[remark.text] = remark
+        # report each text once: its first certain remark, or else its first
+        if remark.text not in remark_by_text or remark.is_certain > remark_by_text[remark.text].is_certain:
+            remark_by_text[remark.text] = remark
     certain: list[str] = []
     likely: list[str] = []
-    for remark in first_remarks.values():
+    for remark in remark_by_text.values():
         (certain if remark.is_certain else likely).append(f"line {first_line + remark.node.lineno - 1}: {remark.text}")
     return Mistakes(certain, likely)
 
@@ -96,6 +97,10 @@ def mistakes_in(
 def _remarks(
     definition: ast.FunctionDef, code: CertainCode, inventory: InventoryFile, marked: Declared | None
 ) -> Iterator[Remark]:
+    """Yield all remarks on the test: typos, calls without effect, misuses, unlisted faults, and wrong timing.
+
+    Typos are sought only in code that always runs. Elsewhere, only a call without effect is a certain mistake.
+    """
     reader = _Proofreader(code, inventory)
     always_run = set()
     for node in code.nodes():
@@ -167,6 +172,7 @@ class _Proofreader:
             yield from self._of_key(node)
 
     def _of_attribute(self, node: ast.Attribute) -> Iterator[str]:
+        """Yield the mistake if a module or object of ours lacks the attribute, or a function was left uncalled."""
         owner, name = self._code.meaning(node.value), node.attr
         if self._code.may_be_set(name):
             return
@@ -200,6 +206,7 @@ class _Proofreader:
                 yield not_in_inventory(str(key), "HA guest with the id", sids)
 
     def _of_call(self, call: ast.Call) -> Iterator[str]:
+        """Yield the mistakes of a call: it calls no function, or passes wrong arguments to one of ours."""
         called, name = self._code.meaning(call.func), ast.unparse(call.func)
         if isinstance(called, Instance) and "__call__" not in dir(called.cls):
             yield f"`{name}` is no function, so it takes no parentheses"
@@ -230,9 +237,13 @@ class _Proofreader:
             is_duration = parameter in _DURATIONS and "str" in annotation
             if is_duration and (isinstance(value, str) or (value is not None and "float" not in annotation)):
                 parse_duration(value)
-            types = annotation.split(" | ")
-            if all(self._is_no(name, argument, function) for name in types):
-                example = 'a duration, such as "5 min"' if is_duration else _EXAMPLES.get(types[0], f"a {types[0]}")
+            allowed_types = annotation.split(" | ")
+            if all(self._is_no(type_name, argument, function) for type_name in allowed_types):
+                example = (
+                    'a duration, such as "5 min"'
+                    if is_duration
+                    else _EXAMPLES.get(allowed_types[0], f"a {allowed_types[0]}")
+                )
                 raise UsageError(f"`{parameter}` takes {example}, and `{ast.unparse(argument)}` is none")
 
     def _is_no(self, annotation: str, node: ast.expr, function: Callable[..., object]) -> bool:
@@ -248,6 +259,10 @@ class _Proofreader:
         return isinstance(cls, type) and is_ours(cls) and not issubclass(cls, PLAIN_TYPES) and self._is_plain(node)
 
     def _check_handles(self, node: ast.expr, wanted: Wanted) -> None:
+        """Raise UsageError if the argument, or a member of it, certainly is no guest, node or OSD of the wanted kinds.
+
+        It may be a handle, or a literal name or id. A name isn't checked if only the site knows its guests.
+        """
         if isinstance(node, ast.List | ast.Tuple | ast.Set):
             for member in node.elts:
                 self._check_handles(member, wanted)

@@ -28,16 +28,16 @@ def failure_message(failures: Sequence[str], observer: Observer, found: Snapshot
 def _about_guests(observer: Observer, found: Snapshot) -> str:
     """Name every guest that is down or away, and every node that is offline; empty if the cluster shows none."""
     try:
-        members = observer.site.cluster.membership().online
-        listed = observer.site.cluster.guests()
+        online_by_node = observer.site.cluster.membership().online
+        present_guests = observer.site.cluster.guests()
     except SiteError as error:
         return f"We can't tell which guests are down or away: {error}."
-    rows = []
+    differences = []
     for sid, place in as_before_faults(observer, found).guests.items():
-        if difference := _difference(sid, Placement.of(place), listed.get(sid), members):
-            rows.append(difference)
-    sentences = [f"These guests are not as they were found: {'; '.join(rows)}."] if rows else []
-    if offline := sorted(node for node, online in members.items() if not online):
+        if difference := _difference(sid, Placement.of(place), present_guests.get(sid), online_by_node):
+            differences.append(difference)
+    sentences = [f"These guests are not as they were found: {'; '.join(differences)}."] if differences else []
+    if offline := sorted(node for node, online in online_by_node.items() if not online):
         sentences.append(f"These nodes are offline: {', '.join(offline)}.")
     return " ".join(sentences)
 

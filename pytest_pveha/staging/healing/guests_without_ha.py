@@ -110,15 +110,15 @@ class GuestsWithoutHa:
             return [f"{node} is still starting or stopping its guests"]
         now = {sid: Placement(state, node) for sid, state in self._observer.site.cluster.guests_on(node).items()}
         self.repairs.look(replace(self._found, guests={sid: str(place) for sid, place in now.items()}))
-        differences, requests = [], 0
+        differences, request_count = [], 0
         for sid, was in self._differing(node, now):
-            ran = was.state == "running"
-            must_wait = self._was_just_asked(sid) or requests == MAX_WORKERS or (ran and sid in held)
+            was_running = was.state == "running"
+            must_wait = self._was_just_asked(sid) or request_count == MAX_WORKERS or (was_running and sid in held)
             if not must_wait:
-                is_ours = self._start(sid, node) if ran else self._shut_down(sid, node)
+                is_ours = self._start(sid, node) if was_running else self._shut_down(sid, node)
                 if not is_ours:
                     continue
-                requests += 1
+                request_count += 1
             differences.append(f"guest {sid}: {was} → {now[sid]}")
         return differences
 

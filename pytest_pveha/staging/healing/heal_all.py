@@ -431,7 +431,7 @@ def _rebuild_folder(declared: InventoryFile, site: Site, on_nodes: RunOnNodes, b
             Note(text, requested=sorted(requested or ())).write_to(journal.write)
         if "stage" in on_nodes.about:
             journal.write(StageLine.KIND, on_nodes.about["stage"])
-        if on_nodes.changes:
+        if on_nodes.changes:  # copies of the open changes, by the time of writing; the newest counts
             for change in on_nodes.changes[max(on_nodes.changes)]:
                 journal.write(ChangeLine.KIND, change)
         for name, plan in sorted(on_nodes.plans.items()):

@@ -103,7 +103,10 @@ def waits_for_proof(lines: list[Line]) -> str:
 
 
 def _refuse_while_unproven(lines: list[Line]) -> None:
-    """Raise HealFailed if all that is left keeps production away from an unproven node."""
+    """Raise HealFailed if the run's only open changes keep production off a node that isn't proven after its update.
+
+    The message adds what else differed from the site as found when the run ended.
+    """
     if node := waits_for_proof(lines):
         why = f"{Unproven(node)}, so production stays on the other nodes. {Unproven(node).by_hand}"
         rows = (row for _, snapshot in of_kind(lines, SnapshotLine) for row in snapshot.differences or ())

@@ -40,15 +40,15 @@ def _times(lines: Sequence[Line]) -> HealedRun | None:
         return None
     line, found = snapshots[-1]
     found_at = found.site.get("configured_at") or _moment(line)
-    of_tests = [line for line in lines if line.test]
-    faults = [line for line, _ in of_kind(of_tests, FaultPlan)]
+    lines_of_tests = [line for line in lines if line.test]
+    fault_lines = [line for line, _ in of_kind(lines_of_tests, FaultPlan)]
     # HA may still have had a migration queued that somebody requested just before the first fault
-    began = min((_moment(line) - QUEUED for line in faults if line.test == faults[-1].test), default=found_at)
-    requested: dict[str, float] = {}
-    for line, note in of_kind(of_tests, Note):
+    began = min((_moment(line) - QUEUED for line in fault_lines if line.test == fault_lines[-1].test), default=found_at)
+    last_request_at: dict[str, float] = {}
+    for line, note in of_kind(lines_of_tests, Note):
         for sid in note.requested or ():
-            requested[sid] = _moment(line)
-    return HealedRun(found_at, max(found_at, began), requested)
+            last_request_at[sid] = _moment(line)
+    return HealedRun(found_at, max(found_at, began), last_request_at)
 
 
 def _moment(line: Line) -> float:

@@ -116,6 +116,7 @@ def heal_site(
 
     def ask(observer: Observer) -> Answer:
         try:
+            # ``meant`` is the state to restore: the site as found, apart from what other people have changed
             meant, now, diffs = _compare(observer, found, keeps_migrations=keeps_migrations)
         except SiteError as error:
             return cant_tell(str(error))
@@ -270,7 +271,7 @@ def _request_repairs(
     site, found = observer.site, meant.site
     mono = site.clock.now().mono
     obstacles = _Obstacles(observer)
-    reasons = set()
+    reasons_to_wait = set()
     for sid in _ours_under_ha(observer, meant, now):
         was = Placement.of(found.guests[sid])
         guest = Placement.of(now.guests.get(sid, "absent"))
@@ -280,13 +281,13 @@ def _request_repairs(
             continue
         moves_so_far = last_requests[sid].moves_home if sid in last_requests else 0
         attempt = _LastRequest(mono, moves_so_far)
-        service = Placement.of(now.services.get(sid, "")).state
-        is_at_rest = service == "started" or (service == "stopped" and was.state == "stopped")
+        ha_state = Placement.of(now.services.get(sid, "")).state
+        is_at_rest = ha_state == "started" or (ha_state == "stopped" and was.state == "stopped")
         if is_at_rest and guest.node != was.node:
             if obstacles.is_migrating(sid):
                 continue
-            if why := obstacles.against_move(sid, guest.node, was.node, runs=service == "started"):
-                reasons.add(why)
+            if why := obstacles.against_move(sid, guest.node, was.node, runs=ha_state == "started"):
+                reasons_to_wait.add(why)
                 continue
             # after so many failed live migrations, restart it at home, once
             move = site.cluster.relocate if may_relocate and moves_so_far == ALIVE else site.cluster.migrate
@@ -295,16 +296,16 @@ def _request_repairs(
             move(sid, was.node, site.clock.deadline(READ))
             # it counts only now, because a lost request doesn't show that the VM can't migrate live
             last_requests[sid] = _LastRequest(mono, moves_so_far + 1)
-        elif service == "error" and Placement.of(found.services[sid]).state == "started":
+        elif ha_state == "error" and Placement.of(found.services[sid]).state == "started":
             # only disabling ends that state; a later round starts it like any stopped service
             last_requests[sid] = attempt
             repairs.ask(_disabling(sid))
             request(observer, sid, "disabled")
-        elif was.state == "running" and guest.state == "stopped" and service == "stopped":
+        elif was.state == "running" and guest.state == "stopped" and ha_state == "stopped":
             last_requests[sid] = attempt
             repairs.ask(starting(sid, guest.node))
             site.cluster.start(sid, guest.node, site.clock.deadline(READ))
-    return sorted(reasons)
+    return sorted(reasons_to_wait)
 
 
 def _ours_under_ha(observer: Observer, meant: HealTarget, now: Snapshot) -> list[str]:

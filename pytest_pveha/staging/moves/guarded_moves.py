@@ -204,6 +204,7 @@ class GuardedMoves:
     def confirm_starts(self) -> MoveTrouble:
         """Wait until the guests that we shut down and started again respond as before. Return any trouble."""
         ours = [sid for sid in self.shut_down if sid not in self._observer.left_to_others]
+        # a guest has been started again if its change ``Stopped`` is no longer open
         started = [sid for sid in ours if not self.changes.of(Stopped, sid)]
         watches = [self._start_watch(self.shut_down[sid], 0.0) for sid in started]  # one response is enough
         trouble = MoveTrouble()
@@ -376,6 +377,7 @@ class GuardedMoves:
         for sid in sorted(journey.retreating.keys() & mover.failed.keys()):
             self._note(mover.failed[sid])
         for sid, watch in journey.current_watches.items():
+            # ``theirs``: somebody else has stopped, moved or removed the guest
             if watch.works or watch.theirs:
                 self._conclude(watch)
             elif not (watch.harm or sid in mover.failed or journey.may_settle_later(watch)):
@@ -389,7 +391,7 @@ class GuardedMoves:
         move, changes = watch.move, self.changes
         silences = changes.of(Silent, move.sid)
         ended_silences = silences
-        if watch.theirs:
+        if watch.theirs:  # somebody else has stopped, moved or removed it
             self.taken_over.add(move.sid)
         else:  # a guest that fell silent on the network must respond there again; its agent doesn't suffice
             ended_silences = [silence for silence in silences if move.liveness.show_life(by_network=silence.by_network)]
@@ -409,7 +411,7 @@ class GuardedMoves:
         restarting = any(watch.move.restarts and not watch.is_decided for watch in watches.values())
         for sid, watch in watches.items():
             watch.look(rows.get(sid), moving=sid in mover.goals, others_restart=restarting)
-            if watch.theirs:
+            if watch.theirs:  # somebody else has stopped, moved or removed it, so we leave it alone
                 mover.goals.pop(sid, None)
             if watch.harm is None or sid in journey.retreating or watch.harm in trouble.harm:
                 continue

@@ -214,7 +214,7 @@ class LaterWatch:
             guest.last_good, guest.missed, guest.disks = self._now, 0.0, DiskActivity(self._observer, sid)
             return True
         if sight.state is not _State.UNKNOWN:
-            guest.missed = guest.missed or self._now
+            guest.missed = guest.missed or self._now  # when it was first seen to fail
         if sight.state is _State.SILENT:
             guest.disks.look(guest.node)
         if sight.state is _State.GONE or excused:

@@ -119,7 +119,7 @@ class MoveWatch:
             moving: its move or start is still under way.
             others_restart: we have taken down another guest, which may be its router or its database.
         """
-        if row is None:
+        if row is None:  # ``theirs`` means that somebody else has removed, stopped or moved the guest
             self.theirs = True
             return
         if self.theirs or self.harm or not self._is_look_due():
@@ -202,7 +202,8 @@ class MoveWatch:
     ) -> None:
         """Probe the guest, record the answer, and judge a silence that has lasted too long, unless ``may_wait``.
 
-        While the guest is still on its source, an answer only updates ``last_good``.
+        While the guest is still on its source, an answer only updates ``last_good``. A guest that somebody else has
+        stopped since its first response (``first_good``) becomes ``theirs``, and is watched no longer.
         """
         state = state or self._site.cluster.guest_state(row.sid, row.node)
         if self.first_good and state.status == "stopped" and self._was_done_by_others(ChangeKind.DOWN):
@@ -223,6 +224,7 @@ class MoveWatch:
         """Decide whether a guest that is silent for too long is harmed, a colleague's, or worth waiting for.
 
         A colleague's stop or pause explains any silence. A snapshot, a backup or a reboot only explains one that ends.
+        The result is ``harm``, ``theirs`` (a colleague did it), ``unseen`` (why we can't tell), or none, to wait on.
         """
         may_be_silent = self._excused_until is not None and not self._excused_until.expired()
         if self._has_worked:
@@ -289,7 +291,7 @@ class MoveWatch:
         self._settled_at = self._settled_at or self._clock.deadline(self._settle_seconds)
         if self.works or moving or not self._settled_at.expired():
             return
-        # a reboot resets this count
+        # ``_page_faults`` is the VM's count before its move, which only a reboot can lower
         if self._page_faults and not self._has_worked and 0 < self._count_page_faults() < self._page_faults:
             self._note_harm(CRASHED, "its system has booted anew")
         else:

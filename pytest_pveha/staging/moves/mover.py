@@ -143,7 +143,7 @@ class Mover:
             is_meant_for_ha = wanted.get(sid, "ignored") != "ignored"
             if (row := rows.get(sid)) is None:  # somebody has removed it
                 why = ""
-            elif (sid in manager.services) != is_meant_for_ha:
+            elif (sid in manager.services) != is_meant_for_ha:  # the CRM lags behind the configuration
                 why = "waits for HA's next round"
             elif row.lock or GuestId.of(sid).number in busy:
                 why = f"is busy ({row.lock or 'task'})"

@@ -42,11 +42,11 @@ class Timers:
 
     def cover(self, changes: Sequence[Change]) -> list[str]:
         """Arm, replace or remove the nodes' timers, so that they would undo just these changes. Return problems."""
-        wanted, troubles = self._scripts_for(changes), []
-        if wanted == self._scripts:
+        script_by_node, troubles = self._scripts_for(changes), []
+        if script_by_node == self._scripts:
             return []
         self.close()  # stop the renewals while the timers change
-        for node in sorted(self._scripts.keys() - wanted.keys()):
+        for node in sorted(self._scripts.keys() - script_by_node.keys()):
             try:
                 self._dead_men.withdraw(LASTING, node)
                 del self._scripts[node]
@@ -56,7 +56,7 @@ class Timers:
                 # the old script might restore a failback that must now stay off
                 if any(isinstance(change, Held) and change.protects for change in changes):
                     troubles.append(f"a timer on {node} might let HA move guests back: {error}")
-        for node, script in wanted.items():
+        for node, script in script_by_node.items():
             if script == self._scripts.get(node):
                 continue
             try:

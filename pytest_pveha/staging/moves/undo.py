@@ -297,7 +297,11 @@ def _leave_to_others(changes: OpenChanges) -> dict[str, str]:
 
 
 def _note_what_became_of(changes: OpenChanges, move: Moved) -> None:
-    """Record it if a colleague has moved or stopped the guest since its move, or if it has crashed."""
+    """Record it if a colleague has moved or stopped the guest since its move, or if it has crashed.
+
+    A change that is closed as ``THEIRS`` is a colleague's, and we don't undo it. A crashed guest gets an open change
+    ``Stopped``, so that we start it again.
+    """
     site = changes.observer.site
     row = site.cluster.guests().get(move.sid)
     if row is None or row.node == move.home or changes.of(Stopped, move.sid):
@@ -352,10 +356,10 @@ def _move_home(guarded_moves: GuardedMoves, home: str, danger: str, staying: Map
         danger = str(Unproven(home))
     trouble = MoveTrouble(unseen=danger)
     moves = _still_away(changes, home)
-    going = [move for move in moves if move.sid not in staying]
-    if going and not danger:
+    free_to_go = [move for move in moves if move.sid not in staying]
+    if free_to_go and not danger:
         _require_in_service(changes.observer.site, home)
-        trouble = _travel_home(guarded_moves, going, home)
+        trouble = _travel_home(guarded_moves, free_to_go, home)
         moves = _still_away(changes, home)
     for move in moves:
         changes.failed(move, danger or _why_away(move.sid, trouble, staying))
@@ -413,29 +417,29 @@ def _under_way(site: Site, moves: Sequence[Moved]) -> list[str]:
     """Return those of the guests that HA or a task is migrating now."""
     services = site.cluster.manager().services
     moved_by_ha = {sid for sid, service in services.items() if service.state in ("migrate", "relocate")}
-    numbers = {task.id for task in site.cluster.running_tasks() if task.type in MIGRATIONS}
-    return [move.sid for move in moves if move.sid in moved_by_ha or GuestId.of(move.sid).number in numbers]
+    migrating_vmids = {task.id for task in site.cluster.running_tasks() if task.type in MIGRATIONS}
+    return [move.sid for move in moves if move.sid in moved_by_ha or GuestId.of(move.sid).number in migrating_vmids]
 
 
 def _travel_home(guarded_moves: GuardedMoves, moves: Sequence[Moved], home: str) -> MoveTrouble:
     """Move the stopped guests home, then let a test guest try the routes, then move the running ones."""
     changes, cluster = guarded_moves.changes, guarded_moves.changes.observer.site.cluster
     rows, online = cluster.guests(), cluster.online_nodes()
-    stopped, running = {}, []
+    goals_of_stopped, moves_of_running = {}, []
     for move in moves:
         if move.sid not in rows or rows[move.sid].node not in online:
             continue
         if cluster.guest_status(move.sid, rows[move.sid].node) == "stopped":
-            stopped[move.sid] = Goal(home)
+            goals_of_stopped[move.sid] = Goal(home)
         else:
-            running.append(move)
-    mover = Mover(changes.observer, changes.dead_men, stopped)
+            moves_of_running.append(move)
+    mover = Mover(changes.observer, changes.dead_men, goals_of_stopped)
     mover.reach(f"the stopped guests are back on {home}")
-    if stopped:
+    if goals_of_stopped:
         start_stopped(changes)
-    trouble = _try_routes_home(guarded_moves, home, [rows[move.sid].node for move in running])
+    trouble = _try_routes_home(guarded_moves, home, [rows[move.sid].node for move in moves_of_running])
     if not trouble.danger:
-        planned = [guarded_moves.prepare(rows[move.sid], home, move.group) for move in running]
+        planned = [guarded_moves.prepare(rows[move.sid], home, move.group) for move in moves_of_running]
         trouble = guarded_moves.move_all(planned, leaving=False)
     trouble.failed |= mover.failed
     return trouble

@@ -202,17 +202,19 @@ def _one_of_each_kind(
     """
     ha_disks = Counter(disk.storage for disk in disks if disk.ha)
     all_disks = Counter(disk.storage for disk in disks)
-    here = [storage for storage in usable if node in usable[storage]]
+    on_node = [storage for storage in usable if node in usable[storage]]
     # the most HA disks first, then shared storages, then the most disks of any guest
-    here.sort(key=lambda storage: (-ha_disks[storage.name], not storage.shared, -all_disks[storage.name], storage.name))
-    any_is_used = any(all_disks[storage.name] for storage in here)
-    chosen, kinds = [], set()
-    for storage in here:
+    on_node.sort(
+        key=lambda storage: (-ha_disks[storage.name], not storage.shared, -all_disks[storage.name], storage.name)
+    )
+    any_is_used = any(all_disks[storage.name] for storage in on_node)
+    chosen, chosen_kinds = [], set()
+    for storage in on_node:
         kind = storage.type, storage.external
         is_spare = any_is_used and storage.shared and not all_disks[storage.name]
-        if storage.name in site.served or not (is_spare or kind in kinds):
+        if storage.name in site.served or not (is_spare or kind in chosen_kinds):
             chosen.append(storage)
-            kinds.add(kind)
+            chosen_kinds.add(kind)
     return chosen
 
 
@@ -248,9 +250,9 @@ def _portable(guest: OwnGuest, facts: MoveFacts, nodes: Collection[str]) -> OwnG
     if not guest.is_vm:
         return guest
     template_hardware, settings = hardware(guest.inherited), {}
-    machines = set(filter(None, in_parallel(nodes, facts.machines).values()))
-    if machines:
-        common = frozenset.intersection(*machines)
+    machine_sets = set(filter(None, in_parallel(nodes, facts.machines).values()))
+    if machine_sets:
+        common = frozenset.intersection(*machine_sets)
         newest = machine_types.newest(common, q35="q35" in guest.inherited.get("machine", ""))
         if newest and template_hardware.machine not in common:
             settings["machine"] = newest
@@ -258,6 +260,7 @@ def _portable(guest: OwnGuest, facts: MoveFacts, nodes: Collection[str]) -> OwnG
     feature_sets = {facts.features(node) & template_hardware.inherited for node in nodes if template_hardware.inherited}
     if len(feature_sets) > 1:
         common = frozenset.intersection(*feature_sets)
+        # take the highest x86-64 level whose features all nodes have
         settings["cpu"] = next((level for level in reversed(LEVELS) if LEVELS[level] <= common), "kvm64")
     return replace(guest, portable=settings)
 

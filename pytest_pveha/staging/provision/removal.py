@@ -212,6 +212,7 @@ class _Removal:
         """
         row = next((row for sid, row in look.rows.items() if GuestId.of(sid).number == guest.number), None)
         if row is None:
+            # ``copies.free`` says whether the VMID is unused, even by guests that are hidden from us
             if not self._site.copies.free(int(guest.number)):
                 return no(f"a guest has the number {guest.number}, but our API token doesn't see it")
             return self._deleting_ha_entries(guest, guest.node, look, ours=False) or yes(f"{guest.sid} is gone")
@@ -332,6 +333,7 @@ class _Removal:
 
         strays = []
         for storage in guest.storages:
+            # a shared storage has one list for all nodes, so its key has no node
             place = storage, None if storage in self._shared_storages else holder
             if place not in self._listed or among(self._listed[place]):
                 self._listed[place] = volumes_at(self._site, storage, holder)

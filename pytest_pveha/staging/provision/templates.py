@@ -78,6 +78,7 @@ def _obstacle(sid: str, settings: dict[str, str], *, addressed: bool) -> str | N
         return f"template {sid} runs Windows, where writes can't be measured"
     if is_vm and not has_agent(settings):
         return f"template {sid} has no guest agent in its options"
+    # a ``medium`` is a CD, and the only drive that is ``made_anew`` at each start is that of cloud-init
     if any(not drive.storage and not drive.medium for drive in drives):
         return f"template {sid} has a disk or folder of its node"
     if any(key.startswith("lxc.") for key in settings):

@@ -192,14 +192,14 @@ def _restore(trial_run: TrialRun, backups: Mapping[TrialGuest, _Backup]) -> Iter
     plain = trial_run.survey.plain_guests(
         [tested.node for tested in backups], [tested.guest.storage for tested in backups]
     )
-    copies, work = {}, {}
+    original_of, commands = {}, {}
     for tested, guest in zip(backups, plain, strict=True):
         copy = TrialGuest(backups[tested].kind.applied_to(guest), tested.node)
-        copies[copy] = tested
-        work[copy] = [_restoring(copy, backups[tested].volume, trial_run.run_id), copy.command("start")]
-    trial_run.reserve([copy.guest for copy in copies])
-    for copy, result in guest_steps.attempt(trial_run, "the test guests are restored", work).items():
-        tested = copies[copy]
+        original_of[copy] = tested
+        commands[copy] = [_restoring(copy, backups[tested].volume, trial_run.run_id), copy.command("start")]
+    trial_run.reserve([copy.guest for copy in original_of])
+    for copy, result in guest_steps.attempt(trial_run, "the test guests are restored", commands).items():
+        tested = original_of[copy]
         yield tested, _compared(trial_run, copy, backups[tested].content) if result == PASSED else result
 
 

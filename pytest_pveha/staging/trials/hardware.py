@@ -139,6 +139,11 @@ class HardwareTrial(PlannedTrial):
         return 1 if self.models else 0
 
     def seconds(self, node: str | None = None) -> float:
+        """Estimate how long the trial takes: for the test guests of one node, or by default for all their tours.
+
+        ``at_once`` guests share a turn. It costs ``AROUND``, and ``PER_NODE`` for each node of its longest tour.
+        ``model.guests`` has a key for each node that the test guest visits.
+        """
         if node is not None:
             count = len([model for model in self.models if node in model.guests])
             return ceil(count / self.at_once) * (AROUND + 2 * PER_NODE)
@@ -207,19 +212,19 @@ def _early_models(
 def _passed_before(trial_run: TrialRun, node: str, planned: Sequence[Model]) -> list[Model]:
     """Return test guests for the kinds that have passed on the node earlier, and that the plan doesn't repeat."""
     survey, models = trial_run.survey, []
-    migrated = {result.subject for result in trial_run.earlier if result.what == "migration"}
-    repeated = set()
+    migrated_kinds = {result.subject for result in trial_run.earlier if result.what == "migration"}
+    repeated_kinds = set()
     for model in planned:
         # a planned guest that won't migrate doesn't repeat an earlier trial in which its kind did
-        if model.is_early or model.migrates or str(model.kind) not in migrated:
-            repeated.add(str(model.kind))
-    for subject in sorted(passed_on(trial_run.earlier, "hardware", node) - repeated):
+        if model.is_early or model.migrates or str(model.kind) not in migrated_kinds:
+            repeated_kinds.add(str(model.kind))
+    for subject in sorted(passed_on(trial_run.earlier, "hardware", node) - repeated_kinds):
         kind = kinds_in_use(survey).get(subject)
         if kind is None or not has_storages(survey, kind, node):
             continue
         visited = _visited(trial_run.earlier, subject)
-        guests = {name: sids for name, sids in visited.items() if has_storages(survey, kind, name)}
-        models.append(Model.of(survey, kind, guests, guests[node], migrates=subject in migrated))
+        sids_by_node = {name: sids for name, sids in visited.items() if has_storages(survey, kind, name)}
+        models.append(Model.of(survey, kind, sids_by_node, sids_by_node[node], migrates=subject in migrated_kinds))
     return models
 
 
@@ -235,18 +240,18 @@ def _visited(results: Iterable[Trial], subject: str) -> dict[str, Sequence[str]]
 def _gaps(survey: TrialSurvey, production: Sequence[ProductionGuest], models: Sequence[Model]) -> Iterator[_Gap]:
     """Yield each part of a production guest that none of the test guests has, with the reason."""
     tried_storages: set[str] = set()
-    unbridged: set[str] = set()
+    sids_without_bridge: set[str] = set()
     for model in models:
         tried_storages |= model.kind.storages
         if model.kind.needs_bridge and not model.bridge:
-            unbridged.update(*model.guests.values())
+            sids_without_bridge.update(*model.guests.values())
     for original in production:
         config = survey.production[original.sid]
         for part in never_copied(config, original.kind):
             yield _Gap(original.sid, part, "no test guest can have that")
         for storage in sorted(other_storages(config, original.kind) - tried_storages):
             yield _Gap(original.sid, f"the disks on {storage}", "test guests copy only the boot disk")
-        if original.kind.needs_bridge and original.sid in unbridged:
+        if original.kind.needs_bridge and original.sid in sids_without_bridge:
             yield _Gap(original.sid, "the bridged NIC", "the nodes have no bridge in common with the same MTU")
 
 

@@ -318,10 +318,10 @@ def _formats(config: Mapping[str, str], drives: Mapping[str, Drive]) -> Iterator
 
 
 def _small_drives(config: Mapping[str, str]) -> dict[str, Drive]:
-    """Return the drives that Proxmox fills itself, by their names."""
-    names = {"tpmstate0": _TPM}
+    """Return the TPM state, the EFI disk and the cloud-init drive, as far as the VM has them, by our names for them."""
+    name_by_key = {"tpmstate0": _TPM}
     if config.get("bios") == "ovmf":
-        names["efidisk0"] = _EFI_DISK
+        name_by_key["efidisk0"] = _EFI_DISK
     drives = [drive for drive in hardware(config).drives if drive.storage]
-    names |= {drive.key: _CLOUD_INIT for drive in drives if drive.made_anew}
-    return {names[drive.key]: drive for drive in drives if drive.key in names}
+    name_by_key |= {drive.key: _CLOUD_INIT for drive in drives if drive.made_anew}
+    return {name_by_key[drive.key]: drive for drive in drives if drive.key in name_by_key}

@@ -31,21 +31,21 @@ class ProductionGuest:
 
 def originals(survey: TrialSurvey, sids: Iterable[str]) -> tuple[list[ProductionGuest], dict[str, str]]:
     """Return those of the guests that a test guest can resemble, and why it can't for each of the others."""
-    allowed = survey.facts.state.ha.rules.candidates()
+    nodes_by_guest = survey.facts.state.ha.rules.candidates()
     if other_architectures := {means.other_architecture for means in survey.means.values()} - {""}:
         return [], dict.fromkeys(sids, f"test guests need amd64, but the cluster has {min(other_architectures)} nodes")
     resembled, reasons = [], {}
     for sid in sids:
         kind = kind_of(survey.production[sid])
         emulated = survey.production[sid].get("kvm") == "0"
-        without = survey.without - {"kvm"} if emulated else survey.without
+        missing_parts = survey.without - {"kvm"} if emulated else survey.without
         if kind is None:
             reasons[sid] = "it has no disk, or another architecture"
-        elif isinstance(kind, VmKind) and (why := kind.beyond_our_disk(without)):
+        elif isinstance(kind, VmKind) and (why := kind.beyond_our_disk(missing_parts)):
             reasons[sid] = why
         elif _lacks_cpu_features(survey, sid):
             reasons[sid] = "its args name a CPU type that Proxmox VE wouldn't start on its node"
-        elif nodes := _hosts(survey, sid, kind, allowed.get(sid, survey.nodes)):
+        elif nodes := _hosts(survey, sid, kind, nodes_by_guest.get(sid, survey.nodes)):
             resembled.append(ProductionGuest(sid, kind, frozenset(nodes)))
         else:
             reasons[sid] = "none of its nodes can have a test guest on its storage"

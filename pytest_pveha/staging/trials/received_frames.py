@@ -81,7 +81,8 @@ def lost_by_move(results: Iterable[Trial], sid: str, home: str, target: str) -> 
     of_guest = [result for result in results if result.what == "network" and sid in result.guests]
     latest = {(result.subject, result.node): result for result in of_guest}
     cut_off = {place for place, result in latest.items() if result.peer}
-    return sorted({name for name, _ in cut_off if ((name, home) in cut_off) != ((name, target) in cut_off)})
+    # ``cut_off`` has pairs of network and node; a network ends between two nodes if just one of them is cut off
+    return sorted({network for network, _ in cut_off if ((network, home) in cut_off) != ((network, target) in cut_off)})
 
 
 @dataclass(frozen=True, slots=True)
