@@ -80,7 +80,8 @@ def _versions(status: Status) -> str:
     software = site.versions.by_part()
     named = [f"{part} {software[part]}" for part in (PROXMOX, "kernel") if part in software]
     versions = f"It runs {' and '.join(named)}." if named else "Its versions are unknown."
-    if site.present.unchecked and site.present.checks and not status.is_complete:  # the cause may be newer than any run
+    # what keeps the acceptance open may come from today's checks, so we can't say that it describes the last run
+    if site.present.unchecked and site.present.checks and not status.is_complete:
         return f"Not all of the cluster was checked today. {versions}"
     if site.present.unchecked and site.runs:
         return f"I describe the cluster as its last run found it. {versions}"

@@ -163,7 +163,7 @@ def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     A requirement's ``retry`` is the run that would then prove it. Those that only wait for a node that can be emptied
     share one run of the preset ``acceptance``, if the site wants that preset.
     """
-    by_way: dict[ProvingRun, list[Requirement]] = {}
+    requirements_by_run: dict[ProvingRun, list[Requirement]] = {}
     after_evacuation = []
     for needed in status.unprovable:
         if needed.retry is None:
@@ -172,10 +172,10 @@ def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
         if needed.retry.awaits_evacuation and fits_the_preset:
             after_evacuation.append(needed)
         else:
-            by_way.setdefault(needed.retry, []).append(needed)
+            requirements_by_run.setdefault(needed.retry, []).append(needed)
     if after_evacuation:
         yield _once_emptied(after_evacuation, commands)
-    for way, requirements in list(by_way.items())[:_MOST_NAMED]:
+    for way, requirements in list(requirements_by_run.items())[:_MOST_NAMED]:
         if way.shutdowns:
             yield _with_wider_consent(way.node, requirements, commands)
             continue
@@ -396,7 +396,10 @@ def _lack_of_consent(site: Evidence, run: _AdvisedRun) -> str:
 
 
 def _is_granted(site: Evidence, consent: Consent, run: _AdvisedRun, at: datetime) -> bool:
-    """Return whether the consent allows the run at that time: its purpose, production mode, targets and faults."""
+    """Return whether the consent allows the run at that time: its purpose, production mode, targets and faults.
+
+    ``run.way`` describes the run itself, and ``run.families`` are its kinds of fault.
+    """
     inventory, nodes = site.inventory, sorted(site.members)
     if consent_refusal(inventory, now=at, cluster_name=None, node_names=nodes, fault=None, target=None):
         return False

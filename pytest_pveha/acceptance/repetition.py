@@ -95,7 +95,8 @@ def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence
     """Return the ids of the tests that these reasons ask for, and the nodes that the run must take down.
 
     ``losses`` are the tests that judge a power loss.
-    ``job.reached`` are the nodes that the run can take down.
+    ``job.reached`` are the nodes that the run can take down. ``job.selected`` maps the record's test ids, which this
+    returns, to the session's, which ``losses`` has.
     """
     due_functions = {reason.test for reason in reasons}
     tests = {reason.restore for reason in reasons if reason.restore}
@@ -138,11 +139,11 @@ def _with_due_targets(job: _Job, chosen: set[str], functions: Collection[str], l
 def _out_of_reach(status: Status, nodes: Collection[str]) -> list[str]:
     """Return the nodes that need a test and have consent, but aren't in ``nodes`` for a reason no run has recorded."""
     site = status.evidence
-    needed = set()
-    for due in status.due:
-        if due.way is not None:
-            needed.add(due.id if due.kind is Kind.NODE else due.way.node)
-    unreached = needed.intersection(site.inventory.model.nodes).difference(nodes)
+    needed_nodes = set()
+    for requirement in status.due:
+        if requirement.way is not None:  # the run that would prove it
+            needed_nodes.add(requirement.id if requirement.kind is Kind.NODE else requirement.way.node)
+    unreached = needed_nodes.intersection(site.inventory.model.nodes).difference(nodes)
     unexplained = [node for node in unreached if not site.why_untestable(node) and site.tries_in_vain(node) < TRIES]
     return sorted(node for node in unexplained if grants(site.inventory, target=node))
 
@@ -167,12 +168,12 @@ def _is_stuck(reasons: Sequence[_Reason]) -> bool:
 def _due_run(job: _Job, reasons: Sequence[_Reason]) -> DueRun:
     """Return the reasons as a ``DueRun``. If each needs only a restore, it selects just those restores."""
     pursued = [reason for reason in reasons if not reason.is_given_up]
-    restores = {reason.restore for reason in pursued}
+    restore_ids = {reason.restore for reason in pursued}
     # a reason that needs more than a restore has an empty one
-    only_restores = all(restores)
+    only_restores = all(restore_ids)
     return DueRun(
         reasons=list(dict.fromkeys(reason.text for reason in pursued)),
-        only=sorted(job.selected[name] for name in restores) if only_restores else [],
+        only=sorted(job.selected[name] for name in restore_ids) if only_restores else [],
         given_up=list(dict.fromkeys(reason.text for reason in reasons if reason.is_given_up)),
         is_finished=not job.record.due,
         waiting=_left_to_people(job.record),
@@ -243,9 +244,12 @@ class _Job:
 
     @cached_property
     def killed(self) -> list[SourceRun]:
-        """The runs that were killed since one came to its end, and that another would only repeat."""
-        ended = max((run.folder for run in self.site.runs if run.has_disturbed), default="")
-        runs = [gap.killed for gap in self.site.gaps if gap.killed is not None and gap.name > ended]
+        """The runs that were killed since one came to its end, and that another would only repeat.
+
+        Only runs that disturbed the site count as ended. A gap is a run without a usable folder; folders sort by date.
+        """
+        last_ended_folder = max((run.folder for run in self.site.runs if run.has_disturbed), default="")
+        runs = [gap.killed for gap in self.site.gaps if gap.killed is not None and gap.name > last_ended_folder]
         return [run for run in runs if (run.has_disturbed or run.is_preset) and self.site.would_repeat(run)]
 
     # --- the selected tests
@@ -373,8 +377,7 @@ class _Job:
         """
         expiring = self.status.expiring
         for guest in self.status.of(Kind.GUEST):
-            way = guest.retry if guest in expiring else guest.way
-            # ``way`` is the run that would prove or renew the guest
+            way = guest.retry if guest in expiring else guest.way  # the run that would renew or prove it
             if way is None or way.test or way.only_reads:  # a failed test has a reason of its own
                 continue
             if self.site.inventory.model.standby is not None:

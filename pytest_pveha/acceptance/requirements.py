@@ -144,7 +144,10 @@ def _classic_tests(site: Evidence, nodes: _Nodes, guests: Sequence[Requirement])
 
 
 def _new_timing(result: ClassicResult, guests: Sequence[Requirement]) -> ProvingRun | None:
-    """Return the run that times a late guest's boot again, if only the forecast has failed the classic test."""
+    """Return the run that times a late guest's boot again, if only the forecast has failed the classic test.
+
+    ``COME_BACK`` is the forecast's entry among the results, and ``harmed`` are the guests that it names.
+    """
     failures = [source for source in result.sources if source.outcome.is_failure]
     if any(failure.id != verdicts.COME_BACK for failure in failures):
         return None
@@ -476,17 +479,17 @@ def _guests(site: Evidence, nodes: _Nodes) -> Iterator[Requirement]:
     """Yield a requirement for each HA guest, and for each that was taken out of HA despite its RTO, by VMID."""
     if not site.inventory.model.cluster.proxmox:
         return
-    guests, without_ha = _as_last_seen(site), _taken_out_of_ha(site)
+    guests, names_without_ha = _as_last_seen(site), _taken_out_of_ha(site)
     # Add today's HA guests, and keep a former one only if it has an RTO: the readiness checks then object to it.
     if site.present.guests is not None:
         guests = {sid: guest for sid, guest in guests.items() if sid in site.rtos} | dict(site.present.guests)
-    for sid in sorted({*guests, *without_ha}, key=lambda sid: GuestId.of(sid).vmid):
-        if sid not in without_ha:
+    for sid in sorted({*guests, *names_without_ha}, key=lambda sid: GuestId.of(sid).vmid):
+        if sid not in names_without_ha:
             yield _Guest(site, nodes, sid, guests[sid]).requirement()
         else:
             why = "An RTO was promised for it, but HA no longer keeps it running."
             remedy = f"Put it under HA again. {_NO_PROMISE}"
-            yield Requirement(Kind.GUEST, sid, without_ha[sid] or sid).missing(why, remedy=remedy)
+            yield Requirement(Kind.GUEST, sid, names_without_ha[sid] or sid).missing(why, remedy=remedy)
 
 
 def _taken_out_of_ha(site: Evidence) -> dict[str, str]:
@@ -875,21 +878,21 @@ _RESTORE_TEST: Final = _Key(Kind.TEST, "restore")
 
 def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> list[Requirement]:
     """Return the requirements with each objection applied to its guest, to the restore, or to the whole site."""
-    by_key = {_Key(requirement.kind, requirement.id): requirement for requirement in requirements}
+    requirement_by_key = {_Key(requirement.kind, requirement.id): requirement for requirement in requirements}
     objections_by_key: dict[_Key, list[Objection]] = {}
     for objection in site.objections:
-        if key := _held_against(objection, by_key):
+        if key := _held_against(objection, requirement_by_key):
             objections_by_key.setdefault(key, []).append(objection)
     # while the cluster itself isn't ready for a failover, no guest is proven
     against_site = objections_by_key.get(_WHOLE_SITE, ())
     if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in against_site):
-        for key, guest in by_key.items():
+        for key, guest in requirement_by_key.items():
             if guest.kind is Kind.GUEST and guest.state is State.PROVEN:
-                by_key[key] = guest.missing("Its proof counts again once the cluster is ready.")
+                requirement_by_key[key] = guest.missing("Its proof counts again once the cluster is ready.")
     for key, objections in objections_by_key.items():
-        requirement = by_key.get(key, Requirement(key.kind, key.id, "Readiness of the cluster"))
-        by_key[key] = _objected(site, requirement, objections)
-    return list(by_key.values())
+        requirement = requirement_by_key.get(key, Requirement(key.kind, key.id, "Readiness of the cluster"))
+        requirement_by_key[key] = _objected(site, requirement, objections)
+    return list(requirement_by_key.values())
 
 
 def _held_against(objection: Objection, requirements: Collection[_Key]) -> _Key | None:
@@ -913,7 +916,10 @@ def _is_guest(subject: str) -> bool:
 
 
 def _objected(site: Evidence, requirement: Requirement, objections: Sequence[Objection]) -> Requirement:
-    """Return the requirement as failed if an objection is a failure, and else as missing, with up to three causes."""
+    """Return the requirement as failed if an objection is a failure, and else as missing, with up to three causes.
+
+    Objections that only can't tell leave a failed or excepted requirement as it is.
+    """
     failures = [objection for objection in objections if objection.is_failure]
     if not failures and requirement.state in (State.FAILED, State.EXCEPTED):
         return requirement

@@ -138,7 +138,8 @@ def _or_last_look(reports: Path, inventory: InventoryFile, present: PresentSite 
 def _with_open_failures(present: PresentSite, last: PresentSite | None, runs: Sequence[SourceRun]) -> PresentSite:
     """Return ``present`` plus the last look's failures of the checks that can't tell now.
 
-    They are dropped once a later run has made its own checks.
+    A look is a reading of the site outside a run, and ``last`` is the one before ``present``. Its failures are
+    dropped once a later run has made its own checks.
     """
     if last is None or not present.is_live:
         return present

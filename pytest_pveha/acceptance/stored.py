@@ -82,7 +82,11 @@ _WATCHDOG_FILE: Final = "/etc/default/pve-ha-manager"
 
 
 def settings_of(settings: Mapping[str, str], configuration: Mapping[str, Mapping[str, str]]) -> dict[Setting, str]:
-    """Return the value or digest of each setting that a snapshot has read. A default is empty."""
+    """Return the value or digest of each setting that a snapshot has read. A default is empty.
+
+    ``settings`` has the cluster's options, of which ``_OPTIONS`` picks the parts with a prefix. ``configuration`` has
+    the items of each file, node and pool.
+    """
     values = {}
     for topic, (option, prefix) in _OPTIONS.items():
         value = settings.get(OPTION + option, UNKNOWN)

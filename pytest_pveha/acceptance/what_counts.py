@@ -191,7 +191,7 @@ class GuestAnswer:
         passed_needs = [need for need in forecast.unseen if earlier.shown.get(need) == shown_on_nodes.PASSED]
         if "hardware" in passed_needs and changed_settings(earlier.settings, forecast.settings):
             passed_needs.remove("hardware")
-        if passed_needs and set(forecast.nodes) <= set(earlier.nodes):
+        if passed_needs and set(forecast.nodes) <= set(earlier.nodes):  # it has no new recovery node
             forecast = replace(forecast, shown={**forecast.shown, **dict.fromkeys(passed_needs, shown_on_nodes.PASSED)})
             since = run
         if forecast.outcome is Outcome.IN_PART and forecast.lacks_nothing:
@@ -273,9 +273,9 @@ class Evidence:
         for run in self.runs:
             if run.as_sealed is None:
                 continue
-            failed = {result.id for result in run.results if result.outcome.is_failure}
+            still_failing = {result.id for result in run.results if result.outcome.is_failure}
             for result in run.as_sealed.results:
-                if result.outcome.is_failure and result.id not in failed:
+                if result.outcome.is_failure and result.id not in still_failing:
                     yield result
 
     def _count(self, results: Sequence[Result], tests: SiteResults) -> None:
@@ -429,7 +429,8 @@ class Evidence:
         if declared and not self.present.is_live and any(is_older(version, declared) for version in tested):
             return f"The inventory says that the nodes run Proxmox VE {declared} now."
         newest = self.runs[-1]
-        if newest.watched and not self.present.software.keys() >= self.nodes:  # it read the versions before the update
+        # a run that watched an update read the versions before it, so we need today's versions of every node
+        if newest.watched and not self.present.software.keys() >= self.nodes:
             return f"Run {newest.id} watched an update, and no run has read the versions since."
         return ""
 
@@ -826,15 +827,19 @@ class Evidence:
 
     @cached_property
     def classics(self) -> list[ClassicResult]:
-        """Each classic test, judged by its fresh results, or else by its stale ones."""
+        """Each classic test, judged by its fresh results, or else by its stale ones.
+
+        Its ``sources`` are the results behind it, the worst first. Its note says why that one counts, is stale, or is
+        missing.
+        """
         fresh = list(dict.fromkeys(map(self._most_complete, self.fresh)))
         # the judge returns the stored dicts of the tests that ran, so find each one's result by its identity
-        origin = {id(result.stored): result for result in (*fresh, *self.stale)}
+        result_by_identity = {id(result.stored): result for result in (*fresh, *self.stale)}
         by_fresh = classic.results(result.stored for result in (*fresh, *self._excused(fresh)))
         by_stale = classic.results(result.stored for result in self.stale)
         classics = []
         for of_fresh, of_stale in zip(by_fresh, by_stale, strict=True):
-            sources = [origin[id(test)] for test in of_fresh.tests or of_stale.tests]
+            sources = [result_by_identity[id(test)] for test in of_fresh.tests or of_stale.tests]
             if of_fresh.tests:
                 note = self.tests.counted.get(sources[0]) or sources[0].reason or of_fresh.note
                 classics.append(ClassicResult(of_fresh, sources, Outcome.of(of_fresh.verdict), note))
@@ -977,7 +982,11 @@ class _TestHistory:
                 self.excused[name] = why
 
     def _add_selection(self, run: SourceRun) -> dict[str, str]:
-        """Update ``absent`` and ``excused`` from the run's selection. Return test → why it didn't apply."""
+        """Update ``absent`` and ``excused`` from the run's selection. Return test → why it didn't apply.
+
+        ``absent`` says why a test that applies has no result, and ``excused`` why a test needs none. An excuse ends
+        once the test applies to any target.
+        """
         for test in run.applicable:
             # "not due" and "not continued" say less than the reason that an earlier run gave
             keeps_earlier_reason = test.code in (left_out.NOT_CONTINUED.name, left_out.NOT_DUE.name)
@@ -1022,19 +1031,19 @@ class _TestHistory:
     def _implied(self, run: SourceRun) -> Iterator[Result]:
         """Yield what verdict.json omits: a pass of a run-wide check that has earlier results, and a dirty end."""
         in_time = {forecast.in_time for forecast in run.forecasts.values()}
-        passed = {
+        passed_by_check = {
             COME_BACK: bool(in_time) and in_time.isdisjoint({InTime.NO, InTime.MAYBE}),
             END: bool(run.entry.targets) and run.has_compared_site,
             ALERTS: run.has_seen_an_alert,
         }
-        for name, has_passed in passed.items():
+        for name, has_passed in passed_by_check.items():
             if has_passed and name in self.results and all(result.id != name for result in run.results):
                 yield Result.implied(run, name, Outcome.ACCEPTED)
         if run.outcome is Outcome.DIRTY and all(result.outcome is not Outcome.DIRTY for result in run.results):
             yield Result.implied(run, END, Outcome.DIRTY, "a fault was not healed when the run ended")
 
     def clear_results_after(self, run: SourceRun, test: str) -> list[Result]:
-        """Return the later passes and failures of that test, for any target."""
+        """Return the later passes and failures of that test, for any target. A standby's drill always counts."""
         later = []
         for name, results in self.results.items():
             if without_target(name) == without_target(test):

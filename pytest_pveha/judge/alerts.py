@@ -272,7 +272,10 @@ class _AlertsOfFault:
         return f"not proven ({saw}; it lasted {lasted})", self._finding(TOO_SHORT, some(doubts))
 
     def _is_about_target(self, alert: AlertLine) -> bool | None:
-        """Return whether the alert is about the fault's target; None if its words don't settle that."""
+        """Return whether the alert is about the fault's target; None if its words don't settle that.
+
+        A topic is a kind of trouble, such as a link or a storage. ``WHOLE`` marks an alert about the whole cluster.
+        """
         target = self._target
         if target.alerts and alert.name not in target.alerts:  # the inventory lists the alerts of this fault
             return False
@@ -294,7 +297,11 @@ class _AlertsOfFault:
         return None if may_mean_node or may_be_by_neighbour else False
 
     def _other_topic(self, alert: AlertLine) -> str:
-        """Return what the alert seems to be about instead of the fault, such as "another storage"; else empty."""
+        """Return what the alert seems to be about instead of the fault, such as "another storage"; else empty.
+
+        An alert about upkeep is for the fault only if the inventory lists the fault's alerts. One that names the
+        fault's node and something else, but not its storage, is taken to be about another storage.
+        """
         target, named = self._target, set(alert.subjects)
         if UPKEEP in alert.topics and not target.alerts:
             return "space, load or chores"

@@ -220,7 +220,10 @@ def _without_hollow_passes(verdict: Mapping[str, Any]) -> list[Mapping[str, Any]
 
 
 def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutcome:
-    """Return the worst result of the classic test's own and related tests. Related ones alone can only fail it."""
+    """Return the worst result of the classic test's own and related tests. Related ones alone can only fail it.
+
+    The main tests are those of its own that count. If none counts, related tests that passed are left out.
+    """
     own_tests = _named(classic.tests, tests)
     main_tests = _main_tests(classic, own_tests)
     related = [test for test in _named(classic.related, tests) if test not in own_tests and _was_judged(test)]

@@ -152,7 +152,7 @@ class GuestRecovery:
             row["waits"] = self._waits
         if guest.start_unseen:
             row["start_unseen"] = True
-        if guest.lacks_memory:
+        if guest.lacks_memory:  # the key says whether a failover has brought it back all the same
             row["came_back_lacking" if self.came_back else "lacks_memory"] = guest.lacks_memory
         if guest.hosts:
             row["hosts"] = list(guest.hosts)

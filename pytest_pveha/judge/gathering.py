@@ -373,7 +373,10 @@ def _add_step(test: TestFacts, data: LineData, mono: int) -> None:
 
 
 def _add_alert_line(alerts: AlertFacts, line: Line, model: type[kinds.AboutAlerts]) -> None:
-    """Add a line about the site's alerts. An invalid line marks the facts as damaged."""
+    """Add a line about the site's alerts. An invalid line marks the facts as damaged.
+
+    A later line about the same period of polling, or about the same alert, replaces the earlier one.
+    """
     data = None if model.missing(line.data) else model.intact(line.data)
     if data is None or not data.is_sound:
         alerts.damaged = True
@@ -388,6 +391,6 @@ def _add_alert_line(alerts: AlertFacts, line: Line, model: type[kinds.AboutAlert
             alerts.readings[data.first] = data
         case kinds.AlertLine():
             alerts.alerts[data.number] = data
-            alerts.ended.pop(data.number, None)
+            alerts.ended.pop(data.number, None)  # it is open again
         case kinds.AlertEnd():
             alerts.ended[data.number] = data.high

@@ -139,7 +139,10 @@ def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None
 
 
 def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
-    """Yield the outages that the guest's probes saw, and then each gap between its processes that they missed."""
+    """Yield the outages that the guest's probes saw, and then each gap between its processes that they missed.
+
+    ``Downtime`` takes the period, the least and the most time down (ns), and how we observed it.
+    """
     gaps = list(_gaps_between_processes(test, sid))
     probed = _confirmed_outages(test, sid, gaps)
     yield from probed

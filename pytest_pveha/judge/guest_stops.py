@@ -111,7 +111,10 @@ def _running(facts: RunFacts, test: TestFacts) -> list[str]:
 
 
 def _stops(test: TestFacts, sid: str) -> Iterator[tuple[str, Span]]:
-    """Yield how and when each of the guest's processes ended, and ``UNKNOWN`` for each end that we may have missed."""
+    """Yield how and when each of the guest's processes ended, and ``UNKNOWN`` for each end that we may have missed.
+
+    A stay is the life of one process on one node.
+    """
     stays = without_doubles(stays_of(test, sid))
     if not stays or history.unseen_ends(test, sid) or _may_have_died_on_arrival(test, sid, stays):
         yield UNKNOWN, (0, NEVER)  # at any time
@@ -123,7 +126,8 @@ def _stops(test: TestFacts, sid: str) -> Iterator[tuple[str, Span]]:
         next_start = next((later.begin for _, later in stays[index + 1 :]), None)
         how = _how_it_ended(test, sid, node, stay, next_start)
         yield how, stay.end
-        if how == UNKNOWN and _was_leaving(test, sid, stay):  # it may have arrived, and died before we saw it
+        # a second end: during a move, its process on the target may have died before we saw it
+        if how == UNKNOWN and _was_leaving(test, sid, stay):
             yield UNKNOWN, stay.end
 
 

@@ -17,8 +17,9 @@ def doubt_about(test: TestFacts, sid: str) -> str | None:
 
     It may be if no fault was aimed at the guest, and it has rebooted from inside or was silent before the first fault.
     """
-    home = scene.bystanders(test).get(sid) if test.scene.nodes else None
-    if home is None or any({sid, home}.intersection(fault.hung) for fault in test.faults):
+    home_node = scene.bystanders(test).get(sid) if test.scene.nodes else None
+    # a fault took it or its node down, or was meant to hold one of them up (``hung``)
+    if home_node is None or any({sid, home_node}.intersection(fault.hung) for fault in test.faults):
         return None
     if history.reboots(test, sid):
         return f"we can't tell why {sid} didn't respond: no fault was aimed at it, and it rebooted from inside"

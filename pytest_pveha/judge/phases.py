@@ -242,10 +242,10 @@ def first_start(test: TestFacts, subject: str, begin: int, *victims: str) -> Pro
     ``process_start/SID@NODE`` lines have bounds from the process's own age. ``process/SID@NODE`` lines give a lower
     bound only if the process was seen to be absent before.
     """
-    starts_by_age = _first_on_each_node(test.told(seen_name("process_start", subject)), begin)
+    aged_start_by_node = _first_on_each_node(test.told(seen_name("process_start", subject)), begin)
     sightings = [seen for seen in test.told(seen_name("process", subject)) if seen.new == "running"]
-    by_node = _first_on_each_node(sightings, begin) | starts_by_age  # the age is more exact, and wins
-    starts = [by_node[node] for node in sorted(by_node) if node not in ("", *victims)]
+    start_by_node = _first_on_each_node(sightings, begin) | aged_start_by_node  # the age is more exact, and wins
+    starts = [start_by_node[node] for node in sorted(start_by_node) if node not in ("", *victims)]
     if not starts:
         return None
     earliest = min(starts, key=lambda seen: (seen.high, seen.low))

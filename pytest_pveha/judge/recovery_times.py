@@ -48,13 +48,14 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
     """Return guest → the range of its boot times in this run.
 
     A guest's own restart outranks the boot of its restored copy, unless only the copy showed the system's start.
+    A timing ``shows_system`` if we saw more than an agent's or a ping's first response.
     """
     guests = facts.outlook.guests if facts.outlook else {}
     # the outlook records the probes only of HA guests
-    serving = {sid for sid, guest in guests.items() if guest.ha and guest.serves}
-    restarts = _timings(facts, lambda test: _boots(test, serving))
+    serving_guests = {sid for sid, guest in guests.items() if guest.ha and guest.serves}
+    restarts_by_guest = _timings(facts, lambda test: _boots(test, serving_guests))
 
-    boots = {sid: _range_of(timings) for sid, timings in restarts.items()}
+    boots = {sid: _range_of(timings) for sid, timings in restarts_by_guest.items()}
     for sid, timings in _timings(facts, _boots_of_copies).items():
         not_live = [timed for timed in timings if timed.by == Timed.COPY]  # a live restore slows the boot down
         of_copy = _range_of(not_live or timings)
@@ -93,6 +94,7 @@ def undamaged(facts: RunFacts) -> list[TestFacts]:
     whole = [test for test in facts.tests.values() if not test.spoilt]
     if facts.close is not None and facts.close.exit_reason == CRASHED:
         whole = [test for test in whole if test.closes]
+    # several tests may judge one shared fault, their event
     return list({test.event or test.id: test for test in whole}.values())
 
 
@@ -231,23 +233,27 @@ def _boot_probes(test: TestFacts, sid: str) -> list[str]:
 
 
 def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None:
-    """Return when the last of the probes that need a booted guest first got a response; None if one never did."""
+    """Return when the last of the probes that need a booted guest first got a response; None if one never did.
+
+    The result is the bounds of that moment, for the process ``stay``. It is None too if the guest got a new address
+    meanwhile, since the probes then asked the old one.
+    """
     (start_low, start_high), (_, ended_by) = stay.begin, stay.end
     probes = _boot_probes(test, sid)
     if not probes:
         silences = spells_of(test, f"responds/{sid}", value="no", until=NEVER)  # noted while the run moved the guest
-        booting = _silence_during_boot(silences, start_low, ended_by)
-        if booting is None or readdressed(test, sid, booting.surely):
+        boot_silence = _silence_during_boot(silences, start_low, ended_by)
+        if boot_silence is None or readdressed(test, sid, boot_silence.surely):
             return None
         # a container's shell responds as soon as it runs, which says nothing about its boot
-        may_be_its_shell = GuestId.of(sid).is_container and booting.end[0] <= start_high
-        return None if may_be_its_shell else booting.end
+        may_be_its_shell = GuestId.of(sid).is_container and boot_silence.end[0] <= start_high
+        return None if may_be_its_shell else boot_silence.end
 
     responses = []
     for name in probes:
-        booting = _silence_during_boot(guest_history.silences(test, name), start_low, ended_by)
-        response = booting.end if booting else _response_without_silence(test, name, stay)
-        if response is None or readdressed(test, sid, booting.surely if booting else response):
+        boot_silence = _silence_during_boot(guest_history.silences(test, name), start_low, ended_by)
+        response = boot_silence.end if boot_silence else _response_without_silence(test, name, stay)
+        if response is None or readdressed(test, sid, boot_silence.surely if boot_silence else response):
             return None
         responses.append(response)
     return max(low for low, _ in responses), max(high for _, high in responses)

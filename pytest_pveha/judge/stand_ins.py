@@ -96,7 +96,7 @@ def _why_not_hit(test: TestFacts, sid: str) -> str:
 
     ``ELSEWHERE`` says that it didn't run on the node that failed, so it needs a fault that was aimed at a node.
     """
-    hit: set[str] = set()
+    hit: set[str] = set()  # the nodes and guests that a fault was aimed at, took down or held up
     for fault in test.faults:
         hit.update(fault.of, fault.down, fault.hung)
     guest = test.scene.guests.get(sid)

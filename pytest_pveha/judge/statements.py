@@ -366,16 +366,16 @@ def _applicable_requirements(
 
     A newer one applies only if the run lists one of its tests, and an optional one only if such a test fits the site.
     """
-    listed = [*left_out, *(test.id for test in tests)]
-    applicable = [*left_out, *(test.id for test in tests if test.verdict != NOT_APPLICABLE)]
-    asked = []
+    listed_ids = [*left_out, *(test.id for test in tests)]
+    fitting_ids = [*left_out, *(test.id for test in tests if test.verdict != NOT_APPLICABLE)]
+    requirements = []
     for requirement in table:
-        if requirement.newer and not any(_has_test(path, listed) for path in requirement.tests):
+        if requirement.newer and not any(_has_test(path, listed_ids) for path in requirement.tests):
             continue
-        if requirement.optional and not any(_has_test(path, applicable) for path in requirement.tests):
+        if requirement.optional and not any(_has_test(path, fitting_ids) for path in requirement.tests):
             continue
-        asked.append(_without_later_tests(requirement, listed))
-    return asked
+        requirements.append(_without_later_tests(requirement, listed_ids))
+    return requirements
 
 
 def _without_later_tests(requirement: Requirement, listed: Sequence[str]) -> Requirement:
@@ -413,7 +413,7 @@ def _with_stand_in(requirement: Requirement, tests: Sequence[Judged]) -> Require
     for test in tests:
         if is_named(_POWER_LOSS, test.id):
             means.update(test.means)
-    if not means or not means <= {"pdu", "operator"}:
+    if not means or not means <= {"pdu", "operator"}:  # any other means, such as a BMC, leaves the mains on
         return requirement
     return replace(requirement, tests=tuple(_POWER_LOSS if path == _MAINS else path for path in requirement.tests))
 
@@ -514,21 +514,25 @@ class _RequirementInRun:
     def _left_out_beside_others(self) -> Iterator[str]:
         """Yield a sentence for each test that was left out, although another test of the same file or name ran.
 
-        A test that only lacks some nodes or guests gets none here, if ``_without_result`` names these.
+        A test gets none here if it ran for other targets and needs a result for each node or guest (``of_each``).
+        ``_without_result`` then names the targets that it lacks.
         """
-        ran_somewhere = {without_target(name) for name in self._ran}
+        ran_for_some_target = {without_target(name) for name in self._ran}
         for name, why in self._left_out.items():
-            paths = {path for path in self._paths if is_named(path, name)}
-            if name in self._ran or not any(_has_test(path, self._ran) for path in paths):
+            matching_paths = {path for path in self._paths if is_named(path, name)}
+            if name in self._ran or not any(_has_test(path, self._ran) for path in matching_paths):
                 continue
-            only_lacks_a_target = without_target(name) in ran_somewhere and paths <= set(self._requirement.of_each)
+            only_lacks_a_target = without_target(name) in ran_for_some_target and matching_paths <= set(
+                self._requirement.of_each
+            )
             if not only_lacks_a_target:
                 yield f"{_short(name)}: {why.text}"
 
     def _without_result(self) -> Iterator[str]:
         """Yield a sentence for each test that lacks a result for some nodes or guests, in this run and earlier ones.
 
-        This applies only to a requirement about each node or guest. Older rules didn't ask for each node.
+        This applies only to a requirement about ``each`` of the "nodes" or HA's "services", and only once a test has
+        passed. Rules before version ``SINCE`` didn't ask for each node.
         """
         each = self._requirement.each
         if not each or (each == "nodes" and self._rules < SINCE):

@@ -17,13 +17,12 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
     """
     if _may_have_touched(facts, test, sid):
         return False
-    # when this run moved or stopped the guest
-    our_changes = facts.changed_guests.get(sid)
+    our_changes = facts.changed_guests.get(sid)  # the times at which this run moved or stopped the guest
     may_be_our_move = bool(our_changes and not _was_left_alone(test, our_changes, moment))
     moves = [*history.moves(test, sid, history.ASKED_FOR), *history.tasks(test, sid, ChangeKind.MOVED)]
     for author, task in history.causes(test, sid, ChangeKind.STOPPED | ChangeKind.ASKED_OFF):
         is_backup_or_move = task_type(task.type).busy  # it may last long, and a crash may happen meanwhile
-        if not task.id or is_backup_or_move:
+        if not task.id or is_backup_or_move:  # a task without an id is for a whole node
             continue
         # A run never stops production by force. HA changes the guest's state first, and an aborted migration stops
         # the process on its target.

@@ -36,18 +36,22 @@ def watched_since(test: TestFacts, *names: str) -> int:
 
 
 def _require_answers(test: TestFacts, name: str, begin: int, heal: int | None) -> None:
-    """Raise Inconclusive if the node or API never answered, or had a gap above ``BLIND`` between fault and heal."""
-    good = [streak for streak in inside(test, name) if streak.answer == "good"]
-    if not good:
+    """Raise Inconclusive if the node or API never answered, or had a gap above ``BLIND`` between fault and heal.
+
+    ``begin`` is the fault's time. Without a ``heal``, one good answer is enough. A gap may lie between two streaks of
+    good answers, or within one (``worst_gap``).
+    """
+    good_streaks = [streak for streak in inside(test, name) if streak.answer == "good"]
+    if not good_streaks:
         raise Inconclusive(f"{name} was not asked")
     if heal is None:
         return
-    good.sort(key=lambda streak: streak.first)
+    good_streaks.sort(key=lambda streak: streak.first)
     # the first gap counts from the fault, or from the end of answers that stopped before it
     answered_until = begin
-    if good[0].first <= begin:
-        answered_until = min(begin, good[0].last_end)
-    for streak in good:
+    if good_streaks[0].first <= begin:
+        answered_until = min(begin, good_streaks[0].last_end)
+    for streak in good_streaks:
         gap = max(min(streak.first, heal) - answered_until, streak.worst_gap)
         is_during_fault = streak.last_end > begin and answered_until < heal
         if gap > BLIND and is_during_fault:

@@ -85,7 +85,7 @@ def reboots(test: TestFacts) -> list[Reboot]:
 
 def _reboot(test: TestFacts, node: str, boot: Seen) -> Reboot:
     """Return the reboot that led to a new boot id, timed by the longest silence of the node's API around it."""
-    silences = []
+    silences = []  # each has its least length, its earliest begin and its latest end
     for outage in outages_of(test, f"node:{node}"):
         if outage.start_low is None or outage.end_high is None:
             continue

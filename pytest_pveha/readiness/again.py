@@ -122,16 +122,16 @@ class RepeatedChecks:
         old_boots, self._boots = self._boots, self._boot_ids()
         booted = Nodes(node for node in site.nodes if old_boots[node.name] != self._boots[node.name])
         questions = {check: _question(check, booted) for check in self._checks if booted or not check.ask_nodes}
-        answers = self._ask_until_settled(questions)
+        findings_by_check = self._ask_until_settled(questions)
         self._asked = site.clock.now().mono, booted
 
         new_findings = {}
-        for check, findings in answers.items():
+        for check, findings in findings_by_check.items():
             earlier = self._failed.get(check, ())
             new_findings[check] = [finding for finding in findings if finding not in earlier]
             if findings:
                 self._failed[check] = findings
-            elif check.ask_nodes is None:  # a check of nodes may have failed on another node
+            elif check.ask_nodes is None:  # a check of nodes stays failed, since only the booted ones were asked
                 self._failed.pop(check, None)
         return _together(new_findings, self._since)
 
@@ -153,7 +153,7 @@ class RepeatedChecks:
         """Return what to ask each check when the run ends.
 
         A check that passed in the last minute is left out. If it is a check of nodes, it asks those that it skipped
-        then.
+        then. A check with a question of its own for the end (``ask_last``) is always asked.
         """
         site = self._observer.site
         asked_at, asked_nodes = self._asked or (None, Nodes(()))
@@ -179,7 +179,8 @@ class RepeatedChecks:
     ) -> dict[Check, list[Finding]]:
         """Ask each check again and again until it passes or its time is over. Return each one's last new findings.
 
-        A check is asked only once if it is ``hopeless``, or fails exactly as it did after an earlier test.
+        A check is asked only once if it is ``hopeless``, or fails exactly as it did after an earlier test. Its time is
+        ``check.again`` seconds, but we wait only ``WARNS_AFTER`` for mere warnings. A ``Pass`` caches what we read.
         """
         observer, clock = self._observer, self._observer.site.clock
         deadlines = {check: clock.deadline(check.again) for check in questions}

@@ -43,10 +43,10 @@ SINGLE = define(
 )
 def _lost_links(observer: Observer) -> Answer:
     """Each bond monitors its links, and all its members have a link."""
-    lost, unmonitored, single, seen = [], [], [], []
+    lost, unmonitored, with_one_member, bonds_in_words = [], [], [], []
     for node, node_bonds in observer.site.nodes.each(bonds.bonds).items():
         for bond in node_bonds:
-            seen.append(f"{node}: {bond.name} ({', '.join(member.name for member in bond.members)})")
+            bonds_in_words.append(f"{node}: {bond.name} ({', '.join(member.name for member in bond.members)})")
             if not bond.watched:
                 unmonitored.append((node, f"the MII and ARP intervals of {bond.name} are 0"))
             if not bond.partner:
@@ -55,9 +55,11 @@ def _lost_links(observer: Observer) -> Answer:
                 if why := bond.idle(member):
                     lost.append((node, f"{member.name} of {bond.name} has {why}"))
             if len(bond.members) < 2:
-                single.append((node, bond.name))
-    findings = by_subject(_lost_links.code, lost) + by_subject(UNMONITORED, unmonitored) + by_subject(SINGLE, single)
-    return unless(findings, yes("; ".join(seen) or "no node has a bond"))
+                with_one_member.append((node, bond.name))
+    findings = (
+        by_subject(_lost_links.code, lost) + by_subject(UNMONITORED, unmonitored) + by_subject(SINGLE, with_one_member)
+    )
+    return unless(findings, yes("; ".join(bonds_in_words) or "no node has a bond"))
 
 
 @check_of_nodes(

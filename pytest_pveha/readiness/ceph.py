@@ -151,6 +151,7 @@ def _serious_problems(status: CephStatus) -> list[str]:
     problems = []
     if len(status.quorum) < status.mons:
         problems.append(f"{len(status.quorum)} of {status.mons} mons in quorum")
+    # an error about insecure old keys puts no data at risk
     dangerous_errors = {name for name in status.errors - NO_DANGER if not name.startswith(_OLD_KEYS)}
     serious = SERIOUS | dangerous_errors
     problems += [f"{name}: {status.messages.get(name, '')}" for name in status.checks if name in serious]
@@ -520,10 +521,12 @@ def _networks_apart(observer: Observer, inventory: InventoryFile) -> Answer:
         return cant_tell("Ceph lists no addresses of OSDs")
     findings = _address_findings(osds, inventory)
     declared = inventory.model.networks
-    switches = {name: set(declared[name].switch) for name in _APART if name in declared and declared[name].switch}
-    if shared := _shared_switches(switches):
+    switches_by_network = {
+        name: set(declared[name].switch) for name in _APART if name in declared and declared[name].switch
+    }
+    if shared := _shared_switches(switches_by_network):
         findings.append(SHARED_SWITCH("", "; ".join(shared)))
-    undeclared = sorted(set(_APART) - switches.keys())
+    undeclared = sorted(set(_APART) - switches_by_network.keys())
     note = f"; which switch {', '.join(undeclared)} uses is not declared" if undeclared else ", and separate switches"
     return unless(findings, yes(f"public and cluster network have separate addresses{note}"))
 

@@ -41,13 +41,14 @@ def wherever_allowed(observer: Observer, ask: Callable[[Places], Answer]) -> Ans
     """
     site = observer.site
     rules = site.cluster.ha_rules()
-    allowed = rules.candidates()
-    on_all_allowed = _by_known_rules(rules, allowed, ask)
+    allowed_by_guest = rules.candidates()
+    on_all_allowed = _by_known_rules(rules, allowed_by_guest, ask)
     if not any(finding.counts and finding.subject in rules.resources for finding in on_all_allowed.findings):
         return on_all_allowed
 
     first_choices = after_one_failure(rules, site.cluster.manager().services, site.nodes.names)
-    on_first_choices = _by_known_rules(rules, allowed | first_choices, ask)
+    # the first choices replace the allowed nodes of each guest that has some
+    on_first_choices = _by_known_rules(rules, allowed_by_guest | first_choices, ask)
     still_failing = {(finding.code, finding.subject) for finding in on_first_choices.findings if finding.counts}
     findings = list(on_first_choices.findings)
     for finding in on_all_allowed.findings:

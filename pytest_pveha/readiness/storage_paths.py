@@ -87,7 +87,7 @@ class _Seen:
 
         Plug-ins, folders and pools don't name their LUNs, so any LUN that is left over may be theirs.
         """
-        naming = self.storages
+        naming = self.storages  # iSCSI, NVMe and shared LVM, which say which LUNs are theirs
         not_naming = [storage for storage in self.candidates if not storage.may_be_on_san and not storage.in_qemu]
         for node, san in self.sans.items():
             for lun in san.luns:
@@ -215,17 +215,19 @@ def _lacking_volumes(storage: Defined, sans: Mapping[str, San]) -> list[tuple[st
 
     A physical volume's UUID says whether it is the same data. Its WWID may differ if the SAN mirrors it.
     """
-    seen_on: dict[str, str] = {}
+    place_by_uuid: dict[str, str] = {}
     uuids_by_node: dict[str, set[str]] = {}
     for node, san in sans.items():
         volumes = [volume for volume in san.volumes if volume.group == storage.group]
         if not all(volume.uuid for volume in volumes):
             continue  # without UUIDs the node can't be compared
-        seen_on |= {volume.uuid: f"{volume.lun} on {node}" for volume in volumes if volume.lun}
+        place_by_uuid |= {volume.uuid: f"{volume.lun} on {node}" for volume in volumes if volume.lun}
         uuids_by_node[node] = {volume.uuid for volume in volumes if volume.name != _MISSING}
     lacking = []
     for node, uuids in uuids_by_node.items():
-        lacking += [(node, f"{storage.name} has {seen_on[uuid]}") for uuid in sorted(seen_on.keys() - uuids)]
+        lacking += [
+            (node, f"{storage.name} has {place_by_uuid[uuid]}") for uuid in sorted(place_by_uuid.keys() - uuids)
+        ]
     return lacking
 
 
@@ -234,7 +236,7 @@ def _differing_wwids(storage: Defined, sans: Mapping[str, San]) -> list[tuple[st
     wwids = {}
     for node, san in sans.items():
         wwids[node] = tuple(sorted(lun.wwid for lun in luns_of(storage, san)))
-    if len({of_node for of_node in wwids.values() if all(of_node)}) <= 1:
+    if len({of_node for of_node in wwids.values() if all(of_node)}) <= 1:  # an unknown WWID is empty
         return []
     return [(storage.name, f"{node} has {', '.join(of_node) or 'none'}") for node, of_node in wwids.items()]
 
@@ -258,13 +260,13 @@ def paths_work(observer: Observer, seen: _Seen) -> Answer:
     may not use. A path that stays down for dev_loss_tmo leaves its map, so only other nodes show its lack.
     """
     luns = list(seen.luns())
-    best = _most_working_paths(luns)
+    best_by_wwid = _most_working_paths(luns)
 
     last_path, last_path_if_used, reduced, vanished, single = [], [], [], [], []
     for node, lun, owners in luns:
-        name, paths = _lun_in_words(lun, owners), len(lun.paths)
+        name, path_count = _lun_in_words(lun, owners), len(lun.paths)
         configured = max(lun.expected, *(storage.portals for storage in owners))
-        best_node, most = best[lun.wwid]
+        best_node, most_paths = best_by_wwid[lun.wwid]
         if down := [str(path) for path in lun.paths if not path.works]:
             trouble = node, f"{name}: {', '.join(down)} is down"
             if len(lun.working) != 1:
@@ -273,12 +275,12 @@ def paths_work(observer: Observer, seen: _Seen) -> Answer:
                 last_path.append(trouble)
             else:
                 last_path_if_used.append(trouble)
-        elif paths < configured:
-            vanished.append((node, f"{name} has {paths} of {configured} configured paths"))
-        elif paths == 1:
+        elif path_count < configured:
+            vanished.append((node, f"{name} has {path_count} of {configured} configured paths"))
+        elif path_count == 1:
             single.append((node, f"{name} has only {lun.paths[0]}"))
-        elif lun.wwid and paths < most:
-            vanished.append((node, f"{name} has {paths} paths, and {most} on {best_node}"))
+        elif lun.wwid and path_count < most_paths:
+            vanished.append((node, f"{name} has {path_count} paths, and {most_paths} on {best_node}"))
 
     findings = by_subject(paths_work.code, last_path)
     findings += [finding.at("warning") for finding in by_subject(paths_work.code, last_path_if_used)]
@@ -310,16 +312,16 @@ def _most_working_paths(luns: list[tuple[str, Lun, list[Defined]]]) -> dict[str,
 @_of_sans
 def lvm_on_multipath(observer: Observer, seen: _Seen) -> Answer:
     """A LUN with several paths and no multipath device fails if LVM surely uses it, and otherwise warns."""
-    direct, unmapped = [], []
+    used_by_lvm, unmapped = [], []
     for node, lun, owners in seen.luns():
-        if lun.device or len(lun.paths) < 2:
+        if lun.device or len(lun.paths) < 2:  # ``device`` is its multipath device
             continue
-        in_groups = [volume.name for volume in seen.sans[node].volumes if volume.lun == lun and volume.group]
-        if in_groups and owners[0].may_be_on_san:
-            direct.append((node, f"{_lun_in_words(lun, owners)} is used as {in_groups[0]}"))
+        physical_volumes = [volume.name for volume in seen.sans[node].volumes if volume.lun == lun and volume.group]
+        if physical_volumes and owners[0].may_be_on_san:
+            used_by_lvm.append((node, f"{_lun_in_words(lun, owners)} is used as {physical_volumes[0]}"))
         else:
             unmapped.append((node, _lun_in_words(lun, owners)))
-    findings = by_subject(lvm_on_multipath.code, direct) + by_subject(UNMAPPED, unmapped)
+    findings = by_subject(lvm_on_multipath.code, used_by_lvm) + by_subject(UNMAPPED, unmapped)
     return unless(findings, yes(f"{seen.names}: no LUN with several paths is used without multipath"))
 
 
@@ -344,7 +346,7 @@ def queueing(observer: Observer, seen: _Seen) -> Answer:
         settings.add(lun.queues_by)
         outages = [failovers[storage.name].outage for storage in owners if storage.name in failovers]
         outage = max(outages, default=OUTAGE)
-        if lun.working and lun.outlasts < outage:
+        if lun.working and lun.outlasts < outage:  # it has a working path, but would fail requests too early
             too_short.append(
                 (node, f"{_lun_in_words(lun, owners)} {_queues(lun)}, and a failover may take {outage:g} s")
             )

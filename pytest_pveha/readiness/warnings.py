@@ -191,7 +191,7 @@ def read(observer: Observer, node: Node, since: float, until: float) -> Log:
         )
 
     grave_kinds = [kind for kind in HEADLINES.values() if kind.grave]
-    longest_relevance = max(kind.grave for kind in grave_kinds)
+    longest_relevance = max(kind.grave for kind in grave_kinds)  # seconds for which a fault would do harm
     grave_lines = search(until - longest_relevance, *search_options(grave_kinds))
     try:
         known = search(since, *search_options([*HEADLINES.values(), *_CIRCUMSTANCES]))

@@ -94,15 +94,18 @@ def _longest_silence(test: TestFacts, node: str, begin: int, end: int) -> int:
 
 
 def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> list[ValuePeriod]:
-    """Return when the guest's processes ran on that node between those moments. The node's death ends a process."""
-    starts_by_age = [seen.span for seen in test.told(seen_name("process_start", subject, node))]
+    """Return when the guest's processes ran on that node between those moments. The node's death ends a process.
+
+    Each stay has two bounds for its start and two for its end, and is cut off at ``end``.
+    """
+    start_spans = [seen.span for seen in test.told(seen_name("process_start", subject, node))]
     stays = []
     for spell in spells_of(test, seen_name("process", subject, node), "running", end):
         (start_low, start_high), (end_low, end_high) = spell.begin, spell.end
         if end_high < begin or start_low >= end:
             continue
         # the process's age narrows the bounds of its start
-        fitting_starts = [span for span in starts_by_age if _touch(span, spell.begin)]
+        fitting_starts = [span for span in start_spans if _touch(span, spell.begin)]
         age_low, age_high = max(fitting_starts, default=spell.begin)
         start = max(start_low, age_low), min(start_high, age_high)
         death = death_if_seen(test, node)

@@ -173,7 +173,8 @@ def starved_for(nodes: Iterable[HasName]) -> Measure:
 def _last_feed(test: TestFacts, node: str, begin: int, died: int) -> Span | None:
     """Return the bounds of the last feed of the node's watchdog, by watchdog-mux's log; None if that logs nothing.
 
-    It is calculated back from the first warning that no feed followed, or else from the line about the expiry.
+    It is calculated back from the first warning ("starving") after which the watchdog wasn't fed again, or else from
+    the line about the expiry.
     """
 
     def logged(word: str) -> list[Seen]:

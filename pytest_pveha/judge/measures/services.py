@@ -161,6 +161,8 @@ def _downtime(test: TestFacts, subject: str, since: int, until: int) -> Measured
 
     The lower bound is the longest certain downtime of any one probe. The upper bound covers every moment at which any
     probe may have been down.
+    ``hidden`` returns the gaps between a probe's answers in which an outage could hide. They raise only the upper
+    bound.
     """
     peoples_work = _work_on_members(test, subject, since)
     certainly_down = worst_gap = 0

@@ -67,6 +67,8 @@ def _turn(test: TestFacts, turn: TakeoverTurn, delay: float) -> Measured:
 
     The step lasts from the request for the restore until the guest works and its delay is over. Only the upper bound
     includes our own preparations, and our wait for a guest that didn't work by the end of its step.
+    The turn has the moments at which it ``began`` and ``ended``, the guest ``started``, and the guest worked
+    (``back``).
     """
     fault = next((fault for fault in reversed(test.faults) if fault.restores == turn.guest), None)
     if fault is None or fault.after is None or turn.began is None or turn.ended is None:
@@ -148,7 +150,8 @@ def takeover_time(
 def judge_worst_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the seconds of work that a takeover could cost the guest, by its backups.
 
-    The lower bound is the newest backup's age, or a certain gap. The upper bound is the time between two backups.
+    The lower bound is the newest backup's age, or last week's longest ``gap`` between backups that pruning can't
+    explain. The upper bound is at least the ``interval`` of its regular backups, and unknown without one.
 
     Raises:
         Inconclusive: nobody looked.
@@ -156,13 +159,13 @@ def judge_worst_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     age = judge_backup_age(test, subject, params)
     backup = next(backup for backup in test.backups if backup.guest == subject)
     low = max(age.low, backup.gap)
-    high = None if backup.interval is None else max(low, backup.most, backup.interval)
-    seen = [f"its newest backup was {length(age.low)} old"]
+    high = None if backup.interval is None else max(low, backup.most, backup.interval)  # ``most``: its age at most
+    remarks = [f"its newest backup was {length(age.low)} old"]
     if backup.interval is None:
-        seen.append("there is no other")
+        remarks.append("there is no other")
     else:
-        seen.append(f"its backups are up to {length(max(backup.interval, backup.gap))} apart")
-    measured = Measured(high, low, high, "s", about=", and ".join(seen))
+        remarks.append(f"its backups are up to {length(max(backup.interval, backup.gap))} apart")
+    measured = Measured(high, low, high, "s", about=", and ".join(remarks))
     for claim in test.claims:
         is_this_claim = (claim.measure, claim.subject) == (worst_loss.__name__, subject)
         if is_this_claim and low <= (claim.objective or 0):  # it may meet its RPO, so a miss is no certain failure

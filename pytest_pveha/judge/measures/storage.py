@@ -165,10 +165,10 @@ def judge_storage_stall(test: TestFacts, subject: str, params: Params) -> Measur
 
     It has no upper bound if a node wasn't timed, or if the site had to end the stall and only our heal did.
     """
-    heals = []
+    heal_times = []
     if params.get("unaided"):  # the site must end the stall by itself
-        heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None]
-    stalls = [_stall_of(row, heals) for row in _of_nodes(test, "storage_stall", subject)]
+        heal_times = [fault.heal_at for fault in test.faults if fault.heal_at is not None]
+    stalls = [_stall_of(row, heal_times) for row in _of_nodes(test, "storage_stall", subject)]
     low = max(stall.low for stall in stalls)
     worst = max(stalls, key=lambda stall: stall.high)
     if math.isinf(worst.high):

@@ -54,6 +54,8 @@ def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:
     """Judge the test by one rule. Return a result for each breach, or one accepted result if there is none.
 
     If the rule can't tell, an inconclusive result follows the breaches so far. A rule without a subject gives none.
+    A rule yields finished results, findings, or plain breaches. A breach becomes a finding of its own code, or of the
+    rule's.
     """
     code = RULES[name].code
     results: list[ClaimVerdict] = []
