@@ -55,11 +55,11 @@ def _excluded(offer: Offer) -> list[str] | None:
             sids_by_word.setdefault(word, []).append(sid)
     question = f"{offer.question} To keep some running, type their names. [y/N]"
     while True:
-        words = ask(question).lower().replace(",", " ").split()
-        if words in ([], ["n"], ["no"]):
+        typed_words = ask(question).lower().replace(",", " ").split()
+        if typed_words in ([], ["n"], ["no"]):
             return None
-        if words in (["y"], ["yes"]):
+        if typed_words in (["y"], ["yes"]):
             return []
-        if sids_by_word.keys() >= set(words):
-            return sorted(set[str]().union(*(sids_by_word[word] for word in words)))
+        if sids_by_word.keys() >= set(typed_words):  # each word is the id or the name of an offered guest
+            return sorted(set[str]().union(*(sids_by_word[word] for word in typed_words)))
         question = f"Please answer y or n, or type some of {', '.join(offer.guests)}. [y/N]"

@@ -88,16 +88,16 @@ def _with_comments(new: list[str], old: list[str]) -> list[str]:
     A comment stays behind a value that hasn't changed. All others go to the top, with the value that they were about.
     """
     lines, at_the_top = list(new), []
-    values = [_split_comment(line)[0] for line in new]
-    comments = {_split_comment(line)[1] for line in new}
+    new_values = [_split_comment(line)[0] for line in new]
+    new_comments = {_split_comment(line)[1] for line in new}
     for line in old:
         value, comment = _split_comment(line)
-        if not comment or comment in comments:
+        if not comment or comment in new_comments:
             continue
         if not value:
             at_the_top.append(line)
-        elif value in values:
-            lines[values.index(value)] = line
+        elif value in new_values:
+            lines[new_values.index(value)] = line
         else:
             at_the_top.append(f"  # before: {line.strip()}")
     return [lines[0], *at_the_top, *lines[1:]]

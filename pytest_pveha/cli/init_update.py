@@ -42,20 +42,20 @@ def update(path: Path, options: argparse.Namespace) -> int:
     else:
         old_inventory, old_simulator = old_record["inventory"], old_record["simulator"]
     _doubt_vanished_bmcs(old_inventory, description.draft)
-    changed = list(changes(old_inventory, description.draft))
+    inventory_changes = list(changes(old_inventory, description.draft))
     simulator_changes = list(
         changes(_without_daily_changes(old_simulator), Draft(_without_daily_changes(description.simulator)))
     )
-    _print_changes(changed, simulator_changes, description.draft)
-    record_is_outdated = changed or old_simulator != description.simulator or old_record is None
+    _print_changes(inventory_changes, simulator_changes, description.draft)
+    record_is_outdated = inventory_changes or old_simulator != description.simulator or old_record is None
     if options.write and record_is_outdated:
-        count = _write_changes(path, inventory, inventory_data, changed, description.draft)
+        count = _write_changes(path, inventory, inventory_data, inventory_changes, description.draft)
         record: dict[str, Any] = {"forwards": str(forwards)} if forwards else {}
         record |= {"inventory": _new_record(old_inventory, description.draft), "simulator": description.simulator}
         replace(record_of(path), record_text(record))
         say(f"written: {path} ({count} changes), {record_of(path)}")
         return WRITTEN
-    if changed or simulator_changes:
+    if inventory_changes or simulator_changes:
         return CHANGED
     if description.draft.unread:
         return CANT_TELL

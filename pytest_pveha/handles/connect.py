@@ -244,7 +244,7 @@ def _node(
 ) -> Node:
     """Return the node's handle, with its SSH connection, BMC, PDU and operator. It contacts none of them."""
     ssh = _ssh(inventory, name, block, clock)
-    ports = [(endpoint.host, endpoint.port)] if endpoint else []
+    ports = [(endpoint.host, endpoint.port)] if endpoint else []  # those of its API and its SSH
     if block.address:
         if endpoint is None:  # only to see whether the node responds
             ports.append((split(block.address, API_PORT)[0], API_PORT))

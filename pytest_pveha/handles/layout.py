@@ -73,7 +73,7 @@ class RoomConnections:
 
     @classmethod
     def of(cls, layout: Layout) -> RoomConnections:
-        """Return all connections of that layout."""
+        """Return each ordered pair of nodes in different rooms, and each node's connection to the quorum device."""
         placed = [(node, room) for room, nodes in layout.rooms.items() for node in nodes]
         return cls(
             tuple((start, end) for start, room in placed for end, other_room in placed if room != other_room),

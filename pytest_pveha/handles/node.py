@@ -205,7 +205,7 @@ def _votes(node: str, result: CommandResult) -> Votes:
         first_value = figures.setdefault(key, value)
         if value != first_value or not _FIGURES[key].fullmatch(value):
             consistent = False
-    if not consistent or not figures.keys() >= _NEEDED:
+    if not consistent or not figures.keys() >= _NEEDED:  # the figures Quorum, Flags and Nodes may be absent
         shown = (text + result.stderr.decode(errors="replace")).strip()[:200]
         raise ProtocolError(f"node {node}: `pvecm status` doesn't list the votes, each once: {shown}")
     return Votes(

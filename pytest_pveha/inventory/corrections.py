@@ -187,13 +187,13 @@ def _with_plain_characters(code: str, above: str) -> str:
 
 def _without_comment(line: str) -> str:
     """Return the line up to its comment."""
-    quote = ""
+    open_quote = ""
     for place, char in enumerate(line):
         before = line[place - 1] if place else " "
-        if quote:
-            quote = "" if char == quote else quote
+        if open_quote:
+            open_quote = "" if char == open_quote else open_quote
         elif char in "\"'" and (before.isspace() or before in "[{,:"):
-            quote = char
+            open_quote = char
         elif char == "#" and before.isspace():
             return line[:place]
     return line

@@ -52,10 +52,10 @@ def _misplaced(where: Where, models: _Models, document: Document) -> InventoryFi
     text = document.text_of(line)
     if not text.lstrip().startswith(key):  # between braces, or from an alias
         return None
-    siblings = {place: row for place, row in document.lines.items() if place[:-1] == parent and row < line}
-    previous_sibling = max(siblings, key=lambda place: siblings[place], default=())
+    line_by_sibling = {place: row for place, row in document.lines.items() if place[:-1] == parent and row < line}
+    previous_sibling = max(line_by_sibling, key=lambda place: line_by_sibling[place], default=())
     if previous_sibling and key in _keys(models.at(previous_sibling)):
-        indent = _indent(document.text_of(siblings[previous_sibling])) + 2
+        indent = _indent(document.text_of(line_by_sibling[previous_sibling])) + 2
         return InventoryFinding(
             where, f"belongs to `{previous_sibling[-1]}`, so indent it", better=indent_like(text, indent)
         )

@@ -151,6 +151,7 @@ def _names_in_backup(inventory: Inventory) -> Iterator[InventoryFinding]:
             yield from _if_unknown(
                 ("backup", "restore", "guests", sid), sid, list(tier_by_guest), "guest", "the HA guests"
             )
+    # with find_guests, a run may find a guest of any tier
     used_tiers = tiers if inventory.find_guests else list(tier_by_guest.values())
     backed_up_tiers = [tier for tier in backup.tiers or tiers if tier in used_tiers]
     for tier in backup.restore.whole_tiers:
@@ -216,20 +217,20 @@ def _rooms_of_paths(inventory: Inventory, simulator: Simulator) -> Iterator[Inve
 def _simulated_storages(simulator: Simulator, nodes: list[str], guests: list[str]) -> Iterator[InventoryFinding]:
     """Guests are on existing storages, and are replicated from a storage of type zfs to a node."""
     all_guests = list(dict.fromkeys([*guests, *(played.id for played in simulator.guests)]))
-    storages = {
+    type_by_storage = {
         "local": "dir",
         "local-lvm": "lvm",
         **{name: storage.type for name, storage in simulator.storages.items()},
     }
-    storage_of = {played.id: played.storage for played in simulator.guests}
+    storage_by_guest = {played.id: played.storage for played in simulator.guests}
     for index, played in enumerate(simulator.guests):
         where = ("simulator", "guests", index, "storage")
-        yield from _if_unknown(where, played.storage, list(storages), "storage", "simulator.storages")
+        yield from _if_unknown(where, played.storage, list(type_by_storage), "storage", "simulator.storages")
     for index, job in enumerate(simulator.replication):
         here: Where = ("simulator", "replication", index)
         yield from _if_unknown((*here, "guest"), job.guest, all_guests, "guest", "guests")
         yield from _if_unknown((*here, "target"), job.target, nodes, "node", "nodes")
-        if job.guest in all_guests and storages.get(storage_of.get(job.guest) or "") != "zfs":
+        if job.guest in all_guests and type_by_storage.get(storage_by_guest.get(job.guest) or "") != "zfs":
             yield InventoryFinding(
                 (*here, "guest"), f"{job.guest} lies on no storage of type zfs; expected one that can be replicated"
             )

@@ -104,31 +104,31 @@ def _of_any_driver(kind: type[Driver], schemas: Mapping[str, dict[str, Any]]) ->
         for key, value in schema["properties"].items():
             if properties.setdefault(key, value) != value:
                 properties[key] = {}  # drivers differ about it
-    ordered = {key: properties[key] for key in kind.all_fields()}
-    ordered["driver"] = {
+    merged = {key: properties[key] for key in kind.all_fields()}
+    merged["driver"] = {
         "type": "string",
         "enum": list(schemas),
         "default": kind.default,
         "description": meaning(kind.model_fields["driver"]),
     }
-    required = [set(schema.get("required", ())) - {"driver"} for schema in schemas.values()]
+    required_of_each = [set(schema.get("required", ())) - {"driver"} for schema in schemas.values()]
     choices = []
     for name, schema in schemas.items():
-        drivers_keys = schema["properties"]
+        own_properties = schema["properties"]
         # False is the schema that forbids a key
         differs = {
-            key: drivers_keys.get(key, False)
-            for key in ordered
-            if key != "driver" and drivers_keys.get(key) != ordered[key]
+            key: own_properties.get(key, False)
+            for key in merged
+            if key != "driver" and own_properties.get(key) != merged[key]
         }
-        chosen = {"properties": {"driver": {"const": name}}, "required": [] if name == kind.default else ["driver"]}
+        if_chosen = {"properties": {"driver": {"const": name}}, "required": [] if name == kind.default else ["driver"]}
         then = {"properties": differs, "required": sorted(set(schema.get("required", ())) - {"driver"})}
-        choices.append({"if": chosen, "then": then})
+        choices.append({"if": if_chosen, "then": then})
     return {
         "type": "object",
         "description": inspect.getdoc(kind),
-        "properties": ordered,
-        "required": sorted(set.intersection(*required)),
+        "properties": merged,
+        "required": sorted(set.intersection(*required_of_each)),
         "additionalProperties": False,
         "allOf": choices,
     }

@@ -185,25 +185,26 @@ def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list
         return []
     findings = CheckResult(check, answer).findings
     token_lacks_right = not subject.logins and any(finding.code == NO_RIGHT.name for finding in findings)
-    unknown, undeclared, seen = _by_knowledge(findings)
+    inconclusive, need_declaration, observed = _by_knowledge(findings)
 
     # the count has grown if the check asked something that a token alone can't answer
     if subject.denials.count > denials_before or token_lacks_right:
         checked.lacks("ssh", check)
-        seen = [finding.at("warning") for finding in seen]  # what it couldn't see might have excused this
-    elif unknown and subject.declared and check is backups.covered and subject.site.backups is None:
+        observed = [finding.at("warning") for finding in observed]  # what it couldn't see might have excused this
+    elif inconclusive and subject.declared and check is backups.covered and subject.site.backups is None:
         checked.lacks("inventory", check)  # its token needn't see backups
-    elif unknown:
-        checked.may_hide_failure |= any(finding.counts for finding in unknown)
-        for why in dict.fromkeys(finding.text if answer.findings else finding.details for finding in unknown):
+    elif inconclusive:
+        # ``counts``: it is more than advice; ``untold`` lists the unanswered checks by their reason
+        checked.may_hide_failure |= any(finding.counts for finding in inconclusive)
+        for why in dict.fromkeys(finding.text if answer.findings else finding.details for finding in inconclusive):
             checked.untold.setdefault(why, []).append(_name(check))
-    elif undeclared and not seen:
+    elif need_declaration and not observed:
         checked.lacks("inventory", check)
-    elif not seen:
+    elif not observed:
         checked.passed.append(_name(check))
     if subject.declared:  # a person wrote the inventory, which may set other levels for findings
-        return subject.inventory.levels.of(seen)
-    return list(_adapted_to_no_inventory(subject, check, seen))
+        return subject.inventory.levels.of(observed)
+    return list(_adapted_to_no_inventory(subject, check, observed))
 
 
 def _by_knowledge(findings: Iterable[Finding]) -> tuple[list[Finding], list[Finding], list[Finding]]:

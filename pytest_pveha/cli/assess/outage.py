@@ -149,20 +149,20 @@ def _views(site: Site, cluster: str, endpoints: Sequence[str]) -> dict[str, Memb
 
 def _guests(state: ClusterState, outage: OutageFacts) -> None:
     """Add the guests to ``outage``: their names, their requested HA states, and which run or were restarted."""
-    cluster, guests = state.site.cluster, outage.guests
-    guests |= state.guests
+    cluster, by_sid = state.site.cluster, outage.guests
+    by_sid |= state.guests
     outage.wanted = cluster.wanted()
     with suppress(SiteError):  # ids will do
         for sid, key, value in _settings(state.site, outage):
-            if sid not in guests:
+            if sid not in by_sid:
                 continue
             if key != "template":  # the other settings are names
-                guests[sid] = replace(guests[sid], name=guests[sid].name or value)
+                by_sid[sid] = replace(by_sid[sid], name=by_sid[sid].name or value)
             elif value == "1":
-                del guests[sid]
+                del by_sid[sid]
     if not outage.view.quorate:  # the cluster's list stands still then
         for states in in_parallel(outage.members, cluster.guests_on).values():
-            guests |= {sid: replace(guests[sid], status=states[sid]) for sid in states.keys() & guests.keys()}
+            by_sid |= {sid: replace(by_sid[sid], status=states[sid]) for sid in states.keys() & by_sid.keys()}
         return
     outage.settles = state.ring.settles  # the most seconds that corosync needs to notice a loss
     # an HA guest with a start task since the first loss counts as restarted; 0 means that its time is unknown

@@ -101,7 +101,10 @@ def _guests(outage: OutageFacts) -> Iterator[GuestNow]:
 
 
 def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
-    """Return a guest's state, or an empty string if it is stopped on purpose. ``status`` is from the cluster's list."""
+    """Return a guest's state, or an empty string if it is stopped on purpose. ``status`` is from the cluster's list.
+
+    ``service`` is the guest's entry in HA's status, and ``requested`` is its state in HA's configuration.
+    """
     service, requested = outage.manager.services.get(sid), outage.wanted.get(sid)
     on_member = node in outage.members
     maybe_reset = on_member and not outage.view.quorate  # then a watchdog's reset may have stopped the guest

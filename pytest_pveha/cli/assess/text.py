@@ -84,8 +84,8 @@ def status_line(result: Assessment) -> str:
     }
     failures = result.situation.lines if result.situation else [first.headline for first, *_ in result.problems("fail")]
     warnings = [*result.missed_objectives, *(finding.headline for finding in result.checked.findings)]
-    unanswered = result.checked.untold
-    others = [*unanswered, *warnings] if result.verdict == "unknown" else [*warnings, *unanswered]
+    why_unanswered = result.checked.untold
+    others = [*why_unanswered, *warnings] if result.verdict == "unknown" else [*warnings, *why_unanswered]
     cluster = f"{result.cluster} (simulated)" if result.simulated else result.cluster
     line = f"HA {_STATES[result.verdict]} - {cluster}: {tally(result)}"
     if worst_first := [*failures, *others]:

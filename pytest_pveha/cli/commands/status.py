@@ -37,8 +37,9 @@ def run(options: argparse.Namespace) -> int:
 
     now = datetime.fromisoformat(LiveClock().now().iso())
     sites, all_loaded = load_sites(options.sites)
-    standings = [standing(options.reports, site, now) for site in sites]
-    shown = standings if options.sites else known_sites(options.reports)
+    named_sites = [standing(options.reports, site, now) for site in sites]
+    # without inventories, show all sites as their last runs left them
+    shown = named_sites if options.sites else known_sites(options.reports)
     if not shown and all_loaded:
         say(f"no run has written its results to {options.reports} yet")
     for line in table(shown, now):
@@ -48,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
             say(f"{site.declared.site}: {line}")
     if options.html:
         try:
-            say(f"page: {write_index(options.reports, standings, now).absolute()}")
+            say(f"page: {write_index(options.reports, named_sites, now).absolute()}")
         except OSError as error:
             raise UsageError(f"{error.filename or options.reports}: cannot be written: {error.strerror}") from None
     return 0 if all_loaded else UNUSABLE

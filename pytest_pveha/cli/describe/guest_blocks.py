@@ -45,8 +45,8 @@ def guests(source: Source, draft: Draft) -> None:
         tested = source.tested()
         name_counts = Counter(source.guests[sid].name for sid in tested)
         addresses = {sid: sorted(_addresses(source, sid), key=_first_v4) for sid in tested}
-        listening = _listening(source, addresses)
-        tried = in_parallel(tested, lambda sid: proposal(listening[sid], source.clock))
+        open_ports = _listening(source, addresses)  # guest → each port, with where this machine reaches it
+        tried = in_parallel(tested, lambda sid: proposal(open_ports[sid], source.clock))
         proposals = affordable({sid: found for sid, found in tried.items() if found})
         preferred_nodes = _homes(source.ha)
         for sid in tested:
@@ -55,7 +55,7 @@ def guests(source: Source, draft: Draft) -> None:
             _tier(source, draft, sid)
             if sid in preferred_nodes:
                 draft.put("guests", sid, "preferred_node", value=preferred_nodes[sid])
-            first_open = next((place for _, place in listening[sid]), None)
+            first_open = next((place for _, place in open_ports[sid]), None)
             _probes(source, draft, sid, addresses[sid], first_open, proposals.get(sid))
 
 
@@ -210,17 +210,17 @@ def _agent_answers(source: Source, sid: str) -> bool:
 
 def _homes(ha: Rules) -> dict[str, str]:
     """Return the node that an HA rule or group prefers for a guest, for guests that return to it by themselves."""
-    priorities: dict[str, str] = {}
+    node_list_by_sid: dict[str, str] = {}  # nodes with their priorities, as in "pve1:2,pve2:1"
     for rule in ha.followed.values():
         if rule.get("type") == "node-affinity":
-            priorities |= dict.fromkeys(rule.get("resources", "").split(","), rule.get("nodes", ""))
+            node_list_by_sid |= dict.fromkeys(rule.get("resources", "").split(","), rule.get("nodes", ""))
     for sid, resource in ha.resources.items():
         group = (ha.groups or {}).get(resource.get("group", ""))
         if group is not None and group.get("nofailback") not in ("1", "true"):
-            priorities[sid] = group.get("nodes", "")
+            node_list_by_sid[sid] = group.get("nodes", "")
     return {
         sid: home
-        for sid, nodes in priorities.items()
+        for sid, nodes in node_list_by_sid.items()
         if (home := _best(nodes)) and ha.resources.get(sid, {}).get("failback", "1") != "0"
     }
 

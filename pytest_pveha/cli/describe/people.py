@@ -106,7 +106,7 @@ def _ask_rto(draft: Draft, person: Person) -> None:
         while answer := person.ask(f"RTO: how long may {who} be down after a node fails?", promise["rto"]):
             if _is_duration(answer):
                 promise["rto"] = answer
-                if "rpo" not in promise:  # that one is still a guess
+                if "rpo" not in promise:  # with an RPO, which we don't ask for, the tier stays a guess
                     draft.guesses.pop(("objectives", "tiers", tier), None)
                 break
             person.say("Type a time with its unit, such as 5 min or 300 s.")

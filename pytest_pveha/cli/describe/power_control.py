@@ -37,7 +37,10 @@ Blocks = dict[str, dict[str, Any]]
 
 
 def choose_power(draft: Draft, person: Person | None, bmc_login: Mapping[str, str] = MappingProxyType({})) -> None:
-    """Give each node without a BMC the power control that the user chooses, or list the choices once."""
+    """Give each node without a BMC the power control that the user chooses, or list the choices once.
+
+    ``chosen`` has each node's new inventory keys, such as ``bmc``. It is None if nobody has chosen.
+    """
     machines = draft.without_bmc
     chosen = _ask_for_choice(machines, person, bmc_login) if machines and person is not None else None
     if chosen is None:

@@ -104,7 +104,7 @@ def _bonds_of(node: Node, source: Source, bridge: str | None) -> dict[str, Any]:
     """Return the node's bonds, each with the corosync links and the guests' network that it carries."""
     rings = source.cluster.ring_addresses(source.deadline()).get(node.name, ())
     networks = {**{f"corosync{link}": address for link, address in enumerate(rings)}, "guest": bridge or ""}
-    below = ring_cards.cards_below(node, source.deadline())
+    below = ring_cards.cards_below(node, source.deadline())  # address or bridge → the NICs that it runs over
     found = {}
     for bond in bonds.bonds(node, source.deadline()):
         members = [member.name for member in bond.members]
@@ -211,18 +211,18 @@ def _replication(source: Source, guests: list[dict[str, Any]], storages: Mapping
 def _ceph(source: Source) -> dict[str, Any]:
     """Return the number of OSDs on a node, and the pools of RBD storages."""
     try:
-        dumped = source.any_node(lambda node: shell.osd_map(node, source.deadline()))
+        osd_map = source.any_node(lambda node: shell.osd_map(node, source.deadline()))
         places = source.any_node(lambda node: shell.places(node, source.deadline()))
     except SiteError:
         return {}
-    hosts = Counter(place.host for place in places.values())
-    used = {storage.pool for storage in source.storages.values() if storage.type == "rbd"}
+    osd_count_by_host = Counter(place.host for place in places.values())
+    rbd_pools = {storage.pool for storage in source.storages.values() if storage.type == "rbd"}
     pools = [
         {"name": pool.name, "pgs": pool.pg_num, "size": pool.size, "min_size": pool.min_size}
-        for pool in dumped.pools.values()
-        if pool.name in used and not pool.erasure
+        for pool in osd_map.pools.values()
+        if pool.name in rbd_pools and not pool.erasure
     ]
-    osds = {"osds_per_node": max(hosts.values())} if hosts else {}
+    osds = {"osds_per_node": max(osd_count_by_host.values())} if osd_count_by_host else {}
     return {**osds, **({"pools": pools} if pools else {})}
 
 

@@ -39,26 +39,26 @@ def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool
     That needs backups of guests that this cluster lacks, and the user's yes. A new cluster may also see the backups of
     the one that it replaces, so without a person to ask only a single node counts as a standby.
     """
-    stored = _foreign_backups(source, draft)
-    if not stored:
+    by_storage = _foreign_backups(source, draft)  # storage → guest → its newest backup there
+    if not by_storage:
         return False
-    guests = counted(len({sid for on_storage in stored.values() for sid in on_storage}), "guest")
-    observation = f"Storage {' and '.join(stored)} has backups of {guests} that this cluster doesn't have."
+    guests = counted(len({sid for on_storage in by_storage.values() for sid in on_storage}), "guest")
+    observation = f"Storage {' and '.join(by_storage)} has backups of {guests} that this cluster doesn't have."
     if person is None and len(draft.get("nodes")) > 1:
         draft.note("standby", line=f"{observation} If it is their standby, run `pveha init` with questions.")
         return False
     if person is not None and not person.confirm(f"{observation} Is this inventory for taking them over as a standby?"):
         return False
     _drop_ha(draft)
-    ignored_storages = _strays(source, stored)
+    ignored_storages = _strays(source, by_storage)
     ignored_storages += _other_copies(
-        {name: on_storage for name, on_storage in stored.items() if name not in ignored_storages}, person
+        {name: on_storage for name, on_storage in by_storage.items() if name not in ignored_storages}, person
     )
-    found: dict[str, _Found] = {}
-    for storage, on_storage in stored.items():
+    by_sid: dict[str, _Found] = {}
+    for storage, on_storage in by_storage.items():
         if storage not in ignored_storages:
-            found |= on_storage
-    by_vmid = {sid: found[sid] for sid in sorted(found, key=lambda sid: GuestId.of(sid).vmid)}
+            by_sid |= on_storage
+    by_vmid = {sid: by_sid[sid] for sid in sorted(by_sid, key=lambda sid: GuestId.of(sid).vmid)}
     _put_standby(source, draft, by_vmid, ignored_storages)
     if person is not None and (name := person.ask("What do you call the site on which they run?")):
         draft.put("standby", "first_site", value=name)

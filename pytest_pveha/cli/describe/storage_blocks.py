@@ -169,6 +169,7 @@ def _server(configured: Mapping[str, str]) -> str:
 def _for_copies(source: Source) -> Defined | None:
     """Return a storage for new disks: if possible for all kinds of HA guests, and with most of their disks."""
     disks = [storage for sid in source.tested() for storage in source.disks_of(sid)]
+    # the content types that it must accept to hold the disks of all HA guests
     needed = {"images" if GuestId.of(sid).is_vm else "rootdir" for sid in source.tested()}
     fitting = [storage for storage in source.storages.values() if disks and storage.allocates]
     if not fitting:

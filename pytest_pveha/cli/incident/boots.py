@@ -188,9 +188,9 @@ def _skips_its_start(boot: Boot) -> bool:
 
 def joined(parts: Iterable[Boot]) -> dict[str, list[Boot]]:
     """Merge the parts into each node's boots, oldest first. Parts may come from several files, and may overlap."""
-    nodes: dict[str, list[Boot]] = {}
+    boots_by_node: dict[str, list[Boot]] = {}
     for part in sorted(parts, key=lambda part: (part.node, part.first)):
-        boots = nodes.setdefault(part.node, [])
+        boots = boots_by_node.setdefault(part.node, [])
         merged = _boot_of(part, boots)
         if merged is None:
             part.fresh |= bool(boots)  # it follows another boot, so the node has booted
@@ -201,12 +201,12 @@ def joined(parts: Iterable[Boot]) -> dict[str, list[Boot]]:
         merged.last, merged.last_line = max((merged.last, merged.last_line), (part.last, part.last_line))
         merged.id = merged.id or part.id
         merged.writers |= part.writers
-    for boots in nodes.values():
+    for boots in boots_by_node.values():
         for boot in boots:
             boot.events.sort(key=AT)
             for event in boot.events:  # the first lines of a boot may lack the node's name
                 event.node = boot.node
-    return nodes
+    return boots_by_node
 
 
 def _boot_of(part: Boot, boots: Sequence[Boot]) -> Boot | None:

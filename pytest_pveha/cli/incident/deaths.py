@@ -63,7 +63,11 @@ def deaths(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> list
 
 
 def _failed_at_boot(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> Iterator[LoggedDeath]:
-    """Yield the guests with "Start at boot" that didn't start. Nothing tries again, even after a planned reboot."""
+    """Yield the guests with "Start at boot" that didn't start. Nothing tries again, even after a planned reboot.
+
+    ``lost`` are the guests of lost nodes, which show whether one ran before. Further failures while a guest is still
+    down don't count.
+    """
     latest: dict[str, Restart] = {}
     for line in between(members.events, -inf, inf, "not-started"):
         sid = line.about[0]

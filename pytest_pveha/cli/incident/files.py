@@ -39,7 +39,7 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
     parts: list[Boot] = []
     notes: list[str] = []
     undated: list[str] = []
-    cut = 0
+    cut_by_pager = 0
     for path in paths:
         parser, parts_before = Parser(now), len(parts)
         try:
@@ -56,9 +56,9 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
             raise UsageError(f"{path}: has no log line with a date that can be read; type on each node: {_EXPORT}")
         # bad news whose date can't be read
         undated += [text for kind, text in parser.without_date.items() if kind in LISTED]
-        cut += parser.cut
+        cut_by_pager += parser.cut
         notes += _parser_notes(parser, path)
-    return NodeLogs(joined(parts), list(dict.fromkeys(notes)), undated=undated, cut=cut)
+    return NodeLogs(joined(parts), list(dict.fromkeys(notes)), undated=undated, cut=cut_by_pager)
 
 
 def _parser_notes(parser: Parser, path: Path) -> Iterator[str]:
@@ -133,16 +133,16 @@ def _boots(entries: Iterable[LogEntry], name: str) -> Iterator[Boot]:
 
     An entry is ``marked`` if journalctl's line "-- Boot --" stands before it.
     """
-    current: dict[str, Boot] = {}
+    current: dict[str, Boot] = {}  # node → the boot of its latest entry
     by_id: dict[str, Boot] = {}
     for at, host, boot_id, marked, unit, text in entries:
         node = _node(host) or name
         boot = by_id.get(boot_id) if boot_id else current.get(node)
-        fresh = not boot_id and (marked or _begins_boot(boot, at, unit, text))
+        starts_new_boot = not boot_id and (marked or _begins_boot(boot, at, unit, text))
         if marked and (ended := current.get(node)) and at <= ended.first:  # the clock went back, so note the reboot
             ended.add(ended.last, MARK, NEW_BOOT)
-        if boot is None or fresh:
-            boot = by_id[boot_id] = Boot(node, boot_id, fresh or marked)
+        if boot is None or starts_new_boot:
+            boot = by_id[boot_id] = Boot(node, boot_id, starts_new_boot or marked)
             yield boot
         elif boot.node in (name, "localhost") and host:  # its first lines had no name yet
             boot.node = node

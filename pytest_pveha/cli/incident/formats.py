@@ -101,6 +101,7 @@ class Parser:
                 marked_boot = mark[1] or ""
             elif line[:_CONTINUED].strip(_BETWEEN) and not line.startswith("-- "):  # journalctl's remarks begin so
                 self._skip(line)
+        # a last "-- Boot --" line shows that, and so does a pasted command such as `journalctl -b -1`
         sign_of_later_boot = NEW_BOOT if marked_boot is not None else self._earlier_boot
         if last and sign_of_later_boot:
             yield LogEntry(last.at, last.host, boot="", marked=False, unit=MARK, text=sign_of_later_boot)

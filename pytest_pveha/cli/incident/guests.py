@@ -106,33 +106,33 @@ class GuestLogs:
         """Return when the loss stopped a guest, and when and where it started again; None if no line shows a stop."""
         lines = self._lines[sid]
         node_stopped = loss.stopped or Bounds(loss.began.low, inf)
-        recovery = _around_fence(lines, loss)
+        lines_around_fence = _around_fence(lines, loss)
         # HA's decisions on where the guest goes; ``about[1]`` is the fenced node
-        decisions = [line for line in recovery if line.kind in DECISIONS and line.about[1] == loss.node]
-        on_node = _on_lost_node(lines, loss, until=max(node_stopped.low + SLACK, loss.began.low))
-        stop_lines = between(on_node, loss.began.low, inf, "stopping", "ended", "work-done")
-        if any(line.kind in ("was-off", "work-done") for line in (*stop_lines, *recovery[:1])):
+        decisions = [line for line in lines_around_fence if line.kind in DECISIONS and line.about[1] == loss.node]
+        lost_node_lines = _on_lost_node(lines, loss, until=max(node_stopped.low + SLACK, loss.began.low))
+        stop_lines = between(lost_node_lines, loss.began.low, inf, "stopping", "ended", "work-done")
+        if any(line.kind in ("was-off", "work-done") for line in (*stop_lines, *lines_around_fence[:1])):
             return None  # it was stopped, or left by live migration
 
-        elsewhere = _ran_elsewhere(lines, loss)
-        last_seen_running = bool(on_node) and on_node[-1].kind in ("started", "spawned")
-        ran = bool(decisions or stop_lines) or (last_seen_running and not elsewhere)
+        ran_elsewhere = _ran_elsewhere(lines, loss)
+        last_seen_running = bool(lost_node_lines) and lost_node_lines[-1].kind in ("started", "spawned")
+        ran = bool(decisions or stop_lines) or (last_seen_running and not ran_elsewhere)
         stopped = _guest_stopped(stop_lines, loss, node_stopped)
         earliest_start = decisions[0].at - SLACK if decisions else stopped.low
         attempt, failures = _start(between(lines, earliest_start, inf, *LIFE))
         # a guest that wasn't seen running counts only if the node started it by itself after its boot
         if not ran:
-            left_no_trace = not on_node and not elsewhere
+            left_no_trace = not lost_node_lines and not ran_elsewhere
             if not (left_no_trace and attempt and self._at_boot(attempt[0], loss)):
                 return None
 
         started, target = self._when_and_where(loss, stopped, decisions, attempt)
         # count from the guest's own stop in a clean shutdown, and otherwise from the node's failure
         until_start = started.since(stopped if loss.kind in CLEAN and stop_lines else loss.began)
-        shown = [*decisions[:1], *decisions[-1:], *failures[:1]]
+        quoted = [*decisions[:1], *decisions[-1:], *failures[:1]]
         if started.high == inf:
-            return Restart(sid, loss.node, ran, stopped, until_start, target, started=None, lines=shown)
-        return Restart(sid, loss.node, ran, stopped, until_start, target, started, lines=shown + attempt[-1:])
+            return Restart(sid, loss.node, ran, stopped, until_start, target, started=None, lines=quoted)
+        return Restart(sid, loss.node, ran, stopped, until_start, target, started, lines=quoted + attempt[-1:])
 
     def _when_and_where(
         self, loss: NodeLoss, stopped: Bounds, decisions: list[LogEvent], attempt: list[LogEvent]
@@ -182,7 +182,11 @@ class GuestLogs:
         return next(boot_ends, max(begin, journals.reach(node).high))
 
     def _at_boot(self, line: LogEvent, loss: NodeLoss) -> bool:
-        """Return whether the lost node made this start by itself after its boot: by "Start at boot" or its LRM."""
+        """Return whether the lost node made this start by itself after its boot: by "Start at boot" or its LRM.
+
+        The LRM's start counts only if the node wasn't fenced, soon after it rejoined (``loss.back``), and if no
+        failover or request explains it.
+        """
         boots = self._members.journals.boots.get(loss.node, [])
         if line.node != loss.node or not any(loss.booted == boot.first <= line.at <= boot.last for boot in boots):
             return False

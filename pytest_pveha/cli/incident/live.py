@@ -140,7 +140,10 @@ def add_bmc_log(loss: NodeLoss, entries: Sequence[SelEntry]) -> None:
 
 
 def _forecast(outage: PastOutage, state: ClusterState, measured: timing.MeasuredTimes) -> None:
-    """Set each recovered guest's ``forecast`` of its start, if HA fenced all lost nodes and none shut down cleanly."""
+    """Set each recovered guest's ``forecast`` of its start, if HA fenced all lost nodes and none shut down cleanly.
+
+    The forecast bounds the seconds from the failure to that start. An outage with ``death`` lost only a guest.
+    """
     kinds = {loss.kind for loss in outage.losses}
     if outage.death or kinds.intersection(CLEAN) or not all(loss.fenced for loss in outage.losses):
         return

@@ -103,14 +103,14 @@ def losses(members: Members) -> list[NodeLoss]:
     found: list[NodeLoss] = []
     for node in members.nodes:
         boots, absences = members.journals.boots.get(node, []), members.absences[node]
-        ends = [
+        boot_ends = [
             loss
             for boot, next_boot in zip_longest(boots, boots[1:])
             if (loss := _loss_at_end(members, boot, next_boot))
         ]
         certain = [absence for absence in absences if absence.certain]
-        unexplained = [absence for absence in certain if not any(_explains(end, absence) for end in ends)]
-        of_node = ends + [_absent(members, witnessed) for witnessed in _overlapping(unexplained)]
+        unexplained = [absence for absence in certain if not any(_explains(end, absence) for end in boot_ends)]
+        of_node = boot_ends + [_absent(members, witnessed) for witnessed in _overlapping(unexplained)]
         of_node.sort(key=lambda loss: loss.began.high)
         for loss, later in zip_longest(of_node, of_node[1:]):
             _add_fence(members, loss, min(loss.back + RECOVERED, later.began.high if later else inf))
@@ -190,12 +190,15 @@ def _add_fence(members: Members, loss: NodeLoss, until: float) -> None:
 
 
 def _loss_at_end(members: Members, boot: Boot, next_boot: Boot | None) -> NodeLoss | None:
-    """Return the loss with which a boot ended; None if it is the last boot, and nothing shows that the node stopped."""
+    """Return the loss with which a boot ended; None if it is the last boot, and nothing shows that the node stopped.
+
+    An absence from the cluster is ``certain`` if its witness had quorum, so those are preferred for dating the loss.
+    """
     booted = next_boot.first if next_boot else inf
     absences = [absence for absence in members.absences[boot.node] if _is_at_end(absence, boot, next_boot)]
-    complete = _shows_shutdowns(members, boot, next_boot, absences)
+    shows_shutdowns = _shows_shutdowns(members, boot, next_boot, absences)
     certain = [absence for absence in absences if absence.certain]
-    kind, began, stopped = _ending(members, boot, certain or absences, booted, complete=complete)
+    kind, began, stopped = _ending(members, boot, certain or absences, booted, complete=shows_shutdowns)
     if next_boot is None and (stopped.high == inf or members.journals.live):  # a node that we have asked is running
         return None
     # it had stopped by the next boot at the latest
@@ -226,7 +229,11 @@ def _cause_of_end(boot: Boot, next_boot: Boot | None, kind: str, began: Bounds) 
 
 
 def _shows_shutdowns(members: Members, boot: Boot, next_boot: Boot | None, absences: Sequence[Absence]) -> bool:
-    """Return whether the lack of a shutdown's lines means that there was none."""
+    """Return whether the lack of a shutdown's lines means that there was none.
+
+    It does unless the text was exported with a filter. Even then, it does if the node left corosync's membership
+    unannounced, or if its next boot reports an unclean end.
+    """
     if next_boot is None or members.journals.live or is_unfiltered([boot, next_boot]):
         return True
     left_without_notice = any(absence.line.kind == "ring" and not absence.announced for absence in absences)

@@ -113,7 +113,11 @@ class Incident:
 
 
 def examine(journals: NodeLogs, since: float, now: float) -> Incident:
-    """Align the journals' clocks, and return the outages that weren't over at ``since``, with all other trouble."""
+    """Align the journals' clocks, and return the outages that weren't over at ``since``, with all other trouble.
+
+    Losses of nodes that began together form one outage, and a guest's death on a running node forms another. Losses
+    that were over too soon for HA to act are only listed as ``brief``.
+    """
     clocks.align(journals)
     members = Members(journals)
     guests = GuestLogs(members)

@@ -65,7 +65,10 @@ def _timeline(outage: PastOutage, number: int) -> tuple[Markup, list[svg.Mark]]:
 
 
 def _downtimes(outage: PastOutage) -> list[_Downtime]:
-    """Return when each lost node and each guest of the outage went down and was up again."""
+    """Return when each lost node and each guest of the outage went down and was up again.
+
+    Both moments are bounds. An infinite bound means that no line shows it: that the guest ran, or that it came back.
+    """
     began = outage.began.high
     last_step = max((step.line.at for step in outage.chain), default=began)
     downtimes = []

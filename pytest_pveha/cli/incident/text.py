@@ -174,7 +174,11 @@ def label(guest: Restart) -> str:
 
 
 def about_guest(guest: Restart, day: float) -> str:
-    """Describe when and where the guest started again, and how that compares with its RTO and the forecast."""
+    """Describe when and where the guest started again, and how that compares with its RTO and the forecast.
+
+    ``guest.after`` bounds the seconds from the failure to the start, and ``guest.down`` those in which it was off. That
+    can be shorter, because a node that is cut off runs its guests until its reset.
+    """
     low, high = guest.after
     if guest.started:
         took = span(floor(low), ceil(high)) if high < inf else f"at least {length(floor(low))}"

@@ -77,6 +77,7 @@ def troubles(
         *_reconfigured_ports(members),
     }
     lines_by_message: dict[tuple[str, str], list[LogEvent]] = defaultdict(list)
+    # one trouble is the lines of one node that say the same
     for line in between(members.events, since, inf):
         if line.kind in LISTED and line not in explained:
             lines_by_message[

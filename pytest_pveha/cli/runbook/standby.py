@@ -38,13 +38,14 @@ class PrintedStep:
 def restores(site: Site, model: Inventory) -> list[PrintedStep]:
     """Return the takeover's steps with their commands. A guest whose VMID is taken on the standby gets a free one."""
     takeover = Takeover(site)
-    block = takeover.block
+    standby = takeover.block
     taken = {GuestId.of(sid).vmid for sid in site.cluster.guests()}
-    reserved = taken | {GuestId.of(sid).vmid for sid in (*block.guests, *block.left_out)}
+    # a new VMID lies above the range for restored copies, and isn't that of a guest of either site
+    reserved = taken | {GuestId.of(sid).vmid for sid in (*standby.guests, *standby.left_out)}
     free_vmids = (vmid for vmid in count(takeover.terms.ids[1] + 1) if vmid not in reserved)
     printed = []
     for step in takeover_steps(takeover, model.objectives):
-        name = f"{known} ({step.sid})" if (known := block.guests[step.sid].name) else step.sid
+        name = f"{known} ({step.sid})" if (known := standby.guests[step.sid].name) else step.sid
         if not step.node:  # no node can restore and start it, so it gets no command
             printed.append(PrintedStep(step, name))
             continue

@@ -207,6 +207,7 @@ def naming(rules: Rules, sid: str) -> list[str]:
 
 def strangers(rules: Rules, nodes: Collection[str]) -> list[tuple[str, frozenset[str]]]:
     """Return each rule in force and group in use that names nodes which the cluster lacks, with those names."""
+    # a rule that avoids nodes is left out: ``followed`` has replaced its nodes by all others of the cluster
     named = {f"rule {name}": rule for name, rule in rules.followed.items() if not avoids((rules.rules or {})[name])}
     used = {resource.get("group", "") for resource in rules.resources.values()}
     named |= {f"group {name}": group for name, group in (rules.groups or {}).items() if name in used}

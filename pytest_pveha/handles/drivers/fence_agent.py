@@ -70,6 +70,7 @@ def _value(value: object) -> str | bool:
 
 
 def _plugs(value: object) -> tuple[str, ...]:
+    """Return the outlets or VMs in the inventory's ``plug``: a value, a list, or names with commas between them."""
     plugs = [_value(plug) for plug in (value if isinstance(value, list | tuple) else [value])]
     if not plugs or any(isinstance(plug, bool) for plug in plugs):
         raise ValueError("names no outlet or VM; expected a number, a name, or a list of them")

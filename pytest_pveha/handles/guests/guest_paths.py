@@ -151,9 +151,9 @@ def _of_arguments(arguments: str, *, hooked: bool) -> Iterator[HostPath]:
             or any(map(_NEEDS_NO_PEER.fullmatch, parts))
         ):
             continue  # QEMU creates this file or socket itself, or starts without it
-        socket = parts[0] == "socket" or parts[0].startswith("unix:")
+        is_socket = parts[0] == "socket" or parts[0].startswith("unix:")
         for match in filter(None, map(_PATH.fullmatch, parts)):
-            yield HostPath(match[1], "args", by_hook=hooked and (socket or match[1].startswith(_VOLATILE)))
+            yield HostPath(match[1], "args", by_hook=hooked and (is_socket or match[1].startswith(_VOLATILE)))
 
 
 def _of_lxc(key: str, value: str, hooks: str) -> Iterator[HostPath]:

@@ -37,6 +37,8 @@ def run_program(inside: Inside, deadline: Deadline, *words: str, reads: bool = T
 
     A Linux VM starts it through ``env``, which tells if it is missing. The agent's own error has typographic quotes, on
     which pvedaemon fails, so that the API responds with status 596 after five seconds (seen on PVE 9.2.11).
+
+    ``reads`` says that the program only reads, so it may run again if a connection breaks.
     """
     prefix = ("env",) if isinstance(inside, Agent) and not inside.is_windows(deadline) else ()
     ran = inside.run(deadline, *prefix, *words, reads=reads)

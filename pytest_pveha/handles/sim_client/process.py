@@ -173,7 +173,10 @@ def _recreate_runtime(runtime: Path) -> None:
 
 
 def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any], *, found: bool) -> Embedded:
-    """Return the running site, with the addresses and credentials of its ``site.json`` filled into the inventory."""
+    """Return the running site, with the addresses and credentials of its ``site.json`` filled into the inventory.
+
+    ``described`` is the content of that file, and ``found`` says whether the site was running before we asked for it.
+    """
     loopback = "127.0.0.1"
     extra: dict[str, Any] = {
         "cluster": {

@@ -173,21 +173,21 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False, for
     Raises:
         ProtocolError: a tool's answer is invalid, or the node has multipath devices and multipathd doesn't answer.
     """
-    of_lvm = [_VOLUMES] if lvm else []
-    of_checks = [nvme.FILES, _MANAGED] if for_checks else []
-    answers = node.ask_all(deadline, _DISKS, _SESSIONS, _MAPS, _POLLING, *of_lvm, *of_checks)
+    lvm_readings = [_VOLUMES] if lvm else []
+    check_readings = [nvme.FILES, _MANAGED] if for_checks else []
+    answers = node.ask_all(deadline, _DISKS, _SESSIONS, _MAPS, _POLLING, *lvm_readings, *check_readings)
     disks, sessions = _Disks(node.name, answers.of(_DISKS)), answers.of(_SESSIONS)
-    by_disk = {disk: session for session in sessions for disk in session.disks}  # disk → its iSCSI session
+    session_by_disk = {disk: session for session in sessions for disk in session.disks}
     luns: list[Lun] = []
     if "mpath" in disks.types.values():
         try:
-            luns += _mapped(json.loads(answers.of(_MAPS))["maps"], answers.of(_POLLING), by_disk)
+            luns += _mapped(json.loads(answers.of(_MAPS))["maps"], answers.of(_POLLING), session_by_disk)
         except (ProtocolError, ValueError, LookupError, TypeError) as error:
             raise ProtocolError(
                 f"node {node.name} has multipath devices, but `multipathd show maps json` doesn't list them; look at "
                 f"`systemctl status multipathd` there"
             ) from error
-    luns += _unmapped(disks, by_disk, {path.device for lun in luns for path in lun.paths})
+    luns += _unmapped(disks, session_by_disk, {path.device for lun in luns for path in lun.paths})
     # note which LUNs hold the root file system, and where LVM bypasses multipath
     luns = [_as_used(lun, disks) for lun in luns]
     if for_checks:
@@ -214,6 +214,7 @@ def _namespaces(controllers: list[nvme.Controller]) -> Iterator[Lun]:
     for device, wwid in sorted({disk for one in controllers for disk in one.disks}):
         serving = [one for one in controllers if (device, wwid) in one.disks]
         paths = tuple(Path(one.name, one.live, None, one.source, one.portal) for one in serving)
+        # ``patience``: the seconds until a lost controller fails requests, and the setting that says so
         yield Lun(wwid, paths, device, *max(one.patience for one in serving), subsystem=serving[0].subsystem)
 
 

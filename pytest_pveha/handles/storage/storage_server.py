@@ -193,7 +193,7 @@ def _failing_paths(own_luns: list[tuple[str, Lun]], servers: set[Server], *, mac
     if not machine:
         return lambda path: path.is_cut_with(servers)
     hosts = {address for address, _ in servers}
-    ports = {path.port for _, lun in own_luns for path in lun.paths if path.port}
+    ports = {path.port for _, lun in own_luns for path in lun.paths if path.port}  # the array's portals or WWPNs
     return lambda path: path.port in ports or (path.session is not None and path.session.portal[0] in hosts)
 
 
@@ -314,7 +314,10 @@ def _failure_times(lun: Lun) -> Iterator[tuple[float, str]]:
 
 
 def _on_luns(defined: Mapping[str, Defined], sans: Mapping[str, San], lost: list[tuple[str, Lun]]) -> set[str]:
-    """Return the storages that have one of these LUNs, or may have: shared LVM can be on a layer that we don't know."""
+    """Return the storages that have one of these LUNs, or may have: shared LVM can be on a layer that we don't know.
+
+    ``sans`` has each node's view of its LUNs, and ``lost`` has pairs of a node and a LUN.
+    """
     names = set()
     for storage in defined.values():
         if any(lun in luns_of(storage, sans[node]) for node, lun in lost):

@@ -303,7 +303,7 @@ def _fork_helpers(orders: socket.socket, parent: int) -> None:
                 _help(channels[0], parent)
             pidfd = linux.pidfd_open(child)
         except OSError as error:
-            orders.send(b"%d" % (error.errno or 0))
+            orders.send(b"%d" % (error.errno or 0))  # a number without a pidfd is an errno
         else:
             socket.send_fds(orders, [b"%d" % child], [pidfd])
             os.close(pidfd)

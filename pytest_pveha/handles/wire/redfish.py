@@ -560,7 +560,7 @@ class _Service:
         return _RESTORES.get(policy.casefold().replace(" ", ""))
 
     def _restore_policies(self) -> Iterator[str | None]:
-        """Yield the policy from each place that may have it; the caller stops at the first that has."""
+        """Yield what the machine does when power returns, from each place where a maker may keep that."""
         system = self._system(fresh=False)
         yield self._text(system, "PowerRestorePolicy")
         yield self._of_the_maker(system, "PowerAutoOn")

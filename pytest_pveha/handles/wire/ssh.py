@@ -261,7 +261,7 @@ class Ssh:
     def _meaning(self, error: Exception, link: SshConnection, command: str, acts: bool) -> SiteError:
         """Return the SiteError for a failed command. It says whether the command was sent; _Stale allows a retry.
 
-        Errors of our own code are raised as they are.
+        ``acts`` says that the command changes something. Errors of our own code are raised as they are.
         """
         who = self.target.who
         if isinstance(error, SiteError):
@@ -607,7 +607,7 @@ def _read_known_hosts(path: Path, target: SshTarget) -> _HostKeys:
     It parses only lines that name the host: others may hold what we don't know, in any encoding.
     """
     wanted = (target.host if target.port == 22 else f"[{target.host}]:{target.port}").lower()
-    keys: dict[str, list[tuple[paramiko.PKey, str]]] = {"": [], _REVOKED: []}  # marker → (key, file:line)
+    keys_by_marker: dict[str, list[tuple[paramiko.PKey, str]]] = {"": [], _REVOKED: []}  # (key, file:line)
     authorities = []
     try:
         raw = path.expanduser().read_bytes()
@@ -626,13 +626,13 @@ def _read_known_hosts(path: Path, target: SshTarget) -> _HostKeys:
             authorities.append(where)
             continue
         try:
-            keys[marker].append((paramiko.PKey.from_type_string(words[1], base64.b64decode(words[2])), where))
+            keys_by_marker[marker].append((paramiko.PKey.from_type_string(words[1], base64.b64decode(words[2])), where))
         except Exception as error:  # paramiko lets its parsers' own errors through
             raise UsageError(
                 f"{where}: no line of a known_hosts file that we understand ({type(error).__name__}); expected: "
                 f"HOST TYPE BASE64, as ssh-keyscan prints it"
             ) from None
-    return _HostKeys(tuple(keys[""]), tuple(keys[_REVOKED]), tuple(authorities))
+    return _HostKeys(tuple(keys_by_marker[""]), tuple(keys_by_marker[_REVOKED]), tuple(authorities))
 
 
 def _entry_matches(patterns: str, host: str) -> bool:
