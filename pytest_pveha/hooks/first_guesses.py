@@ -64,7 +64,7 @@ def advice(error: AttributeError, nodes: Iterable[Node]) -> str:
     if handle is None or name is None or _is_our_bug(error):
         return ""
     if isinstance(handle, str) and GuestId.of(handle).kind in ("vm", "ct") and hasattr(Guest, name):
-        return f'{handle} is only the id of a guest. Write `guests["{handle}"].{name}`, or loop over the fixture guests'
+        return f'`{handle}` is only a guest\'s id. Write `guests["{handle}"].{name}`, or loop over the fixture guests'
     # the module or class whose attributes the correction suggests
     holder = handle if isinstance(handle, ModuleType) else type(handle)
     for node in nodes:  # each driver has a class of its own

@@ -49,6 +49,7 @@ _WAITS: Final = {
     "maintenance": "upkeep.emptied(node)",
 }
 """A verb that only begins something → the condition that it has ended."""
+_NEGATIONS: Final = frozenset({"no", "not", "never", "without", "unfenced", "stays", "still"})
 _ON: Final = ("on", "poweron", "powerup", "turnon", "switchon", "start", "boot")
 _STATE: Final = ("ison", "isoff", "power", "state", "status", "powerstatus", "getpower", "getpowerstate")
 
@@ -130,6 +131,12 @@ def correction(holder: type | ModuleType, name: str) -> str:
         return f"{missing}. The run switches the node on again at the end of `with faults.power_cut(node):`"
     if holder is Bmc and bare_name in _STATE:
         return f'{missing}. `bmc.power_state()` returns "on" or "off"'
+
+    if isinstance(holder, ModuleType) and not _NEGATIONS.isdisjoint(name.lower().split("_")):
+        return (  # the most similar condition would say the opposite
+            f'{missing}. To show that something doesn\'t happen, wait with `run.hold("1 min")`, and then claim that '
+            "there was none, as in `run.claim(fences(), none=True)` or `run.claim(downtime(guests), at_most=5)`"
+        )
 
     names = _public_names(holder)
     likely_names = [name] if name in owner.readings else closest(name, [*owner.readings, *names])

@@ -210,6 +210,7 @@ CLAIM = ";run.claim(lost_writes(guests), none=True)"
         ("guest.migrate(victim)", "guest_state.runs_on(guest, node)"),
         ("assert recovery_time(residents) < 120", "run.claim(recovery_time(residents), at_most="),
         ("assert lost_writes(guest) == 0", "run.claim(lost_writes(guest), at_most="),
+        ("run.expect(ha.not_fenced(victim))", "run.claim(fences(), none=True)"),
         ("assert not ha.fenced(victim)", "run.expect(ha.fenced(victim))"),
         ("run.expect(ha.fenced(victim) and ha.answering(guests))", "run.expect(ha.fenced(victim))"),
         ("assert run.expect(ha.fenced(victim))", "Remove the `assert`"),
