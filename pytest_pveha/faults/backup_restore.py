@@ -472,7 +472,7 @@ def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
         if backups.shared():
             node = (
                 restore.node
-                or _usable_recovery_node(site, backup, restore.storage)
+                or _usable_recovery_node(observer, backup, restore.storage)
                 or _most_free_memory(observer, site.nodes.names)
             )
         copy_sid = _id_of_copy(observer, guest, restore, node)
@@ -673,15 +673,16 @@ def _contents(observer: Observer, backups: Backups, backup: Backup, copy_sid: st
         raise
 
 
-def _usable_recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
+def _usable_recovery_node(observer: Observer, backup: Backup, storage: str) -> str | None:
     """Return a node on which HA would recover the guest, if one sees the backup and has room for the copy."""
+    site = observer.site
     state = ClusterState.of_pass(site)
     sid, backup_storage = backup.sid, backup.volume.partition(":")[0]
     if sid not in state.running or sid not in state.guests:
         return None
-    outcomes = state.failover(LostParts(frozenset({state.running[sid]})))
+    nodes = observer.recovery_nodes.get(sid) or state.failover(LostParts(frozenset({state.running[sid]})))[sid].nodes
     free = free_memory(once_per_pass((site.cluster, free_memory), site.memory))
-    for node in outcomes[sid].nodes:
+    for node in nodes:
         if node not in site.nodes.names or free.get(node, 0) < state.guests[sid].memory:
             continue
         with suppress(SiteError):  # the node lacks one of the storages

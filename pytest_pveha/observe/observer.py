@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -107,6 +107,8 @@ class Observer:
         """Changed settings that a test has warned of. No later test repeats that."""
         self.boot_seconds: dict[str, float] = {}
         """The nodes' boot times as far as they are known; see ``boots``."""
+        self.recovery_nodes: Mapping[str, Sequence[str]] = {}
+        """Guest → where HA would restart it, by the run's forecast. Our test guests may change HA's choice."""
         self.questions = Questions(site.clock, self.write, tell, contact)
         self.incident = FaultTimes(site.clock)
         self.guest_answers = GuestAnswers()

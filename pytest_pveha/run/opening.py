@@ -129,4 +129,6 @@ def write_outlook(
     rto_of_guest = {guest.sid: rto.of(guest) for guest in site.guests}
     storage_of_test_guest = {guest.sid: guest.storage for guest in plan.staging.guests}
     with observer.tolerating("the run has no outlook", SiteError), one_pass(site.clock):
-        outlook(ClusterState(site), rto_of_guest, storage_of_test_guest, history.times).write_to(journal.write)
+        forecast = outlook(ClusterState(site), rto_of_guest, storage_of_test_guest, history.times)
+        forecast.write_to(journal.write)
+        observer.recovery_nodes = {sid: guest.nodes for sid, guest in forecast.guests.items()}

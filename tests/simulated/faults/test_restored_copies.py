@@ -365,3 +365,13 @@ def test_the_copy_goes_to_the_recovery_node_if_it_fits(monkeypatch: pytest.Monke
     memory = {name: (64 << 30, gib << 30) for name, gib in used.items()}
     monkeypatch.setattr(type(lab.observer.site), "memory", lambda *_: memory)
     assert lab.plan().node == node
+
+
+def test_the_copy_goes_where_the_runs_forecast_would_recover_the_guest(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Test guests can tip HA's scheduler, and the record asks about the cluster without them."""
+    lab = Lab(node=None)
+    memory = {name: (64 << 30, gib << 30) for name, gib in {"pve1": 8, "pve2": 34, "pve3": 4}.items()}
+    monkeypatch.setattr(type(lab.observer.site), "memory", lambda *_: memory)
+    assert lab.plan().node == "pve3"
+    lab.observer.recovery_nodes = dict.fromkeys(lab.observer.site.guests.sids, ("pve2",))
+    assert lab.plan().node == "pve2"
