@@ -509,7 +509,10 @@ ELSEWHERE = {
     **dict.fromkeys(
         ("storage_paths.py:preflight", "storage_paths.py:storage_path_loss"), f"{SAN}::test_the_last_path_is_not_taken"
     ),
-    "storage_paths.py:storage_failover": f"{SAN}::test_a_failover_that_would_do_harm_is_refused",
+    **dict.fromkeys(
+        ("storage_paths.py:storage_failover", "storage_paths.py:_check_can_change_paths"),
+        f"{SAN}::test_a_failover_that_would_do_harm_is_refused",
+    ),
     "ceph_load.py:preflight": "tests/daemons/test_ceph_load.py::test_every_end_removes_the_image",
     **dict.fromkeys(
         ("slow_network.py:preflight", "slow_network.py:_refusing"),

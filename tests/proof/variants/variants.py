@@ -82,7 +82,7 @@ SAID_ON_SITE = {
     "links_to": "the storage's type",
     "need_links_apart": "links",
     "_check_or_skip": "the blocks that a readiness check reads",
-    "_other_nodes": "rules",
+    "_allowed_by_ha": "rules",
     "max_workers": "a full host",
     "osds_of": "ceph",
     "need_data_without": "ceph",
