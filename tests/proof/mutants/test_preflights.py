@@ -642,7 +642,7 @@ class Raised:
         return file == self.where and any(words in part for part in self.words)
 
 
-REFUSING = {"refusal", "PreflightRefused", "RuledOut", "UnsafeTarget", "SiteBusy", "SiteDirty"}
+REFUSING = {"refusal", "PreflightRefused", "RuledOut", "UnsafeTarget", "SiteBusy", "SiteDirty", "_wrong_mark"}
 BEFORE = (
     "staging/moves",
     "faults",
