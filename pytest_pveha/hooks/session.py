@@ -152,8 +152,8 @@ class RunSession:
             if runs_tests and (tests or self._why_no_guests):
                 self._refuse_after_crash(inventory)
             self._end_if_hindered(session, tests, inventory)
-        for line in mistakes_of_own_tests(tests):
-            self._progress.prose(f"warning: {line}", "yellow")
+        if is_planning or not runs_tests:  # a run warns only once it is permitted, so that a refusal stays short
+            self._warn_of_mistakes(tests)
         if tests and (is_planning or runs_tests):
             for line in self._selected.own_tests_left_out(tests):
                 self._progress.prose(f"warning: {line}", "yellow")
@@ -339,6 +339,7 @@ class RunSession:
         if acceptance.is_whole(self._config):
             self._progress.prose(f"preset {ACCEPTANCE}: {PURPOSES[ACCEPTANCE]}; then the record", "bold")
         self._warn(inventory)
+        self._warn_of_mistakes(tests)
         with self._exiting_on_error(inventory):
             run_folder.choose_baseline(asked.history, destructive=asked.destructive)
             run_folder.approved = planner.approval(asked, tests)
@@ -401,6 +402,10 @@ class RunSession:
 
     def _tell_expired(self, inventory: InventoryFile) -> None:
         for line in expired(inventory):
+            self._progress.prose(f"warning: {line}", "yellow")
+
+    def _warn_of_mistakes(self, tests: list[SuiteTest]) -> None:
+        for line in mistakes_of_own_tests(tests):
             self._progress.prose(f"warning: {line}", "yellow")
 
     def _warn(self, inventory: InventoryFile) -> None:
