@@ -390,7 +390,7 @@ class _Job:
                 yield _Reason(_text(guest), node=way.node)
 
     def _can_take_down(self, node: str) -> bool:
-        """Return whether this run can take that node down. Empty means any node."""
+        """Return whether this run can take ``node`` down. If ``node`` is empty, any node will do."""
         return node in self.reached if node else bool(self.reached)
 
     def _restore(self, guest: Requirement) -> Iterator[_Reason]:
@@ -424,7 +424,7 @@ def _needs_no_run(classic: Requirement) -> bool:
 
 
 def _was_tried(site: Evidence, sid: str, node: str) -> bool:
-    """Return whether another test of ``node`` would show nothing new about the guest. Empty means any node.
+    """Return whether another test of ``node`` would show nothing new about the guest. An empty name means any node.
 
     ``site.tries`` are the runs that met the present inventory and cluster. The guest is "repaired since" a run if that
     found a cause that would keep it down, and the cause is gone now.

@@ -77,7 +77,7 @@ class PinnedTests:
             self._plan_test_guests()
 
     def _plan_test_guests(self) -> None:
-        """Add the test guests to ``inventory``, and them and their trials to ``staging``. Keep an error for later."""
+        """Plan the test guests and their trials. If that fails, keep the error for later."""
         inventory = self.inventory
         try:
             only_nodes = self._config.getoption(NODE_OPTION) if self._new_consent else None

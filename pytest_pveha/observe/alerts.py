@@ -39,7 +39,7 @@ class AlertListener:
         self._subjects_by_text: dict[str, tuple[str, ...]] = {}
         """The texts of the last reading, with their subjects."""
         self._lines: dict[_Key, AlertLine] = {}
-        """Every alert seen so far, by its id, start time and subjects → its line in the journal."""
+        """The journal line of each alert that we have seen so far."""
         self._firing: set[_Key] = set()
         self._asked: int | None = None
         """When the last good reading began (mono ns)."""

@@ -62,7 +62,7 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
 
 
 def _parser_notes(parser: Parser, path: Path) -> Iterator[str]:
-    """Yield notes on the file's lines that were cut off, were skipped, or lacked a part of their date."""
+    """Tell the user about lines that were cut off, were skipped or had an incomplete date."""
     if parser.cut:
         yield (
             f'{parser.cut} lines of {path.name} end in ">", because a pager has cut them. An outage may be missing '

@@ -125,7 +125,8 @@ def examine(journals: NodeLogs, since: float, now: float) -> Incident:
     node_losses = losses(members)
     outage_groups = []
     all_restarts = []
-    for group in _groups(loss for loss in node_losses if _ended(loss) >= since):
+    recent_losses = [loss for loss in node_losses if _ended(loss) >= since]
+    for group in _groups(recent_losses):
         if all(loss.brief for loss in group):
             result.brief += group
         else:

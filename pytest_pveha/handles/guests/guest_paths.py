@@ -101,9 +101,14 @@ def _of_settings(config: Mapping[str, str]) -> Iterator[HostPath]:
         yield HostPath("/dev/sev", "amd-sev")
 
 
+def _numbered_keys(config: Mapping[str, str], prefix: str) -> list[str]:
+    """Return the settings that consist of ``prefix`` and a number, such as ``dev0`` and ``dev1``."""
+    return sorted(key for key in config if re.fullmatch(rf"{prefix}\d+", key))
+
+
 def _container_devices(config: Mapping[str, str]) -> Iterator[HostPath]:
     """Yield the devices that the settings ``devN`` give to a container, without those that every node has."""
-    for key in sorted(key for key in config if re.fullmatch(r"dev\d+", key)):
+    for key in _numbered_keys(config, "dev"):
         for part in config[key].split(","):
             path = part.removeprefix("path=")
             if path.startswith("/dev/") and path not in _EVERYWHERE:
@@ -112,7 +117,7 @@ def _container_devices(config: Mapping[str, str]) -> Iterator[HostPath]:
 
 def _numa_nodes(config: Mapping[str, str]) -> Iterator[HostPath]:
     """Yield the sysfs folder of each NUMA node to which the settings ``numaN`` bind a VM."""
-    for key in sorted(key for key in config if re.fullmatch(r"numa\d+", key)):
+    for key in _numbered_keys(config, "numa"):
         if bound := re.search(r"\bhostnodes=([\d;-]+)", config[key]):
             for number in sorted(_numbers(bound[1])):
                 yield HostPath(f"/sys/devices/system/node/node{number}", key)

@@ -115,7 +115,7 @@ class _Comparison(NamedTuple):
 
 
 def _matches(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> tuple[dict[str, str], Answer | None]:
-    """Compare the identifiers that a ``bmc`` reports with those ``seen`` on the node's board.
+    """Check that the BMC and the node's board report the same identifiers.
 
     Return kind → description for those that match, and a "no" if the BMC is another node's; otherwise None.
     """

@@ -56,7 +56,7 @@ def timed(observer: Observer, storage: Served, nodes: Iterable[Node]) -> Iterato
 
 
 def _longest_stall(observer: Observer, node: Node, patience: Deadline) -> timed_reads.ReadStall:
-    """Return the node's longest stall since the fault. Wait while a read still hangs: it has no upper bound yet."""
+    """Return the node's longest stall since the fault. If a read still hangs, wait for it to end."""
     while True:
         stall = timed_reads.stall(node, observer.incident.broken_at)
         if not math.isinf(stall.high) or patience.expired():

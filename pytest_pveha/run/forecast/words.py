@@ -126,7 +126,7 @@ def _down(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
 
 
 def _objectives(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
-    """Yield for each RTO a sentence about the guests that miss it, and then one about those that may miss it."""
+    """Say which guests miss their RTO, and then which guests may miss it."""
     late = (outcome for outcome in outcomes if outcome.misses_rto)
     for group in _groups(late, lambda outcome: outcome.rto):
         one, several = "{guests} misses its RTO of {rto}.", "{guests} miss their RTO of {rto}."
