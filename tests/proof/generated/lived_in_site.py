@@ -97,7 +97,9 @@ def _filled(seed: int, share: float, *, is_outgrown: bool) -> Site:
             return site
         shortages.append((fullest / _node_memory(site), fullest, site))
     _, fullest, site = min(shortages, key=lambda shortage: shortage[0])
-    return _with_at_least(site, fullest)
+    while fullest + _FOR_THE_HOST + _LEFT_FREE > _node_memory(site):
+        fullest = _fullest_node(_with_at_least(site, fullest))  # on larger nodes, the static scheduler chooses anew
+    return site
 
 
 def _with_at_least(site: Site, gib: float) -> Site:
@@ -193,13 +195,13 @@ def _windows(guest: Block, chance: Random) -> None:
 
 def _fullest_node(site: Site) -> float:
     """Return the most GiB that guests use on a node once the simulator's HA has recovered those of any other."""
-    inventory = site.inventory() | {"simulator": site.simulator | {"node_memory": "512 GiB"}}
-    spec = json.dumps(simulator_spec(load(Path("site.yml"), json.dumps(inventory).encode()).model))
+    spec = json.dumps(simulator_spec(load(Path("site.yml"), json.dumps(site.inventory()).encode()).model))
     return max(_fullest_without(SiteSpec.from_json(json.loads(spec)), lost) for lost in site.nodes)
 
 
 def _fullest_without(spec: SiteSpec, lost: str) -> float:
     world = World(spec, Timeline(), lambda kind, data: None)
+    world.points.replace("node_memory", lambda size, node: 1024 * GIB)  # every start works; HA sees the real size
     world.timeline.run_until(world.timeline.now + 60 * SECOND)
     world.mains(lost, False)
     world.timeline.run_until(world.timeline.now + 240 * SECOND)
