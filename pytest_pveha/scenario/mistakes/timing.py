@@ -52,7 +52,10 @@ _AFTER_THE_END: Final = (
 
 
 def mistimed(definition: ast.FunctionDef, code: CertainCode) -> Iterator[Remark]:
-    """Yield what the test checks at the wrong moment, or doesn't check at all."""
+    """Yield what the test checks at the wrong moment, or doesn't check at all.
+
+    These remarks only warn, because the test may itself have changed what the fault did.
+    """
     blocks: list[_FaultBlock] = []
     for node in ast.walk(definition):
         blocks += _blocks_in(node, code)
@@ -118,12 +121,12 @@ class _FaultBlock:
         for check in _first_asserts(self._inside):
             if self._asserts_arrival(check):
                 wait = f"run.expect(guest_state.runs_on({', '.join(self._arguments[:2])}))"
-                yield Remark(check, f"the move has only begun here. Write `{wait}` first", is_certain=True)
+                yield Remark(check, f"the move has only begun here. Write `{wait}` first")
             else:
                 yield from self._too_early(check, _AT_THE_START)
         for check in _first_asserts(self._after):
             if self._asserts_arrival(check):
-                yield Remark(check, "the guest is back home here. Move this into the `with` block", is_certain=True)
+                yield Remark(check, "the guest is back home here. Move this into the `with` block")
             yield from self._too_early(check, _AFTER_THE_END)
         if self._after and self._awaited(self._after[0]) == f"ha.fenced({self._target})":
             yield Remark(self._after[0], "the fault is over here, perhaps before the fence. Move this into its block")
@@ -132,7 +135,7 @@ class _FaultBlock:
         awaited, node = self._awaited(statement), self._target
         if awaited == f"ha.online({node})" and self._verb in (*_POWERED_OFF, "isolation", "maintenance"):
             text = f"{node} returns only at the end of the `with` block. Expect `{awaited}` after that"
-            yield Remark(statement, text, is_certain=True)
+            yield Remark(statement, text)
         if awaited == f"ha.fenced({node})" and self._verb in _PLANNED:
             condition = "upkeep.emptied" if self._verb == "maintenance" else "ha.shut_down"
             yield Remark(statement, f"HA usually fences no node for planned work. Expect `{condition}({node})`")

@@ -123,8 +123,7 @@ def _remarks(
             if marked is not None and (mark := unlisted(verb.function, marked, inventory.model)):
                 yield Remark(call, mark, is_certain=call in always_run)
 
-    for remark in mistimed(definition, code):
-        yield remark._replace(is_certain=remark.is_certain and remark.node in always_run)
+    yield from mistimed(definition, code)
 
 
 def _faults_injected_by(node: ast.AST, code: CertainCode) -> Iterator[ast.Call]:

@@ -217,9 +217,6 @@ CLAIM = ";run.claim(lost_writes(guests), none=True)"
         ("run.claim(recovery_time(guests))", "needs a limit"),
         ('run.claim(lost_writes(guests), at_most="0 s")', "no duration"),
         ("print(objectives.RTO)", "objectives.rto"),
-        (CUT + "run.expect(ha.online(victim))", "after that"),
-        (MOVE + "assert guest.node == victim", "guest_state.runs_on(guest, victim)"),
-        (MOVE + "run.expect(ha.answering(guest));assert guest.node == victim", "back home"),
     ],
 )
 def test_a_first_guess_is_refused_with_its_correction(tmp_path, body, correction):
@@ -231,6 +228,9 @@ def test_a_first_guess_is_refused_with_its_correction(tmp_path, body, correction
     ("body", "correction"),
     [
         (CUT + "time.sleep(90)", "run.hold("),
+        (CUT + "run.expect(ha.online(victim))" + CLAIM, "after that"),
+        (MOVE + "assert guest.node == victim", "guest_state.runs_on(guest, victim)"),
+        (MOVE + "run.expect(ha.answering(guest));assert guest.node == victim", "back home"),
         (CUT + "assert victim.name not in cluster.online_nodes()", "ha.membership_lost(victim)"),
         (CUT + 'assert victim.run("uptime").rc', "is off here"),
         (CUT + "run.expect(ha.fenced(victim))", "claims nothing"),
