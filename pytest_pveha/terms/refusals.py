@@ -273,7 +273,7 @@ RUN_ENDED: Final = _reason("run-ended", "the run stopped injecting faults before
 NOT_EMPTIED: Final = _reason(
     "node-not-emptied",
     "the production guests couldn't leave the node under test",
-    "Read the guest's last task, and migrate it by hand to see why. Or test another node with --pveha-node",
+    "Correct the cause; if a migration failed, its task shows why. Or test another node with --pveha-node",
 )
 DOWNTIME_SPENT: Final = _reason(
     "downtime-used-up",
