@@ -66,7 +66,15 @@ class Run:
         return cls([line for path in journals_of(folder) for line in lines_of(path.read_bytes())], *documents, epoch)
 
     def of(self, *kinds: str) -> list[Line]:
-        return [line for line in self.journal if line["kind"] in kinds]
+        positions = sorted(position for kind in set(kinds) for position in self._positions_by_kind.get(kind, ()))
+        return [self.journal[position] for position in positions]
+
+    @cached_property
+    def _positions_by_kind(self) -> dict[str, list[int]]:
+        positions: dict[str, list[int]] = {}
+        for position, line in enumerate(self.journal):
+            positions.setdefault(line["kind"], []).append(position)
+        return positions
 
     def moment(self, utc: str) -> float:
         return datetime.fromisoformat(utc).timestamp() - self.epoch
