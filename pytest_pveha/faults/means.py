@@ -46,19 +46,24 @@ def injected(kinds: Iterable[str], inventory: Inventory) -> tuple[str, ...]:
     A marker's ``power-cut`` stands for the fault that fits the victim: by BMC, PDU or operator, or an isolation. The
     victim is chosen only when the test begins, so this covers the means of all nodes.
     """
-    used = {means_of(node) for node in controls(inventory).values()}
-    power_cut_kinds = [kind for means, kind in POWER_CUT.items() if means in used]
     real_kinds = []
     for kind in kinds:
-        real_kinds += power_cut_kinds if kind == POWER_CUT["bmc"] else [kind]
+        real_kinds += _power_cuts(inventory) if kind == POWER_CUT["bmc"] else [kind]
     return tuple(dict.fromkeys(real_kinds))
+
+
+def _power_cuts(inventory: Inventory) -> list[str]:
+    """Return the kinds of fault that take the power of the site's nodes."""
+    used = {means_of(node) for node in controls(inventory).values()}
+    return [kind for means, kind in POWER_CUT.items() if means in used]
 
 
 def impossible(kind: str, inventory: Inventory, victims: Collection[str]) -> str | None:
     """Return why that fault can't be injected or undone on some victim; None if it can on all."""
-    switched_at_outlet = [name for name, node in inventory.nodes.items() if node.bmc and node.bmc.switches_outlet]
-    if kind == "clean-power-off" and (stuck := [name for name in switched_at_outlet if name in victims]):
-        return _OUTLET.format(nodes=", ".join(stuck))
+    if kind == "clean-power-off":
+        switched_at_outlet = [name for name, node in inventory.nodes.items() if node.bmc and node.bmc.switches_outlet]
+        if stuck := [name for name in switched_at_outlet if name in victims]:
+            return _OUTLET.format(nodes=", ".join(stuck))
     consent = inventory.consent
     if kind == "power-cut-by-peer" and consent is not None and consent.without_dead_men:
         return "the nodes don't switch each other's power (consent.without_dead_men)"

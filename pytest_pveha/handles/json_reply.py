@@ -130,7 +130,9 @@ class JsonObject:
         for key, value in sorted(self.values.items()):
             if key in without or value is None:
                 continue
-            if isinstance(value, bool):
+            if isinstance(value, str):
+                texts[key] = value
+            elif isinstance(value, bool):
                 texts[key] = str(int(value))
             elif isinstance(value, float):  # such as the threshold of automatic rebalancing
                 texts[key] = str(value)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Final, NamedTuple
 
 _KINDS: Final = {"qemu": "vm", "lxc": "ct"}
@@ -17,6 +18,7 @@ class GuestId(NamedTuple):
     """The number as text, as commands, paths and tasks have it."""
 
     @classmethod
+    @cache
     def of(cls, sid: str) -> GuestId:
         """Split the id. Never raises: a part that it lacks is empty."""
         kind, _, number = sid.partition(":")

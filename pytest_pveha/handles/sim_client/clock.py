@@ -238,6 +238,7 @@ class SiteClock:
     def __init__(self, address: Path, epoch_utc: int, *, name: str = "main") -> None:
         self._address = address
         self._epoch = epoch_utc * SECOND
+        self._last_instant = Instant(0, self._epoch)  # most calls of ``now`` find that no time has passed
         self._mine = threading.local()
         """Holds each thread's own connection to the site's scheduler, as ``participant``."""
         self._main = _Participant(address, name)
@@ -258,8 +259,10 @@ class SiteClock:
         return participant
 
     def now(self) -> Instant:
-        mono = self._me().now
-        return Instant(mono, self._epoch + mono)
+        mono, instant = self._me().now, self._last_instant
+        if instant.mono != mono:
+            instant = self._last_instant = Instant(mono, self._epoch + mono)
+        return instant
 
     def sleep(self, seconds: float) -> None:
         self.sleep_until(self._me().now + round(seconds * SECOND))

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
+from typing import Literal
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
@@ -140,20 +142,17 @@ def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) ->
         numbered: the backups with one VMID, newest first. Those of other guests go into ``seen.foreign``.
         node: a node that can read them.
     """
-    sid, backups = numbered[0].sid, site.storages.backups(numbered[0].storage)
+    sid = numbered[0].sid
     for backup in numbered[:SEARCHED]:
         seen.newest[sid] = backup
         try:
-            row = site.cluster.guests().get(sid)
-            settings = (site.copies.settings(sid, row.node) if row else None) or {}
-            contents = backups.contents(backup, node)
+            owner = once_per_plan((site.copies, backup.volume, node), partial(_owner, site, backup, node))
         except SiteError as error:
             seen.unsure[sid] = f"we can't tell whether {backup.volume} is of this {sid}: {error}"
             return
-        if not contents.is_of_another(settings):  # it is the guest's own
+        if owner == "this guest":
             return
-        # otherwise skip it, and record whether it is certainly or only perhaps another guest's
-        if contents.is_surely_of_another(settings):
+        if owner == "another":
             seen.foreign.setdefault(sid, backup)
         else:
             why = f"{backup.volume} has another UUID or MAC address than {sid} has now, so back it up again"
@@ -161,6 +160,16 @@ def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) ->
     del seen.newest[sid]  # none of those that we opened is its own
     if numbered[SEARCHED:]:
         seen.unsure[sid] = f"the newest {SEARCHED} backups with the number of {sid} are another guest's"
+
+
+def _owner(site: Site, backup: Backup, node: str) -> Literal["this guest", "another", "perhaps another"]:
+    """Return whether the backup is of the guest that has its VMID now. The node reads it. Raises SiteError."""
+    row = site.cluster.guests().get(backup.sid)
+    settings = (site.copies.settings(backup.sid, row.node) if row else None) or {}
+    contents = site.storages.backups(backup.storage).contents(backup, node)
+    if not contents.is_of_another(settings):
+        return "this guest"
+    return "another" if contents.is_surely_of_another(settings) else "perhaps another"
 
 
 def backups_with(site: Site, sid: str) -> Backups:

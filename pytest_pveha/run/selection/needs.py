@@ -98,10 +98,10 @@ def without_means(
     item: pytest.Item, kinds: Iterable[str], victims: Collection[str], inventory: InventoryFile
 ) -> str | None:
     """Return why one of these nodes lacks the power control for one of the test's faults; None if none does."""
-    nodes = controls(inventory.model)
-    lacking = [name for name, node in nodes.items() if name in victims and not (node.pdu or node.operator)]
-    if lacking and _needs(item).get("mains"):
-        return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
+    if _needs(item).get("mains"):
+        nodes = controls(inventory.model)
+        if lacking := [name for name, node in nodes.items() if name in victims and not (node.pdu or node.operator)]:
+            return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
     for kind in kinds:
         if why := impossible(kind, inventory.model, victims):
             return why
