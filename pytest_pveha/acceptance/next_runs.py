@@ -223,7 +223,7 @@ def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Advi
     The quick preset tests one node at a time, so it must be run once for each due node. It also restores one guest
     each time, so a few restores that only lack a run need no command of their own.
     """
-    by_way = _by_way(due)
+    by_way = _by_proving_run(due)
     quick_runs = 0
     if any(needed.way == QUICK for needed in due):
         quick_runs = max(1, len(_ids(by_way[QUICK], Kind.NODE)))
@@ -241,16 +241,17 @@ def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Advi
         yield _restores(restores_by_guest)
 
 
-def _by_way(due: Sequence[Requirement]) -> dict[ProvingRun, list[Requirement]]:
-    """Group the requirements by the run that proves them (their ``way``; ``QUICK`` is the preset), the failed first."""
-    has_quick_run = any(needed.way == QUICK for needed in due)
-    by_way: dict[ProvingRun, list[Requirement]] = {}
+def _by_proving_run(due: Sequence[Requirement]) -> dict[ProvingRun, list[Requirement]]:
+    """Group the requirements by the run that would prove them. The failed ones come first."""
+    is_quick_preset_due = any(needed.way == QUICK for needed in due)
+    by_run: dict[ProvingRun, list[Requirement]] = {}
     for needed in sorted(due, key=lambda needed: needed.state is not State.FAILED):
-        way = needed.way or QUICK
-        if way.restore and has_quick_run and needed.kind is Kind.TEST and _only_lacks_a_run(needed):
-            way = QUICK  # the preset has a restore
-        by_way.setdefault(way, []).append(needed)
-    return by_way
+        run = needed.way or QUICK
+        is_restore_test = run.restore and needed.kind is Kind.TEST
+        if is_restore_test and is_quick_preset_due and _only_lacks_a_run(needed):
+            run = QUICK  # that preset restores a backup anyway, so no run of its own is needed
+        by_run.setdefault(run, []).append(needed)
+    return by_run
 
 
 def _wants_one_run(site: Evidence) -> bool:

@@ -117,7 +117,7 @@ class PowerCut(Fault):
         site = observer.site
         node = site.nodes[self.node]
         for _ in range(2):
-            still_on = said_to_be_on(observer, [self.node])
+            still_on = why_not_off(observer, [self.node])
             if still_on is not None:
                 return still_on
             _refuse_wrong_machine(observer, node)
@@ -184,8 +184,11 @@ def send_off(observer: Observer, name: str) -> None:
     bmc_of(observer.site.nodes[name]).set_power("off", observer.site.clock.deadline(BMC))
 
 
-def said_to_be_on(observer: Observer, names: Sequence[str]) -> Answer | None:
-    """Return a "no" that names the nodes whose BMCs say on; None if all say off."""
+def why_not_off(observer: Observer, names: Sequence[str]) -> Answer | None:
+    """Return a "no" that names the nodes whose BMCs say on; None if all say off.
+
+    A BMC may report late. If its node is silent already, the failover has begun, so we record it while we wait.
+    """
     still_on = []
     for name, reading in read_chassis(observer, names).items():
         if reading.on:
@@ -194,7 +197,7 @@ def said_to_be_on(observer: Observer, names: Sequence[str]) -> Answer | None:
         return None
 
     is_bmc_late = any(observer.last(f"answering/{name}") == "no" for name in still_on)
-    if is_bmc_late:  # the node is already down, so keep watching the failover
+    if is_bmc_late:
         observer.look()
         observer.pause(LOOK)
     return no(f"the BMC of {', '.join(still_on)} still says the chassis is on")

@@ -34,7 +34,7 @@ from pytest_pveha.faults.network import (
     remove_rules,
 )
 from pytest_pveha.faults.news import BOOTS, FENCED, ISOLATED, LINK_LOST, POWER_LOST, News
-from pytest_pveha.faults.power import BMC, TWICE, PowerCut, rescuers, said_to_be_on, send_off
+from pytest_pveha.faults.power import BMC, TWICE, PowerCut, rescuers, send_off, why_not_off
 from pytest_pveha.faults.power_commands import Spellings, on_until_back, switch_off, switch_on_at_bmcs, tried
 from pytest_pveha.faults.power_state import bmc_of, is_silent, moment_of_loss, running_again, timing_the_loss
 from pytest_pveha.faults.prerequisites import Device, Prerequisites, Switched, at_its_bmc, at_its_pdu
@@ -173,7 +173,7 @@ class RoomPowerCut(Fault):
         site, clock = observer.site, observer.site.clock
         for _ in range(2):
             self._note_outlets(observer)
-            if (still_on := said_to_be_on(observer, self._by_bmc)) is not None:
+            if (still_on := why_not_off(observer, self._by_bmc)) is not None:
                 return still_on
             observer.look()
             clock.sleep(TWICE)

@@ -6,7 +6,7 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.logbook.kinds import NEVER
-from pytest_pveha.terms.changes import STAYS
+from pytest_pveha.terms.changes import PEOPLE
 from pytest_pveha.terms.tasks import HARD_STOPS, POWER_OFF, ChangeKind, task_type
 
 
@@ -27,7 +27,7 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
         # A run never stops production by force. HA changes the guest's state first, and an aborted migration stops
         # the process on its target.
         is_forced_by_others = task.type in HARD_STOPS and author.by != "node" and not touches(moment, moves)
-        is_asked_by_others = author.by in STAYS and not may_be_our_move  # by people, or by the guest itself
+        is_asked_by_others = author.by in PEOPLE and not may_be_our_move  # by people, or by the guest itself
         if not is_forced_by_others and not is_asked_by_others:
             continue
         if our_changes and task.type == POWER_OFF:  # our move may have made it power off

@@ -15,7 +15,7 @@ from pytest_pveha.logbook.operator_questions import MEANINGS, OperatorAnswer, Op
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.refusals import NO_UNDO, refusal
 
-COMES_UP = 300.0
+_BOOT_AFTER_ANSWER = 300.0
 """Seconds after an answer in which a machine or its BMC answers again."""
 
 
@@ -96,17 +96,18 @@ class Questions:
         self._asked.add(step)
         contact = self.contact
         question = contact.desk.ask(step, text, operator.who)
-        if not contact.keep(question, None) and harmful:  # ``keep`` copies it to the nodes, harmful or not
+        is_saved_on_nodes = contact.keep(question, None)
+        if harmful and not is_saved_on_nodes:
             self.drop(step)
             raise refusal(
                 NO_UNDO,
-                f"no majority of the nodes takes down that {operator} is asked ({step}), so who heals from another "
+                f"the request to {operator} ({step}) couldn't be saved on most nodes, so `pveha heal` on another "
                 f"machine would not know of it; nobody was asked. Repair SSH to the nodes, or make room in /var",
             )
         AskLine(step, text, operator.who, within).write_to(self._write)
         now = self._clock.now().mono
         self._open[step] = now
-        self._until = max(self._until, now + round((within + COMES_UP) * SECOND))
+        self._until = max(self._until, now + round((within + _BOOT_AFTER_ANSWER) * SECOND))
         message = f"{operator}: {text}\nThen type: {question.command} done (or: refuse)"
         terminal = contact.terminal
         if terminal is None:

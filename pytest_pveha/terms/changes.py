@@ -2,7 +2,7 @@
 
 Callers differ only in whose changes they tolerate:
 
-* Healing leaves what ``STAYS``, and undoes the rest.
+* Healing leaves what ``PEOPLE`` did, and undoes the rest.
 * The sentinel goes on after what ``OTHERS`` did.
 * The judge excuses what ``OTHERS`` did, for as long as their task lasted.
 """
@@ -29,8 +29,9 @@ By = Literal["colleague", "somebody", "guest", "node", "HA", "us"]
 """``colleague``: a task or a request shows it. ``somebody``: nothing shows it, but neither HA nor we do such a thing.
 ``guest``: it powered itself off. ``node``: it stopped all its guests, as it does when we shut it down."""
 
-STAYS: Final[frozenset[By]] = frozenset({"colleague", "somebody", "guest"})
-OTHERS: Final[frozenset[By]] = STAYS | {"node"}
+PEOPLE: Final[frozenset[By]] = frozenset({"colleague", "somebody", "guest"})
+"""A guest's own power-off counts here, because somebody inside has ordered it."""
+OTHERS: Final[frozenset[By]] = PEOPLE | {"node"}
 
 SLACK: Final = 5 * SECOND
 """How far a task's times may be off: they are whole seconds of its node's clock."""

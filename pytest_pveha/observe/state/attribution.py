@@ -16,7 +16,7 @@ from pytest_pveha.observe.state import settings
 from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.state.traces import read_history, read_power_offs, read_requests, read_tasks
-from pytest_pveha.terms.changes import SLACK, STAYS, Change, ChangeAuthor, ChangeClues, who_did
+from pytest_pveha.terms.changes import PEOPLE, SLACK, Change, ChangeAuthor, ChangeClues, who_did
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.requests import PEOPLES_SETTINGS
@@ -241,14 +241,14 @@ def _settled_changes(found: Snapshot, now: Snapshot) -> Iterator[Change]:
 def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> ChangeAuthor | None:
     """Return who made a change that healing must keep; None if healing undoes the change.
 
-    Healing keeps what a person did (``STAYS`` lists such authors). A guest that has powered itself off stays off too,
+    Healing keeps what a person did. A guest that has powered itself off stays off too,
     unless the inventory lists it.
     """
     since = _explains_from(observer, change)  # a task that ended before this can't be the cause
 
     def author_to_respect(*more: PveTask) -> ChangeAuthor | None:
         recent = [task for task in (*tasks, *more) if task.end >= since * SECOND - SLACK]
-        return next((cause for cause in who_did(change, ChangeClues(recent)) if cause.by in STAYS), None)
+        return next((cause for cause in who_did(change, ChangeClues(recent)) if cause.by in PEOPLE), None)
 
     known = observer.explained.get(change)
     # the cluster soon forgets its tasks, so an author that we found earlier counts unless the task is too old
@@ -305,6 +305,6 @@ def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -
         requests, _ = read_requests(observer.site, found.configured_at) if found.configured_at else ([], [])
         for change in new:
             author = who_did(change, ChangeClues(requests=requests))[0]
-            if author.by in STAYS:  # a person, whether or not a request names them
+            if author.by in PEOPLE:  # a person, whether or not a request names them
                 authors[change] = author
     return {change: authors[change] for change in changes if change in authors}

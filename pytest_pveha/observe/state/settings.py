@@ -11,7 +11,7 @@ from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node, settled
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.terms.changes import STAYS, Change, ChangeClues, done_by, who_did
+from pytest_pveha.terms.changes import PEOPLE, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.ha_defaults import NOT_SET, same_setting, without_defaults
 from pytest_pveha.terms.requests import CEPH_FLAGS, GROUP, OPTION, RESOURCE, RULE
 from pytest_pveha.terms.tasks import ChangeKind
@@ -215,14 +215,15 @@ def _differing(found: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
 
 
 def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str]) -> set[str]:
-    """Return the keys of the HA resources that other people have changed, and of the rules that only follow them."""
+    """Return the keys of the HA resources that other people have changed, and of the rules that differ only
+    because those people have added or removed a resource."""
     differing = _differing(found, now)
     clues = ChangeClues(requested=requested)
-    keys_by_others = {  # a person (``STAYS``) must have made each change of the resource
+    keys_by_others = {
         key
         for key in differing
         if key.startswith(RESOURCE)
-        and all(done_by(who_did(change, clues), STAYS) for change in _resource_changes(key, found, now))
+        and all(done_by(who_did(change, clues), PEOPLE) for change in _resource_changes(key, found, now))
     }
     # a resource that is removed also leaves its rules, and a new one may have a new rule
     added_or_removed = {key.removeprefix(RESOURCE) for key in keys_by_others if key not in found or key not in now}

@@ -19,7 +19,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
 from pytest_pveha.passes import as_of, one_pass
-from pytest_pveha.terms.changes import STAYS, Change, ChangeClues, done_by, who_did
+from pytest_pveha.terms.changes import PEOPLE, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import ChangeKind
 
@@ -207,7 +207,7 @@ def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -
         if old != new:
             changes.append(Change(ChangeKind.HA_STATE, sid, "", old, new))
     clues = ChangeClues(requested=requested)
-    return [change for change in changes if done_by(who_did(change, clues), STAYS)]  # neither HA's work nor ours
+    return [change for change in changes if done_by(who_did(change, clues), PEOPLE)]  # neither HA's work nor ours
 
 
 def _all_gone(found: Mapping[str, str], now: Mapping[str, str]) -> bool:

@@ -135,7 +135,7 @@ def test_no_power_cut_counts_while_the_node_responds(
     night = Night()
     night.sim.power_off(night.world.nodes[HOME])
     night.gate.park(30)
-    monkeypatch.setattr(power, "said_to_be_on", lambda observer, names: None)
+    monkeypatch.setattr(power, "why_not_off", lambda observer, names: None)
     monkeypatch.setattr(power, "moment_of_loss", lambda observer, name: (0, 1))
     monkeypatch.setattr(power, "responding", lambda clock, node: open_ports)
     assert PowerCut(HOME).took_effect(night.observer).verdict == verdict

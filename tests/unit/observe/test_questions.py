@@ -246,7 +246,7 @@ def test_what_breaks_something_is_asked_only_if_it_is_known_elsewhere(scene: Sce
     known = False
     questions.put("plug", "put it in", JANE, 60)
     shown = len(scene.screen.shown)
-    with pytest.raises(PreflightRefused, match=r"no majority of the nodes takes down that J\. Doe .* nobody was asked"):
+    with pytest.raises(PreflightRefused, match=r"request to J\. Doe .* couldn't be saved .* nobody was asked"):
         questions.put("pull", "pull it", JANE, 60, harmful=True)
     assert len(scene.screen.shown) == shown
     assert not questions.asked("pull")
