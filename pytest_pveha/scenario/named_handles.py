@@ -91,6 +91,13 @@ def require_kind(cls: type, wanted: Wanted) -> None:
         raise UsageError(f"it takes {'s or '.join(wanted.kinds)}s here, not {kind}s. Write, for example, `{example}`")
 
 
+def no_handles(source: str, wanted: Wanted) -> UsageError:
+    """Return the error for an argument with that source code, which is neither a handle nor a name."""
+    kind = wanted.kinds[0]
+    fixture = {GUEST: "the fixture `guests`, or ", NODE: "the fixture `nodes`, or "}.get(kind, "")
+    return UsageError(f"it takes {kind}s here, and `{source}` gives none. Use {fixture}`{_EXAMPLES[kind]}`")
+
+
 def id_in_inventory(key: str | int, kinds: Collection[str], inventory: InventoryFile) -> str | None:
     """Return the node's name or the guest's id that the key stands for; None for an OSD, which only Ceph knows.
 

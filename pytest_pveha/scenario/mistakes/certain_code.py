@@ -158,6 +158,12 @@ class CertainCode:
         called = self.meaning(node.func) if isinstance(node, ast.Call) else None
         return isinstance(called, Function) and called.function.__annotations__.get("return") == annotation
 
+    def returns_dict(self, node: ast.expr) -> bool:
+        """Return whether the expression calls a function of ours that returns a dict with texts as its keys."""
+        called = self.meaning(node.func) if isinstance(node, ast.Call) else None
+        annotation = called.function.__annotations__.get("return") if isinstance(called, Function) else None
+        return str(annotation).startswith(("dict[str,", "Mapping[str,"))
+
     def literal(self, node: ast.expr) -> str | int | float | None:
         """Return the value of a text or number, or of a module's constant that is one."""
         value: object = None

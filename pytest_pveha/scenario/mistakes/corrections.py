@@ -63,7 +63,8 @@ _READING_NODES: Final = {
     **dict.fromkeys(("exec", "execute", "exec_command", "sh", "shell"), 'node.run("uptime")'),
     **dict.fromkeys(("online", "is_online", "is_up"), "node.name in cluster.online_nodes()"),
     **dict.fromkeys(("guests", "vms"), "guests.placed_on(node)"),
-    **dict.fromkeys(("status", "version", "qemu", "lxc"), "cluster.nodes(node).status.get()"),
+    **dict.fromkeys(("status", "qemu", "lxc"), "cluster.nodes(node).status.get()"),
+    "version": 'cluster.nodes(node).version.get()["version"]',
 }
 _READING_CLUSTERS: Final = {
     **{name: f"cluster.api.{name}" for name in _API_PATHS},
@@ -72,6 +73,7 @@ _READING_CLUSTERS: Final = {
     **dict.fromkeys(("master", "ha", "ha_status"), "cluster.manager()"),
     **dict.fromkeys(("name", "status"), 'cluster.get("/cluster/status")'),
     "node": 'cluster.nodes["pve1"]',
+    **dict.fromkeys(("guest", "vm"), 'guests["vm:101"]'),
     "storages": 'cluster.get("/cluster/resources", type="storage")',
 }
 _READING_GUESTS: Final = {

@@ -41,6 +41,20 @@ def misuses(node: ast.AST, code: CertainCode) -> Iterator[str]:
         yield from _wrong_limits(node, code)
 
 
+def key_taken_for_value(node: ast.AST, code: CertainCode) -> str | None:
+    """Return the correction of a loop over one of our dicts that asks the keys for an attribute of the values."""
+    loop = (
+        node.generators[0] if isinstance(node, ast.ListComp | ast.SetComp | ast.DictComp | ast.GeneratorExp) else node
+    )
+    if not isinstance(loop, ast.For | ast.comprehension) or not code.returns_dict(loop.iter):
+        return None
+    key, call = ast.unparse(loop.target), ast.unparse(loop.iter)
+    for part in ast.walk(node):
+        if isinstance(part, ast.Attribute) and ast.unparse(part.value) == key and not hasattr(str, part.attr):
+            return f"`{call}` is a dict, so `{key}` is only a name or id. Write `for {key} in {call}.values()`"
+    return None
+
+
 def _evaluated(node: ast.AST) -> list[ast.expr]:
     """Return the node's parts that are tested for truth, compared with a value, or thrown away."""
     match node:

@@ -20,10 +20,10 @@ from pytest_pveha.inventory import InventoryFile, parse_duration
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.mistakes.certain_code import PLAIN_TYPES, CertainCode, Function, Instance, lacks
 from pytest_pveha.scenario.mistakes.corrections import correction, is_ours, parameters_of
-from pytest_pveha.scenario.mistakes.misuse import misuses, why_idle
+from pytest_pveha.scenario.mistakes.misuse import key_taken_for_value, misuses, why_idle
 from pytest_pveha.scenario.mistakes.timing import Remark, mistimed
 from pytest_pveha.scenario.mistakes.unlisted_faults import unlisted
-from pytest_pveha.scenario.named_handles import id_in_inventory, not_in_inventory, require_kind
+from pytest_pveha.scenario.named_handles import id_in_inventory, no_handles, not_in_inventory, require_kind
 from pytest_pveha.terms.handle_arguments import GUEST, Wanted, wanted_by
 
 _DURATIONS: Final = ("within", "at_most", "at_least", "lasting", "duration", "delay", "jitter")
@@ -114,6 +114,8 @@ def _remarks(
         if idle := why_idle(part, code):
             yield Remark(part, idle, is_certain=True)
             continue
+        if advice := key_taken_for_value(part, code):
+            yield Remark(part, advice)
         for problem in misuses(part, code):
             is_harmless = isinstance(part, ast.Expr)  # a value that is thrown away, in a test that may work without it
             yield Remark(part, problem, is_certain=part in always_run and not is_harmless)
@@ -231,6 +233,8 @@ class _Proofreader:
         if wanted := wanted_by(function).get(parameter):
             for part in argument if isinstance(argument, tuple) else [argument]:
                 self._check_handles(part, wanted)
+                if "str" not in annotation and self._is_function_or_dict(part):
+                    raise no_handles(ast.unparse(part), wanted)
         elif isinstance(argument, ast.expr):
             value = self._code.literal(argument)
             is_duration = parameter in _DURATIONS and "str" in annotation
@@ -272,6 +276,9 @@ class _Proofreader:
             require_kind(handles.cls, wanted)
         if isinstance(key, str | int) and not (GUEST in wanted.kinds and self._inventory.lacks_guests):
             id_in_inventory(key, wanted.kinds, self._inventory)
+
+    def _is_function_or_dict(self, node: ast.expr) -> bool:
+        return isinstance(self._code.meaning(node), Function) or self._code.returns_dict(node)
 
     def _is_plain(self, node: ast.expr) -> bool:
         """Return whether the expression is a text, a number, a truth value or a function."""

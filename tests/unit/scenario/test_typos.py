@@ -217,6 +217,9 @@ CLAIM = ";run.claim(lost_writes(guests), none=True)"
         ("run.claim(recovery_time(guests))", "needs a limit"),
         ('run.claim(lost_writes(guests), at_most="0 s")', "no duration"),
         ("print(objectives.RTO)", "objectives.rto"),
+        ("run.expect(ha.answering(cluster.guests))", "Use the fixture `guests`"),
+        ("run.expect(ha.answering(cluster.guests()))", "Use the fixture `guests`"),
+        ('print(cluster.guest("db"))', 'guests["vm:101"]'),
     ],
 )
 def test_a_first_guess_is_refused_with_its_correction(tmp_path, body, correction):
@@ -227,6 +230,8 @@ def test_a_first_guess_is_refused_with_its_correction(tmp_path, body, correction
 @pytest.mark.parametrize(
     ("body", "correction"),
     [
+        ("for pool in ceph.pools(): assert pool.size >= 3", "for pool in ceph.pools().values()"),
+        ("assert [row.name for row in cluster.guests()]", "for row in cluster.guests().values()"),
         (CUT + "time.sleep(90)", "run.hold("),
         (CUT + "run.expect(ha.online(victim))" + CLAIM, "after that"),
         (MOVE + "assert guest.node == victim", "guest_state.runs_on(guest, victim)"),
@@ -244,6 +249,11 @@ def test_a_first_guess_is_refused_with_its_correction(tmp_path, body, correction
 def test_what_may_be_meant_only_warns(tmp_path, body, correction):
     certain, (likely,) = mistakes_of(tmp_path, body)
     assert (certain, correction in likely) == ([], True)
+
+
+def test_a_loop_over_the_keys_of_a_dict_is_left_alone(tmp_path):
+    body = 'for name in ceph.pools(): assert not name.startswith("test") and ceph.pools()[name].size'
+    assert mistakes_of(tmp_path, body) == ([], [])
 
 
 def test_a_fault_that_the_mark_lacks_is_refused_only_if_it_certainly_runs(tmp_path):
