@@ -21,6 +21,7 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.gaps import RecordOutlook
+from pytest_pveha.run.planning.limits import short_rtos
 from pytest_pveha.run.planning.unseen_needs import NOT_TRIED
 from pytest_pveha.run.run import Run
 from pytest_pveha.terms.completeness import Kind, State
@@ -46,6 +47,7 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
             del gaps[guest.id]  # the plan can't time its boot, but an earlier run has
         if lack := site.lack_of_memory(guest.id):
             gaps.setdefault(guest.id, lack)
+    gaps = short_rtos(site.inventory) | gaps
     return outlook_of(evaluate(site, foreseen=gaps, testable=site.nodes.difference(gaps)))
 
 

@@ -29,6 +29,8 @@ InTime = Literal["yes", "no", "maybe", "agent", "unknown"]
 
 _ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
 """Seconds that the loss of the CRM master adds."""
+LONGEST_FAILOVER: Final = ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]
+"""Seconds that HA's timers allow for the loss of the CRM master. No guest is proven within a shorter RTO."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +75,7 @@ class GuestRecovery:
     @property
     def latest(self) -> float:
         """The longest expected recovery: the lost node is CRM master. A boot that was never measured adds nothing."""
-        failovers = [ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]]
+        failovers = [LONGEST_FAILOVER]
         for role, timed in self.failovers.items():
             failovers.append(timed.high if role == RecoveryTimes.MASTER else timed.high + _ELECTION)
         return max(failovers) + self._waits + (self.boot.high if self.boot else 0.0)

@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.acceptance.what_counts import _of_the_same_guest
+from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.logbook.evidence.manifest import MANIFEST
 from pytest_pveha.logbook.journal import read
@@ -142,6 +143,13 @@ def test_a_longer_rto_lets_another_run_prove_a_slow_guest(lab: Lab, rto: str, st
     turns(lab, **answers(web={"result": "warning", "in_time": "maybe", "expected": [200, 360]}))
     assert open_(lab.promise(rto)) == {"vm:102": state}
     assert bool(due(lab, "pve1").reasons) == (state == State.MISSING)
+
+
+@pytest.mark.parametrize(("rto", "is_announced"), [("3 min", True), ("4 min", False)])
+def test_a_plan_announces_a_guest_whose_rto_a_failover_may_use_up(lab: Lab, rto: str, is_announced: bool) -> None:
+    lab.blocks["backup"] = BACKUP
+    outlook = foresee_record(lab.promise(rto).status(), {})
+    assert ("vm:101" in {gap.id for gap in outlook.gaps}, outlook.will_reject) == (is_announced, False)
 
 
 def test_a_guest_needs_only_the_rto_of_a_power_loss(lab: Lab) -> None:

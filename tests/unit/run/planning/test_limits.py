@@ -17,12 +17,14 @@ from pytest_pveha.run.planning.limits import exceeded_limits
 from pytest_pveha.run.planning.notices import short_window
 from pytest_pveha.run.planning.pace import MARKED_RESTORE, Pace
 from pytest_pveha.run.planning.proposed_consent import ConsentRequest, proposed_consent
+from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.objectives import Objectives
 from tests.support.moves_kit import INVENTORY
 
 HOUR = 3600
-RESTORE: Any = SimpleNamespace(footprint=SimpleNamespace(targets={}, risk=Risk.RESTORE, guest="vm:101"))
+RESTORE: Any = SimpleNamespace(fixtures=(), footprint=SimpleNamespace(targets={}, risk=Risk.RESTORE, guest="vm:101"))
+POWER_LOSS: Any = SimpleNamespace(fixtures=(EVENT,), footprint=SimpleNamespace(targets={}, risk=None))
 CONFIG: Any = SimpleNamespace(option=SimpleNamespace(pveha_preset="acceptance"))
 
 
@@ -44,6 +46,19 @@ def test_a_restore_that_may_miss_its_limit_gets_a_warning(limit: str | None, war
     warnings = list(exceeded_limits(inventory, [RESTORE], Pace(restores={"vm:101": 2 * HOUR - MARKED_RESTORE})))
     assert [warning.subject for warning in warnings] == warned
     assert all((warning.level, warning.fields["seconds"]) == ("warning", 2 * HOUR) for warning in warnings)
+
+
+@pytest.mark.parametrize(
+    ("rto", "test", "warned"), [("204 s", POWER_LOSS, ["gold"]), ("205 s", POWER_LOSS, []), ("2 min", RESTORE, [])]
+)
+def test_an_rto_that_a_planned_failover_may_miss_gets_one_warning(rto: str, test: Any, warned: list[str]) -> None:
+    blocks = {
+        "guests": [{"id": "vm:101", "tier": "gold"}, {"id": "vm:102", "tier": "gold"}],
+        "objectives": {"tiers": {"gold": {"rto": rto}, "unused": {"rto": "1 min"}}},
+    }
+    inventory = load(Path("site.yml"), json.dumps(INVENTORY | blocks).encode())
+    warnings = exceeded_limits(inventory, [test], Pace())
+    assert [(warning.subject, warning.level) for warning in warnings] == [(tier, "warning") for tier in warned]
 
 
 @pytest.mark.parametrize(
