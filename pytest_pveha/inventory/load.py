@@ -159,18 +159,23 @@ class InventoryFile:
         return frozenset((*consent.never_touch.guests, *consent.never_touch.nodes) if consent else ())
 
     @property
+    def must_keep_running(self) -> frozenset[str]:
+        """Return the guests that no consent lets us shut down or restart, and the nodes under ``never_touch``."""
+        return self.never_touch | self.asked_for.keep_running
+
+    @property
     def may_restart(self) -> frozenset[str]:
         """Return the VMs that restart in place of a live migration. Only tests that spare production need that."""
         if self.updating or not never_crashes(self.production):
             return frozenset()
         consent = self.model.consent
-        return self.asked_for.restart.union(consent.restart_once if consent else ()) - self.never_touch
+        return self.asked_for.restart.union(consent.restart_once if consent else ()) - self.must_keep_running
 
     @property
     def may_stop_for_memory(self) -> frozenset[str]:
         """Return the guests that may be shut down if their node's guests don't fit on the other nodes."""
         consent = self.model.consent
-        return self.asked_for.shut_down.union(consent.stops_for_memory if consent else ()) - self.never_touch
+        return self.asked_for.shut_down.union(consent.stops_for_memory if consent else ()) - self.must_keep_running
 
     @property
     def base(self) -> Path:

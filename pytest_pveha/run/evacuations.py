@@ -18,6 +18,7 @@ from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.plan import permitted
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.permissions import KEEP_RUNNING
 
 UPDATE_TARGETS = 3
 """How many nodes an update fills with a node's guests before it uses others. A test guest tries each route twice."""
@@ -194,6 +195,8 @@ class Evacuations:
             yield MOVES_UNKNOWN(node, str(self._unread[node]))
         for sid, why in sorted(emptied.stuck.items()):
             yield MUST_NOT_STOP(node, why, guest=sid)
+        for sid in sorted(emptied.clean_stops & self._inventory.asked_for.keep_running):
+            yield MUST_NOT_STOP(node, f"{emptied.stops[sid]}, and {KEEP_RUNNING} names it", guest=sid)
         if emptied.no_room:
             yield NO_ROOM(node, guests=sorted(emptied.no_room), gib=round(sum(emptied.no_room.values()) / 2**30, 1))
 
@@ -203,7 +206,7 @@ class Evacuations:
         if unpermitted and self._inventory.model.consent is not None:
             yield MOVES_NOT_GRANTED(emptied.node, guests=unpermitted)
         granted = self._granted_stops(emptied)
-        if stops := sorted(emptied.clean_stops - granted):
+        if stops := sorted(emptied.clean_stops - granted - self._inventory.asked_for.keep_running):
             reasons = "; ".join(f"{sid}: {emptied.stops[sid]}" for sid in stops)
             if len(stops) == 1:  # the headline names it
                 reasons = emptied.stops[stops[0]]

@@ -13,7 +13,7 @@ KEEP_RUNNING: Final = "--keep-running"
 OPTIONS: Final = {
     MAY_SHUT_DOWN: "ask to shut down these guests if they can't leave their node, or if memory is short",
     MAY_RESTART: "ask to restart these VMs once on another node, so that their boot is timed",
-    KEEP_RUNNING: "don't offer to shut down or restart these guests",
+    KEEP_RUNNING: "don't ask to shut down or restart these guests, and withdraw an earlier yes",
 }
 """Each option of ``pveha plan`` that takes guests → its help."""
 

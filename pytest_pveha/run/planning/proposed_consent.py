@@ -17,6 +17,7 @@ from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS, Consent
+from pytest_pveha.inventory.selected_guests import selected
 from pytest_pveha.inventory.values import is_selector
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.plan import PlanScene
@@ -166,10 +167,12 @@ def _restores_without_room(plan: RunPlan) -> set[str]:
 
 
 def lacks_stops(inventory: InventoryFile, plan: RunPlan) -> bool:
-    """Return whether the plan stops guests that the present consent doesn't let it stop."""
+    """Return whether the present consent lacks a stop of the plan, or allows one that the owner has withdrawn."""
     consent = inventory.model.consent
     if consent is None:
         return False
+    if any(map(inventory.asked_for.keep_running.intersection, _Stops.of(consent))):
+        return True
     needed = _needed_stops(plan.emptied)
     return any(set(sids).difference(granted) for sids, granted in zip(needed, _Stops.of(consent), strict=True))
 
@@ -264,6 +267,7 @@ def _needed_stops(evacuations: Iterable[EmptiedNode]) -> _Stops:
 def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: ConsentRequest) -> _Stops:
     """Return the present consent's lists of guests that may stop, plus those that the plan's evacuations need.
 
+    No list covers a guest that must keep running.
     A standing consent has names in place of ids, because Proxmox VE gives a retired guest's number to the next one.
     """
     is_standing = request.standing is not None and empties_nodes(inventory.production)
@@ -275,9 +279,20 @@ def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: C
     # for each of the three keys: its entries as written, plus the needed guests that they don't cover
     lists = []
     for written_entries, granted_ids, needed in zip(written, granted, _needed_stops(_evacuations(plan)), strict=True):
-        added = {names.get(sid, sid) for sid in set(needed).difference(granted_ids, inventory.never_touch)}
-        lists.append(tuple(sorted(added.union(written_entries) - inventory.never_touch)))
+        entries = [entry for entry in written_entries if not _may_cover_a_kept_guest(inventory, entry)]
+        # the other guests of a withdrawn selector keep their permission
+        uncovered = {*granted_ids, *needed}.difference(selected(entries, inventory.found or {}))
+        added = {names.get(sid, sid) for sid in uncovered - inventory.must_keep_running}
+        lists.append(tuple(sorted(added.union(entries) - inventory.never_touch)))
     return _Stops(*lists)
+
+
+def _may_cover_a_kept_guest(inventory: InventoryFile, entry: str) -> bool:
+    """Return whether that id or selector may stand for a guest of ``--keep-running``."""
+    kept = inventory.asked_for.keep_running
+    if is_selector(entry) and inventory.found is None:  # we can't tell which guests it selects
+        return bool(kept)
+    return not kept.isdisjoint(selected([entry], inventory.found or {}))
 
 
 def _unique_names(scene: PlanScene) -> dict[str, str]:

@@ -1,0 +1,42 @@
+"""A plan neither stops a guest of ``--keep-running``, nor proposes a consent that would allow that."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.run.planning.proposed_consent import ConsentRequest, lacks_stops, proposed_consent
+from pytest_pveha.terms.found_guests import UNDER_HA, FoundGuest
+from pytest_pveha.terms.permissions import Permissions
+from tests.simulated.run.test_pins import LOCAL, SCENE, loss, pinned
+from tests.support.moves_kit import Moving, guest
+from tests.support.plan_kit import entry, run_plan
+
+
+def keeping(site: Moving, *sids: str) -> InventoryFile:
+    return replace(site.inventory(), asked_for=Permissions(keep_running=frozenset(sids)))
+
+
+@pytest.mark.parametrize(("kind", "sid"), [({"kind": "ct"}, "ct:110"), (LOCAL, "vm:110")])
+def test_no_node_is_emptied_by_stopping_a_guest_that_must_keep_running(tmp_path: Path, kind, sid: str) -> None:
+    site = Moving(tmp_path, guest(**kind))
+    site.consent(clean_stops=[sid])
+    inventory = keeping(site, sid)
+    site.inventory = lambda: inventory
+    pins = pinned(site, loss(site), granted=["pve1"], asking=True, shutdowns=True)
+    assert (pins.emptied, [why.code for why in pins.without_turn]) == ([], ["guest-must-not-stop"])
+
+
+def test_a_new_consent_withdraws_each_stop_of_a_guest_that_must_keep_running(tmp_path: Path) -> None:
+    site = Moving(tmp_path)
+    site.consent(clean_stops=["tag:lab", "tag:web"], stops_for_memory=["vm:110"], restart_once=["vm:110", "vm:111"])
+    found = dict.fromkeys(("vm:110", "vm:111"), FoundGuest(UNDER_HA, tags=("lab",)))
+    inventory, document = keeping(site, "vm:110").with_found(found), run_plan(tests=(entry("test", ["pve1"]),))
+    new = proposed_consent(inventory, document, SCENE, ConsentRequest("quick", 600, datetime(2026, 6, 1, tzinfo=UTC)))
+    assert (new.clean_stops, new.stops_for_memory, new.restart_once) == (("tag:web", "vm:111"), (), ("vm:111",))
+    assert (inventory.may_restart, inventory.may_stop_for_memory) == ({"vm:111"}, set())
+    assert lacks_stops(inventory, document)
