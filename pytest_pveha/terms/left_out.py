@@ -68,8 +68,8 @@ UNPROVABLE: Final = _reason(
 )
 MASTER_NOT_MOVED: Final = _reason(
     "master-not-moved",
-    "no node that suits the test plays {role} while {subject} is CRM master, and the master was not moved",
-    "Have `process` granted. Or type `systemctl stop pve-ha-crm` on {subject}, and `systemctl start pve-ha-crm` once "
+    "no node that suits the test plays {role} while {subject} is CRM master, and the run can't change the master",
+    "Remove that cause. Or type `systemctl stop pve-ha-crm` on {subject}, and `systemctl start pve-ha-crm` once "
     "`ha-manager status` names another master",
 )
 NOT_APPLICABLE: Final = _reason("not-applicable", "{why}", "", "not applicable")

@@ -9,6 +9,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from pytest_pveha.faults.guest import BridgeDown, GuestMoved
+from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.stand_ins import is_own
@@ -211,6 +212,8 @@ class Pins:
     """The nodes with the oldest proof that can be tested, until the run has lost one of them."""
     _master: str = field(init=False, default="")
     """The node that is kept for the master's loss."""
+    _master_stays: str | None = field(init=False, default=None)
+    """Why the run can't make another node CRM master, until a test has hit the present one."""
     _empty_node: str = field(init=False, default="")
     """The node that is empty after the tests so far."""
     _nodes_of_test: dict[str, set[str]] = field(init=False, default_factory=dict)
@@ -232,6 +235,7 @@ class Pins:
             return sum(fit[node] is not Fit.GOOD for fit in fits_by_event.values())
 
         fits_by_first_test = {events[name][0]: fit for name, fit in fits_by_event.items()}
+        self._master_stays = self._why_master_stays()
         self._due = self._due_nodes(fits_by_first_test.items())
         # keep one node for the loss of the CRM master, so that no node is lost twice
         if self.master_last:
@@ -246,6 +250,17 @@ class Pins:
             self._note_later_turns(
                 node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits_by_event.values())
             )
+
+    def _why_master_stays(self) -> str | None:
+        """Return why the consent forbids stopping the master's CRM. A new consent would add a missing grant."""
+        inventory, master = self.known.inventory, self.known.scene.master
+        if not master or self.chosen:  # an update has chosen its nodes itself
+            return None
+        if master in inventory.never_touch:
+            return f"consent.never_touch protects {master}"
+        if self.asking or grants(inventory, target=master, fault=ServiceStopped.family):
+            return None
+        return f"the consent doesn't grant `{ServiceStopped.family}` on {master}"
 
     def _fit_of_each_node(self, judging: Sequence[SuiteTest]) -> dict[str, Fit]:
         """Return how well each node suits the tests of one event."""
@@ -355,6 +370,10 @@ class Pins:
         node = min(nodes, key=lambda name: self._rank(test, name, fit(name), misfits(name)))
 
         refused = self._remaining_refusals(self._refusals(test, node), node)
+        if self._master_stays and test.role == "crm-master":  # only the present master can play that role
+            if refused or not fit(node).suits:
+                return self._leave_out(judging, self._master_not_moved(test))
+            self._master_stays = None  # nobody knows which node is master after this test
         if needs_further_node and refused:
             return self._leave_out(judging, refused[0])
         if needs_further_node and not fit(node).suits:
@@ -455,7 +474,14 @@ class Pins:
     def _refusals(self, test: SuiteTest, node: str) -> tuple[Finding, ...]:
         if node in self.too_costly:
             return (self.too_costly[node],)
+        is_master = node == self.known.scene.master
+        if self._master_stays and test.role and is_master != (test.role == "crm-master"):
+            return (self._master_not_moved(test),)
         emptied_before = any(earlier.node == node for earlier in self.emptied)
         if emptied_before or not self._empties(test, node):
             return ()
         return self.evacuations.refusals(node)
+
+    def _master_not_moved(self, test: SuiteTest) -> Finding:
+        why = self._master_stays or ""
+        return left_out.MASTER_NOT_MOVED(self.known.scene.master or "", why, role=test.role, why=why)

@@ -236,6 +236,26 @@ def test_an_acceptance_loses_each_open_node_once_and_the_master_last(tmp_path, r
 
 
 @pytest.mark.parametrize(
+    ("consent", "granted", "emptied", "cause"),
+    [
+        ({"never_touch": {"nodes": ["pve1"]}}, NODES[1:], ["pve2", "pve3"], "never_touch"),
+        ({"targets": ["pve2", "pve3"]}, NODES[1:], ["pve2", "pve3"], "`process` on pve1"),
+        ({"faults": ["power"]}, NODES, ["pve2", "pve3", "pve1"], None),
+    ],
+)
+def test_no_test_gets_a_node_for_which_the_master_may_not_be_changed(tmp_path, consent, granted, emptied, cause):
+    site = Moving(tmp_path)
+    site.consent(**consent)
+    tests = [loss(site, role) for role in ("other-1", "other-2", "crm-master")]
+    for test in tests:
+        test.fixtures, test._kind_of_event = {EVENT}, None
+    pins = pinned(site, *tests, granted=granted, proven=["pve1"], master="pve1")
+    assert [evacuation.node for evacuation in pins.emptied] == emptied
+    assert [test.role for test, why in pins.left_out.items() if cause in why.text] == ["crm-master"] * bool(cause)
+    assert pinned(site, tests[0], granted=granted, proven=NODES, master="pve1").emptied[0].node == "pve2"
+
+
+@pytest.mark.parametrize(
     ("file", "kind", "named"),
     [
         ("test_a.py", "maintenance", "--production all"),
