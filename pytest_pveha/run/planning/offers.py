@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -17,17 +16,15 @@ from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.evacuations import NO_ROOM, NOT_GRANTED, Evacuations
 from pytest_pveha.run.plan import PlacedGuest
-from pytest_pveha.run.planning.estimate import seconds_of, seconds_of_moves
 from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.pace import Pace
-from pytest_pveha.run.planning.pins import pin_with_moves
+from pytest_pveha.run.planning.planner import longest_evacuation
 from pytest_pveha.run.planning.price import Rates
-from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
-from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.permissions import MAY_RESTART, MAY_SHUT_DOWN
@@ -159,30 +156,11 @@ class Offers:
         return replace(self._shutdown(evacuation, sids, obstacle), has_alternatives=True)
 
     def _shutdown(self, evacuation: Evacuation, sids: Sequence[str], obstacle: str) -> Offer:
-        """Return the offer to shut these guests down. The node has no tests yet, so the plan's time may differ."""
-        question = (
-            f"Shut {'them' if len(sids) > 1 else 'it'} down? That lasts up to about {self._downtime(evacuation, sids)} "
-            f"if {evacuation.node} gets the most tests. The plan will show the time for those that it gets."
-        )
+        """Return the offer to shut these guests down, with the downtime that the plan will then show."""
+        seconds = longest_evacuation(evacuation, self.asked.staging, self.tests, self.asked.history.seconds, self.pace)
+        downtime = max(self.rates.of_evacuation(self._guest(sid), evacuation, seconds).downtime for sid in sids)
+        question = f"Shut {'them' if len(sids) > 1 else 'it'} down? That lasts up to about {_minutes(downtime)}."
         return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question)
-
-    def _downtime(self, evacuation: Evacuation, sids: Iterable[str]) -> str:
-        """Return these guests' longest downtime in words, if their node's tests take as long as the busiest node's.
-
-        They are down during these tests and the moves. A guest of another node also waits for the trials before the
-        return.
-        """
-        seconds_on = Counter[str]()
-        for test in self.tests:
-            if test.pin.emptied:
-                seconds = seconds_of(test, self.asked.history.seconds, self.pace)
-                seconds_on[test.pin.node] += round(seconds - seconds_of_moves(test.pin, self.pace))
-        moves = seconds_of_moves(pin_with_moves(Pin(), evacuation), self.pace)
-        trials = self.asked.staging.seconds_before_return(evacuation.node) if evacuation.elsewhere else 0.0
-        evacuation_seconds = longest(max(seconds_on.values(), default=0) + moves + trials)
-        return _minutes(
-            max(self.rates.of_evacuation(self._guest(sid), evacuation, evacuation_seconds).downtime for sid in sids)
-        )
 
     @cached_property
     def _evacuations(self) -> Evacuations:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
@@ -26,8 +27,9 @@ from pytest_pveha.run.plan import PlanScene, declared_scene, plan
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.documents import ask_papers
-from pytest_pveha.run.planning.estimate import seconds_of
+from pytest_pveha.run.planning.estimate import seconds_of, seconds_of_moves
 from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.planning.pins import pin_with_moves
 from pytest_pveha.run.planning.planned_tests import (
     any_destructive,
     injecting_tests,
@@ -38,7 +40,7 @@ from pytest_pveha.run.planning.planned_tests import (
 )
 from pytest_pveha.run.planning.price import Rates, price
 from pytest_pveha.run.planning.strikes import Strikes
-from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.pytest_ids import without_target
@@ -93,15 +95,19 @@ class Planner:
         """
         if empties_nodes(self._inventory.production) and not known.scene.connected:
             return document
-        priced = replace(document, price=self.price(tests, known, pace, decisions, staging))
+        # the run will choose its nodes anew, unless they are an update's
+        nodes_may_change = only_plans(self._config) and not staging.update
+        its_price = self.price(tests, known, pace, decisions, staging, nodes_may_change=nodes_may_change)
+        priced = replace(document, price=its_price)
         if not self._proposes_consent or not staging.later_turns:
             return priced
         # The proposed consent must also cover the nodes that later runs will empty.
-        injecting = injecting_tests(running_tests(tests, decisions), known.scene)
-        evacuations = _evacuation_times(staging, injecting, known.history.seconds, pace)
-        seconds = max((seconds for _, seconds in evacuations), default=0.0)
-        rates = rates_of(known.scene, pace, known.history)
-        return replace(priced, later_turns=tuple(_later_turn(turn, seconds, rates) for turn in staging.later_turns))
+        injecting, rates = injecting_tests(tests, known.scene), rates_of(known.scene, pace, known.history)
+        later_turns = []
+        for turn in staging.later_turns:
+            seconds = longest_evacuation(turn, staging, injecting, known.history.seconds, pace)
+            later_turns.append(_later_turn(turn, seconds, rates))
+        return replace(priced, later_turns=tuple(later_turns))
 
     def price(
         self,
@@ -110,8 +116,14 @@ class Planner:
         pace: Pace,
         decisions: Mapping[str, Decision],
         staging: Staging,
+        *,
+        nodes_may_change: bool = False,
     ) -> Price:
-        """Return the crashes, moves and downtime that the running tests cost each guest."""
+        """Return the crashes, moves and downtime that the running tests cost each guest.
+
+        Args:
+            nodes_may_change: count for each emptied node all tests that it may get, and not only those that it has.
+        """
         injecting = injecting_tests(running_tests(tests, decisions), known.scene)
         tests_with_subjects = []
         for test in injecting:
@@ -122,6 +134,12 @@ class Planner:
         scene = replace(known.scene, guests=production)
         hits = Strikes(self._inventory, scene, self._proposes_consent).of(tests_with_subjects)
         evacuations = _evacuation_times(staging, injecting, known.history.seconds, pace)
+        if nodes_may_change:
+            possible = injecting_tests(tests, known.scene)
+            times_emptied = Counter(evacuation.node for evacuation, _ in evacuations)
+            for place, (evacuation, seconds) in enumerate(evacuations):
+                at_worst = longest_evacuation(evacuation, staging, possible, known.history.seconds, pace)
+                evacuations[place] = evacuation, max(seconds, at_worst / times_emptied[evacuation.node])
         without_limit = sorted({without_target(test.id) for test in injecting if test.has_no_limit})
         priced = price(hits, rates_of(scene, pace, known.history), evacuations)
         return replace(priced, without_limit=tuple(without_limit))
@@ -256,6 +274,24 @@ def _evacuation_times(
         if current is not None:
             seconds[-1] += longest(seconds_of(test, known, pace))
     return list(zip(evacuations, seconds, strict=True))
+
+
+def longest_evacuation(
+    evacuation: Evacuation, staging: Staging, tests: Sequence[SuiteTest], known: Mapping[str, float], pace: Pace
+) -> float:
+    """Return the most seconds until the node's guests return, if it gets every test that it can.
+
+    That happens if no other node can be emptied by the time of the run. A node plays only one of a test's roles
+    ``other-N``, but it may also play the CRM master.
+    """
+    seconds: dict[tuple[str, bool], float] = {}
+    for test in tests:
+        runs_meanwhile = bool(seconds) and not test.pin.node and not test.pin.all_at_home
+        if runs_meanwhile or (test.pin.emptied and test.footprint.node in ("", evacuation.node)):
+            turn = test.of_all_roles, test.role == "crm-master"
+            seconds[turn] = max(seconds.get(turn, 0), seconds_of(test, known, pace) - seconds_of_moves(test.pin, pace))
+    moves = seconds_of_moves(pin_with_moves(Pin(), evacuation), pace)
+    return longest(sum(seconds.values()) + moves) + _seconds_besides_tests(staging, evacuation)
 
 
 def _seconds_besides_tests(staging: Staging, evacuation: Evacuation) -> float:

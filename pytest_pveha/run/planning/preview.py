@@ -62,7 +62,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import left_ha
 from pytest_pveha.terms.permissions import MAY_RESTART
 from pytest_pveha.terms.purposes import UPDATE
-from pytest_pveha.terms.run_plan import Price, RunPlan
+from pytest_pveha.terms.run_plan import RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
 
@@ -209,13 +209,12 @@ class Preview:
 
     def _price_refusal(self) -> str | None:
         """Return why the consent refuses the price. All tests count, because a run checks its price before its gate."""
-        consent = self._inventory.model.consent
-        if consent is None or consent.max_downtime is None:
+        consent, findings = self._inventory.model.consent, self._findings
+        if consent is None or consent.max_downtime is None or findings.document.price is None:
             return None
-        findings = self._findings
         facts = DecisionFacts(self._inventory, self._asked.history, findings.scene)
-        document = self._planner.priced(findings.document, self._tests, facts, findings.pace, {}, self._asked.staging)
-        return price_refusal(self._inventory, document.price or Price())
+        price = self._planner.price(self._tests, facts, findings.pace, {}, self._asked.staging)
+        return price_refusal(self._inventory, price)
 
     def _propose_consent(self) -> ProposedConsent | None:
         """Return the proposed consent. Its window fits all tests, because a refusal may be resolved before the run."""

@@ -3,21 +3,32 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from math import ceil
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.plan import live_scene
+from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.offers import Offers
 from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.planning.planner import Planner
 from pytest_pveha.run.planning.price import Rates
 from pytest_pveha.run.selection.suite_test import Pin
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.permissions import Permissions
+from tests.simulated.run.test_pins import loss
 from tests.simulated.staging.moves.test_allowed_stops import sized
 from tests.support.moves_kit import Moving
+from tests.support.plan_kit import run_plan
 
-REFUSED: Any = SimpleNamespace(pin=Pin("pve1", emptied=True), declared=None)
+REFUSED: Any = SimpleNamespace(
+    pin=Pin("pve1", emptied=True), declared=None, role="", of_all_roles="", footprint=SimpleNamespace(node="")
+)
 OTHERS = sized(120, 40, "pve2"), sized(130, 40, "pve3")
 
 
@@ -42,8 +53,18 @@ def test_a_node_that_no_shutdown_helps_gets_the_missing_memory_and_the_price_of_
     assert [words for words in ("20", "vm:110", "--production once", "2 guests") if words not in shortage] == []
 
 
-def test_a_question_says_that_its_time_is_for_the_node_with_the_most_tests(tmp_path) -> None:
-    """The plan that follows has the time of that node's own tests, which may be much shorter."""
+@pytest.mark.parametrize("nodes", [("pve1", "pve2", "pve3"), ("pve2", "pve1", "pve3"), ("pve2", "pve3", "pve1")])
+def test_question_and_plan_count_every_test_that_the_run_may_give_to_the_node(tmp_path, nodes) -> None:
     site = Moving(tmp_path, sized(110, 10, ha=True), sized(111, 11), sized(112, 10), *OTHERS)
-    (offer,) = offers_for(site).to_empty_nodes()
-    assert "if pve1 gets the most tests. The plan will show" in offer.question
+    tests = [loss(site, role, expected="20 min") for role in ("other-1", "other-2", "crm-master")]
+    for test, node in zip(tests, nodes, strict=True):
+        test.pin = Pin(node, emptied=True)
+    offers = replace(offers_for(site), tests=tests)
+    (offer,) = offers.to_empty_nodes()
+
+    known = DecisionFacts(offers.inventory, offers.asked.history, offers.rates.scene)
+    planner = Planner(SimpleNamespace(getoption=lambda name: name == "--pveha-plan"), offers.inventory)
+    staging = Staging(emptied=(offers._with_all_shutdowns["pve1"],))
+    downtime = planner.priced(run_plan(), tests, known, Pace(), {}, staging).price.downtimes["vm:111"]
+    assert longest(2 * 1200) < downtime < longest(3 * 1200)
+    assert length(60 * ceil(downtime / 60)) in offer.question
