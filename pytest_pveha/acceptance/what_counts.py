@@ -308,7 +308,7 @@ class Evidence:
         harmed = failure.harmed & self._present_targets
         # a fault has harmed production, so only results that measured production replace it
         if harmed and failure.targets and not failure.run.spared:
-            later = [result for result in later if not result.run.spared]
+            later = list(filter(_measured_production, later))
             if not later:
                 return f"Later runs measured test guests, not {_listed(harmed)}."
         return self._why_not_repeated(failure, later)
@@ -1061,6 +1061,11 @@ class _TestHistory:
 def is_loss(result: Result, node: str) -> bool:
     """Return whether the result is a pass whose fault took that node down without warning."""
     return result.is_accepted and node in result.targets and not result.faults.isdisjoint(LOSSES)
+
+
+def _measured_production(result: Result) -> bool:
+    """Return whether its run had no stand-ins, or its faults hit only production guests, as a restore does."""
+    return not result.run.spared or (bool(result.targets) and result.targets <= result.run.production)
 
 
 def _not_taken_over_since(failure: Result, drills: Sequence[Result]) -> set[str]:

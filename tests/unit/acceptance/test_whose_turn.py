@@ -93,6 +93,18 @@ def test_an_untimed_vm_is_due_until_the_job_has_given_it_up(lab: Lab) -> None:
         restored(lab, "vm:102", **answers(web=UNTIMED))
 
 
+@pytest.mark.parametrize(("sid", "is_ended"), [("vm:102", True), ("vm:101", False), ("vm:9100", False)])
+def test_a_run_with_test_guests_ends_the_rejection_of_the_guest_that_it_restores(
+    lab: Lab, sid: str, *, is_ended: bool
+) -> None:
+    lab.blocks["backup"] = BACKUP
+    broken = Finding("restore-failed", "fail", "rejected", "the restore failed", "Verify the backup", "vm:102")
+    failure = passed(restore_test("vm:102"), "restore_time", verdict="rejected", findings=[broken.to_json()])
+    restored(lab, "vm:102", **failure)
+    restored(lab, sid, production={"mode": "spare", "test_guests": ["vm:9100"]})
+    assert (open_(lab).get("restore") is not State.FAILED) == is_ended
+
+
 def test_a_tried_watchdog_lapses_like_any_other_proof(lab: Lab) -> None:
     test = f"suites/nodes/test_watchdog.py::{WATCHDOG}[other-1-watchdog-mux]"
     lab.run(node="pve2")
