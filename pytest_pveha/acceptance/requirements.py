@@ -327,7 +327,8 @@ def _obstacle_of_classic(site: Evidence, classic: Classic) -> Finding | None:
 def _run_of_classic(site: Evidence, classic: Classic) -> ProvingRun:
     """Return the run that would prove a classic test. For the restore, that run takes no node down."""
     if classic.id == "restore" and (sids := _restorable(site)):
-        return ProvingRun(restore=sids[0])
+        without_restart = [sid for sid in sids if sid not in site.inventory.may_restart]
+        return ProvingRun(restore=(without_restart or sids)[0])
     return QUICK
 
 

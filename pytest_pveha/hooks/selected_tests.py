@@ -48,6 +48,7 @@ from pytest_pveha.run.selection.random_tests import DrawRequest, step_of
 from pytest_pveha.run.selection.rotation import (
     Suits,
     in_turn,
+    is_due,
     of_each_tier,
     riskiest_first,
     with_typed,
@@ -265,9 +266,11 @@ class SelectedTests:
         is_acceptance, has_typed = acceptance.is_chosen(self._config), bool(typed.strip())
         # an acceptance times each guest's boot, by its restart if that is permitted, and otherwise by its restore
         restarting = inventory.may_restart if is_acceptance and not has_typed else frozenset()
-        # so leave out the guests that restart, as long as another guest remains to be restored
-        if restarting and any(guest.id not in restarting and is_allowed(guest.id) for guest in guests):
-            guests = [guest for guest in guests if guest.id not in restarting]
+        # so these need no restore, unless the record lacks it, as after a rejection
+        needless = {sid for sid in restarting if not is_due(sid, test, history.agenda)}
+        # leave them out, as long as another guest remains to be restored
+        if needless and any(guest.id not in restarting and is_allowed(guest.id) for guest in guests):
+            guests = [guest for guest in guests if guest.id not in needless]
         guests_in_turn = in_turn(guests, test, history.agenda)
         waived = {guest.id for guest in guests if waiver_of(inventory, f"{test}[{guest.id}]")}
         if self._config.getoption("--pveha-preset") == QUICK and not has_typed:
@@ -282,7 +285,7 @@ class SelectedTests:
         one_per_tier = with_typed(guests, of_each_tier(guests_in_turn, is_allowed), typed)
         if not is_acceptance:
             return one_per_tier
-        to_restore = [guest.id for guest in guests if guest.id not in restarting or guest.id in one_per_tier]
+        to_restore = [guest.id for guest in guests if guest.id not in needless or guest.id in one_per_tier]
         return list(filter(is_allowed, to_restore)) or one_per_tier
 
     def _in_restore_budget(

@@ -48,12 +48,20 @@ def of_each_tier(guests: Sequence[Guest], suits: Suits) -> set[str]:
     return chosen
 
 
+def is_due(sid: str, test: str, agenda: Agenda) -> bool:
+    """Return whether the record lacks that test of that guest."""
+    return _id_in_record(test, sid) in agenda.due_tests
+
+
+def _id_in_record(test: str, sid: str) -> str:
+    return f"{test.removeprefix(PACKAGE)}[{sid}]"
+
+
 def in_turn(guests: Sequence[Guest], test: str, agenda: Agenda) -> list[Guest]:
     """Return the guests in their order for that test: those that the record needs first, then the longest untried."""
 
     def turn(guest: Guest) -> tuple[bool, str]:
-        name = f"{test.removeprefix(PACKAGE)}[{guest.id}]"
-        return name not in agenda.due_tests, agenda.last_turns.get(name, "")
+        return not is_due(guest.id, test, agenda), agenda.last_turns.get(_id_in_record(test, guest.id), "")
 
     return sorted(guests, key=turn)
 

@@ -21,7 +21,7 @@ from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.verdicts import COME_BACK
 from tests.support.journal_builder import Entry
-from tests.unit.acceptance.conftest import NODES, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, OTHERS, POWER, Lab
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     CONSENT,
@@ -91,6 +91,12 @@ def test_an_untimed_vm_is_due_until_the_job_has_given_it_up(lab: Lab) -> None:
     for expected in ({restore_test("vm:102")}, {restore_test("vm:102")}, set()):
         assert agenda(lab.status()).due_tests == expected
         restored(lab, "vm:102", **answers(web=UNTIMED))
+
+
+def test_the_classic_restore_takes_a_guest_that_doesnt_restart(lab: Lab) -> None:
+    lab.blocks |= {"backup": BACKUP, "consent": CONSENT | {"restart_once": ["vm:101"]}}
+    turn(lab, "pve1", not_applicable=[row for row in OTHERS if "backup" not in row["id"]])
+    assert agenda(lab.status()).due_tests == {restore_test("vm:102")}
 
 
 @pytest.mark.parametrize(("sid", "is_ended"), [("vm:102", True), ("vm:101", False), ("vm:9100", False)])

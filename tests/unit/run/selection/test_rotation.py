@@ -22,6 +22,7 @@ from pytest_pveha.run.opening import newest_restores
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.selection.rotation import in_turn, of_each_tier, riskiest_first, with_typed
 from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.test_completeness import CONSENT
 
 TEST = "suites/backup/test_restore.py::test_restored_beside_itself"
 TIERS = {"vm:101": "gold", "vm:102": "gold", "ct:103": "gold", "vm:104": "silver"}
@@ -79,6 +80,7 @@ def restores(tmp_path: Path) -> Any:
         waived: tuple[str, str] | None = None,
         unsuited: str = "",
         large: str = "",
+        restarting: tuple[str, ...] = (),
         **backup: Any,
     ) -> list[str]:
         lab, restore = Lab(tmp_path), {"ids": [9000, 9009], "storage": "local"}
@@ -90,6 +92,9 @@ def restores(tmp_path: Path) -> Any:
             lab.blocks["waivers"] = [
                 {"test": f"{TEST}[{waived[0]}]", "reason": "x", "owner": "x", "expires": waived[1]}
             ]
+        if restarting:
+            consent = CONSENT | {"restart_once": restarting}
+            lab.blocks |= {"test_guests": {"ids": [9100, 9139]}, "production": "spare", "consent": consent}
         config = SimpleNamespace(getoption={"--pveha-preset": preset}.get, option=SimpleNamespace(pveha_preset=preset))
         selected = SelectedTests(config, SimpleNamespace(inventory=lab.inventory()), MagicMock())
         selected._pace = Pace(restores={large: 3600})
@@ -109,6 +114,13 @@ def test_restores_fill_their_budget_with_the_oldest_proofs(restores: Any) -> Non
 @pytest.mark.parametrize(("budget", "preset"), [("1 min", "acceptance"), (None, "quick")])
 def test_the_restore_that_the_record_asks_for_is_the_first(restores: Any, budget: str, preset: str) -> None:
     assert restores(budget, restored(*ALL_RESTORED, due="vm:101"), preset) == ["vm:101"]
+
+
+@pytest.mark.parametrize("budget", ["1 min", None])
+@pytest.mark.parametrize("due", ["vm:101", "vm:104"])
+def test_a_guest_that_restarts_is_restored_only_if_the_record_lacks_that(restores: Any, budget: str, due: str) -> None:
+    chosen = restores(budget, restored(*ALL_RESTORED, due=due), "acceptance", restarting=("vm:101", "vm:102"))
+    assert {"vm:101", "vm:102", due}.intersection(chosen) == {due}
 
 
 def test_a_guest_that_was_never_restored_is_first_and_counts_like_the_slowest(restores: Any) -> None:
