@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from pytest_pveha.acceptance.boots import had_boot, has_boot
 from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
 from pytest_pveha.acceptance.requirements import evaluate, restore_test
 from pytest_pveha.acceptance.sources import Result, SourceRun
@@ -430,6 +431,8 @@ def _was_tried(site: Evidence, sid: str, node: str) -> bool:
     found a cause that would keep it down, and the cause is gone now.
     """
     node_tests = [run for run in site.tries if (run.has_tried(node) if node else run.tested_nodes)]
+    if not has_boot(site, sid):
+        node_tests = [run for run in node_tests if not had_boot(site, sid, run)]
     answer = site.answers.get(sid)
     if answer is not None and site.is_repaired_since(sid, answer.run):
         # the repair is worth a new try, unless the last runs kept finding a defect that today's checks don't see

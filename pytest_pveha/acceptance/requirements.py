@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance import standby
+from pytest_pveha.acceptance.boots import had_boot, timed_in
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, Proof, ProvingRun, Requirement, Status, as_sentence
 from pytest_pveha.acceptance.sources import Result, SourceRun
 from pytest_pveha.acceptance.stored import Setting, Topic
@@ -705,8 +706,7 @@ class _Guest:
 
     @cached_property
     def _boot_timed_in(self) -> SourceRun | None:
-        """The newest run that timed the guest's boot."""
-        return next((run for run in reversed(self.site.runs) if self.sid in run.entry.times.boots), None)
+        return timed_in(self.site, self.sid)
 
     @property
     def _failover_measured_in(self) -> SourceRun | None:
@@ -815,7 +815,8 @@ class _Guest:
         for run in reversed(self.site.fresh_runs):
             is_tested = run.loss_of(run.node_of(self.sid)) is Outcome.ACCEPTED
             if is_tested and self.sid in run.forecasts and not self.site.was_different(self.sid, run):
-                return self.sid not in run.entry.times.boots and not self._may_be_timed_now(run)
+                has_boot = self.sid in run.entry.times.boots or had_boot(self.site, self.sid, run)
+                return not has_boot and not self._may_be_timed_now(run)
         return False
 
     def _may_be_timed_now(self, run: SourceRun) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from pytest_pveha.acceptance.boots import has_boot
 from pytest_pveha.acceptance.model import ProvingRun, Status
 from pytest_pveha.acceptance.repetition import restores_in_vain
 from pytest_pveha.acceptance.requirements import restore_test
@@ -35,6 +36,8 @@ def agenda(status: Status) -> Agenda:
         due_tests=due_tests(status),
         last_turns=_last_turns(site),
         tried_watchdogs=_tried_watchdogs(site),
+        timed_boots=frozenset(sid for sid in site.inventory.may_restart if has_boot(site, sid)),
+        proven_guests=frozenset(guest.id for guest in status.of(Kind.GUEST) if guest.state is State.PROVEN),
         is_begun=bool(tested),
         lacking=[needed.label for needed in status.due],
         why_lacking=next((needed.why for needed in status.due if needed.why), ""),

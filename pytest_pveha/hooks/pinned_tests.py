@@ -12,7 +12,9 @@ from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, production_refusal
+from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.results.history import History
+from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
 from pytest_pveha.run.planning.coming_guests import homes_on
@@ -23,6 +25,7 @@ from pytest_pveha.run.planning.permission_options import asked_permissions
 from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_spared, with_test_guests, without_network
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials
+from pytest_pveha.run.planning.unseen_needs import left_out_by_trials
 from pytest_pveha.run.selection import acceptance, preset, rest
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
@@ -64,6 +67,8 @@ class PinnedTests:
         self.staging = Staging()
         self.only_what_is_due = False
         """Whether ``--pveha-if-due`` has left tests out."""
+        self.reuses_boots = bool(config.getoption("--pveha-if-due")) and not only_plans(config)
+        """Whether a VM whose boot the record has migrates live, although it may restart."""
         self._trouble: PvehaError | None = None
         """Why the site couldn't be read. It is reported only once a test needs the site."""
         if empties_nodes(inventory.production) and inventory.model.test_guests is None:
@@ -231,7 +236,11 @@ class PinnedTests:
         test_guests = self.staging.guests
         asks_for_shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
         evacuations = Evacuations(
-            self.inventory, site, test_guests, assume_shutdowns=asks_for_shutdowns or not self._new_consent
+            self.inventory,
+            site,
+            test_guests,
+            assume_shutdowns=asks_for_shutdowns or not self._new_consent,
+            allowed=Allowance(self.inventory.may_stop_for_memory, self._to_restart(known.history.agenda)),
         )
         consent_is_unwritten = self._new_consent or self.inventory.model.consent is None
         return Pins(
@@ -242,6 +251,13 @@ class PinnedTests:
             asks_for_shutdowns=asks_for_shutdowns,
             master_last=acceptance.is_chosen(self._config),
         )
+
+    def _to_restart(self, agenda: Agenda) -> frozenset[str]:
+        """Return the VMs that restart when their node is emptied. A due run takes only those that the record needs."""
+        if not self.reuses_boots:
+            return self.inventory.may_restart
+        needed_anyway = left_out_by_trials(self.staging, agenda.timed_boots - agenda.proven_guests)
+        return self.inventory.may_restart - (agenda.timed_boots - needed_anyway)
 
     @property
     def trouble(self) -> str:

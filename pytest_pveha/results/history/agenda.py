@@ -20,6 +20,9 @@ class Agenda:
     """Test → the folder of the newest run in which it had its turn. Folders sort by age."""
     tried_watchdogs: frozenset[str] = frozenset()
     """The nodes that their watchdog has reset in a test that still counts."""
+    timed_boots: frozenset[str] = frozenset()
+    """The VMs that may restart, but whose boot the record has."""
+    proven_guests: frozenset[str] = frozenset()
     is_begun: bool = False
     """Whether any run has injected a fault."""
     lacking: Sequence[str] = ()

@@ -54,12 +54,21 @@ def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Sta
         yield from without_network_trial(guests)
     if not never_crashes(inventory.production):  # a failover shows the rest, on nodes that only HA knows beforehand
         return
-    untried: list[Trial] = []
+    tried_storages = {guest.storage for guest in staging.guests}
+    yield from unseen_needs(guests, staging.emptied, _untried(staging), tried_storages)
+
+
+def left_out_by_trials(staging: Staging, sids: frozenset[str]) -> frozenset[str]:
+    """Return those of the guests that must show their hardware or network themselves, on their recovery nodes."""
+    if any(isinstance(trial, NetworkTrial | HardwareTrial) for trial in staging.ungranted_trials):
+        return sids
+    return sids.intersection(sid for trial in _untried(staging) for sid in trial.guests)
+
+
+def _untried(staging: Staging) -> Iterator[Trial]:
     for trial in staging.trials:
         if isinstance(trial, NetworkTrial | HardwareTrial):
-            untried += trial.remains
-    tried_storages = {guest.storage for guest in staging.guests}
-    yield from unseen_needs(guests, staging.emptied, untried, tried_storages)
+            yield from trial.remains
 
 
 def _recovered(cluster: ClusterState, inventory: InventoryFile) -> Iterator[RecoveredGuest]:

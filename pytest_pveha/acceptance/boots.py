@@ -1,0 +1,41 @@
+"""Whether the record has a guest's boot, so that a due run needn't restart the guest."""
+
+from __future__ import annotations
+
+from pytest_pveha.acceptance.sources import SourceRun
+from pytest_pveha.acceptance.what_counts import EARLY, Evidence
+from pytest_pveha.results.report.values import Forecast, InTime
+from pytest_pveha.terms.boot_settings import changed_settings
+
+
+def timed_in(site: Evidence, sid: str) -> SourceRun | None:
+    """Return the newest run that timed the guest's boot."""
+    return next((run for run in reversed(site.runs) if sid in run.entry.times.boots), None)
+
+
+def has_boot(site: Evidence, sid: str) -> bool:
+    """Return whether the guest's boot is timed, and nothing asks for timing it again."""
+    timed, answer = timed_in(site, sid), site.answers.get(sid)
+    if timed is None or answer is None or site.expires_soon(timed) or site.is_another_guest(sid, timed):
+        return False
+    if site.setback_since(sid, timed) or site.changed_hardware(sid, timed.entry.times.boots[sid].settings):
+        return False
+    return _is_fast_enough(answer.forecast)
+
+
+def had_boot(site: Evidence, sid: str, run: SourceRun) -> bool:
+    """Return whether an earlier boot spared the VM its restart in that run. Such a run was no attempt to time it."""
+    timed, forecast = timed_in(site, sid), run.forecasts.get(sid)
+    if sid not in site.inventory.may_restart or timed is None or forecast is None:
+        return False
+    if timed.folder >= run.folder or run.began >= timed.began + site.interval * EARLY:
+        return False
+    had_a_setback = site.setback_since(sid, timed) and not site.setback_since(sid, run)
+    if had_a_setback or changed_settings(timed.entry.times.boots[sid].settings, forecast.settings):
+        return False
+    return _is_fast_enough(forecast)
+
+
+def _is_fast_enough(forecast: Forecast) -> bool:
+    is_timed = forecast.boot is not None and not forecast.boot.unfinished
+    return is_timed and forecast.in_time not in (InTime.NO, InTime.MAYBE)

@@ -1,0 +1,60 @@
+"""A due run restarts a VM only if the record lacks its boot."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_pveha.acceptance.repetition import due_steps
+from pytest_pveha.acceptance.whose_turn import agenda
+from pytest_pveha.hooks.pinned_tests import PinnedTests
+from pytest_pveha.logbook.kinds import RecoveryTimes, Timed, Trial
+from pytest_pveha.results.history.agenda import Agenda
+from pytest_pveha.run.assignment import Staging
+from pytest_pveha.staging.trials.hardware import HardwareTrial
+from tests.unit.acceptance.conftest import NODES, POWER, Lab
+from tests.unit.acceptance.test_completeness import CONSENT, answers, spared, turn, turns
+
+__all__ = ["spared"]
+
+
+@pytest.fixture
+def restarted(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> Lab:
+    """Both VMs may restart, and the run of 1 January has timed the boot of vm:102."""
+    lab.blocks["consent"] = CONSENT | {"restart_once": ["vm:101", "vm:102"]}
+    with monkeypatch.context() as patched:
+        timed = RecoveryTimes(boots={"vm:102": Timed(20, 20, "r1", Timed.RESTART, ended=True)})
+        patched.setattr("pytest_pveha.judge.recovery_times.measured", lambda facts: timed)
+        turn(lab, "pve1")
+        lab.status()
+    return lab
+
+
+def test_a_boot_is_reused_until_it_expires_soon_or_is_too_slow(restarted: Lab) -> None:
+    assert agenda(restarted.status()).timed_boots == {"vm:102"}
+    assert not agenda(restarted.status(days=50)).timed_boots
+    turn(restarted, "pve2", judged=answers(web={"in_time": "maybe"}))
+    assert not agenda(restarted.status()).timed_boots
+
+
+def test_a_run_that_reused_a_boot_does_not_prevent_its_renewal(restarted: Lab) -> None:
+    turns(restarted)
+    assert due_steps(restarted.status(days=50), [POWER], [POWER], NODES).nodes == ["pve1"]
+
+
+@pytest.mark.parametrize(
+    ("if_due", "proven", "restarts"),
+    [(False, {"vm:102"}, {"vm:101", "vm:102"}), (True, {"vm:102"}, {"vm:101"}), (True, set(), {"vm:101", "vm:102"})],
+)
+def test_a_timed_vm_restarts_in_a_due_run_only_to_show_hardware_that_no_trial_has(
+    restarted: Lab, if_due: bool, proven: set[str], restarts: set[str]
+) -> None:
+    options = {"--pveha-if-due": if_due, "--pveha-no-connect": True}
+    option = SimpleNamespace(help=False, showfixtures=False, collectonly=False, markexpr="destructive")
+    config: Any = SimpleNamespace(getoption=options.get, option=option)
+    pinned = PinnedTests(config, restarted.inventory())
+    pinned.staging = Staging(trials=(HardwareTrial((), (Trial(what="hardware", guests=["vm:102"]),)),))
+    record = Agenda(timed_boots=frozenset({"vm:102"}), proven_guests=frozenset(proven))
+    assert pinned._to_restart(record) == restarts
