@@ -46,10 +46,11 @@ class NextCommands:
     def run(self, *options: str) -> str:
         return self._line("run", *options, *self._evidence())
 
-    def plan(self, *options: str) -> str:
+    def plan(self, *options: str, only_due: bool = False) -> str:
+        for_pytest = ["--pveha-if-due"] if only_due else []
         if folder := self._folder():
-            return self._line("plan", *options, "--", f"--pveha-reports={folder}")
-        return self._line("plan", *options)
+            for_pytest.append(f"--pveha-reports={folder}")
+        return self._line("plan", *options, "--", *for_pytest) if for_pytest else self._line("plan", *options)
 
     def acceptance(self, *options: str) -> str:
         return self._line("acceptance", *self._evidence(), *options)
@@ -194,7 +195,7 @@ def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> Ne
         f"Or prove {_names(unproven)}, once nodes can be emptied. The first command says what that takes, and "
         "prints the consent:"
     )
-    return NextStep(text, (commands.plan(*options, "--consent"), commands.run(*options, "--if-due")))
+    return NextStep(text, (commands.plan(*options, "--consent", only_due=True), commands.run(*options, "--if-due")))
 
 
 def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
@@ -372,10 +373,10 @@ def _with_consent(site: Evidence, run: _AdvisedRun, commands: NextCommands) -> N
     command, consent = commands.run(*options), site.inventory.model.consent
     if lack := _lack_of_consent(site, run):
         text = f"{run.text}. {lack}, so first get the consent that the first command prints:"
-        return NextStep(text, (commands.plan(*run.options, "--consent"), command))
+        return NextStep(text, (commands.plan(*run.options, "--consent", only_due=run.only_due), command))
     if consent is not None and consent.approval is not None:
         text = f"{run.text}. Each run needs a signed plan, and the first command says how to get one:"
-        return NextStep(text, (commands.plan(*run.options), command))
+        return NextStep(text, (commands.plan(*run.options, only_due=run.only_due), command))
     if consent is not None and not site.inventory.simulated:
         window_opens, _ = consent.opening(site.now)
         if window_opens > site.now:

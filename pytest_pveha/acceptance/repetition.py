@@ -92,6 +92,12 @@ def due_steps(
     return replace(due, only=sorted(job.selected[name] for name in due_tests), nodes=sorted(due_nodes))
 
 
+def with_new_consent(status: Status) -> Status:
+    """Return the status after a new consent. That edits the inventory, so a job tries again what it has given up."""
+    site = status.evidence
+    return evaluate(replace(site, inventory=replace(site.inventory, sha256="")))
+
+
 def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence[str]) -> tuple[set[str], set[str]]:
     """Return the ids of the tests that these reasons ask for, and the nodes that the run must take down.
 

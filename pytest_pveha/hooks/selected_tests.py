@@ -638,8 +638,9 @@ class SelectedTests:
         """Leave out all other suite tests, because they aren't due, and plan the moves of production again."""
         others = [test for test in suite_tests(items) if test.id not in ids]
         self._leave_out(items, "not selected", dict.fromkeys(others, why.NOT_DUE()))
-        if self._pinned is not None and others:
-            self._pinned.only_what_is_due = True
+        if self._pinned is not None:
+            self._pinned.only_what_is_due = bool(others)
+            self._pinned.reuses_boots = True  # a plan begins with the whole acceptance
         self._stage(items)
 
     def _put_in_order(self, items: list[pytest.Item]) -> None:

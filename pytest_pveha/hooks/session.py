@@ -13,8 +13,9 @@ from typing import Any, NoReturn
 import pytest
 
 from pytest_pveha.acceptance.folder import ComingRecord
+from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
-from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps
+from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps, with_new_consent
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
 from pytest_pveha.hooks import conclusion
@@ -266,7 +267,14 @@ class RunSession:
 
     def _due(self, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
         """Return what is due, and print why. If nothing is, exit as not proven unless the site is known to be fine."""
-        status, nodes = self._selected.status, self._selected.nodes_to_lose(tests)
+        due = self._tell_due(self._selected.status, tests)
+        if not due.reasons:
+            self._end_without_run(due, inventory)
+        return due
+
+    def _tell_due(self, status: Status, tests: list[SuiteTest]) -> DueRun:
+        """Return what these tests would add to that status, and print why it is due."""
+        nodes = self._selected.nodes_to_lose(tests)
         ids = [test.id for test in tests]
         refused = [test.id for test in tests if test.pin.refused]
         if acceptance.is_whole(self._config):
@@ -276,8 +284,6 @@ class RunSession:
             due = due_run(status, ids, nodes, refused)
         for reason in due.reasons:
             self._progress.prose(f"due: {reason}")
-        if not due.reasons:
-            self._end_without_run(due, inventory)
         return due
 
     def _end_without_run(self, due: DueRun, inventory: InventoryFile) -> None:
@@ -325,11 +331,26 @@ class RunSession:
         gaps = partial(foresee_record, self._selected.status)
         with self._progress.busy("running the readiness checks, and the safety check of each test"):
             preview = Preview(self._config, inventory, self._selected.plan(session, tests), tests)
+        if self._config.option.pveha_if_due and preview.may_narrow:
+            self._narrow_to_due(preview, session, tests)
+        with self._progress.busy("working out what the record will lack"):
             lines, granted = preview.tell(self._progress.width, gaps)
         self._progress.section("plan" if self._progress.verbose else "plan (-v has all details)")
         for line in lines:
             self._progress.line(clean(line))
         self._plan_refused = not granted
+
+    def _narrow_to_due(self, preview: Preview, session: pytest.Session, tests: list[SuiteTest]) -> None:
+        """Let the plan show only the tests that a run with ``--pveha-if-due`` would keep."""
+        status = self._selected.status
+        due = self._tell_due(with_new_consent(status) if self._config.option.pveha_plan_consent else status, tests)
+        if not due.reasons:
+            self._progress.prose("Nothing is due now. The plan shows the whole acceptance.")
+        elif due.only or due.nodes:
+            self._selected.keep_due(session.items, due.only, due.nodes)
+            tests = suite_tests(session.items)
+            with self._progress.busy("planning the tests that are due"):
+                preview.narrow(self._selected.plan(session, tests), tests)
 
     def _open(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile, run_folder: RunFolder) -> None:
         """Open the run: take the site's lock, begin the journal, store plan and approval, and print the estimate."""

@@ -17,6 +17,7 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.left_out import NOT_DUE
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.purposes import SCOPE_MEANINGS
 from pytest_pveha.terms.pytest_ids import without_file
@@ -232,7 +233,8 @@ class PlanPage:
     def _figures(self, cut: Cut) -> Iterator[str]:
         """Yield how many tests run and how many don't, and how long they take."""
         document, running = self.document, self._running
-        breaking = f"{_count(len(running))} would break something ({SCOPE_MEANINGS[document.scope]})"
+        scope = "only what is due" if _has_only_due(document) else SCOPE_MEANINGS[document.scope]
+        breaking = f"{_count(len(running))} would break something ({scope})"
         if self.expected:
             yield breaking
             yield f"estimate: {self.expected}"
@@ -351,8 +353,14 @@ def _where(test: PlanEntry) -> str:
     return test.targets[0].name if len(test.targets) == 1 else test.role or "the cluster"
 
 
+def _has_only_due(document: RunPlan) -> bool:
+    return any(test.finding and test.finding["code"] == NOT_DUE.name for test in document.not_selected)
+
+
 def _not_selected(document: RunPlan) -> str:
     """Return the words for tests that weren't selected. The plan of an acceptance lists its gaps separately."""
+    if _has_only_due(document):
+        return "not due"
     if document.stays_unproven is not None:
         return "not part of the acceptance"
     return "left out, so the verdict will be partial"

@@ -188,6 +188,8 @@ class NextSteps:
         config, words = self._config, list[str]()
         if config.args_source is config.ArgsSource.ARGS:
             words += [self._short(Path(word)) for word in config.args]
+        if config.getoption("--pveha-if-due") and acceptance.is_whole(config):
+            words.append("--pveha-if-due")
         for name in ("--pveha-within", "--pveha-campaign", "--pveha-seed", CONTINUE):
             if (value := config.getoption(name)) is not None:
                 words.append(f"{name}={value}")

@@ -12,7 +12,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError, SiteError
-from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import price_refusal, purpose_refusal, unnamed_purpose
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.plan import PlanPage
@@ -46,6 +46,7 @@ from pytest_pveha.run.planning.planned_tests import (
 )
 from pytest_pveha.run.planning.planner import Planner
 from pytest_pveha.run.planning.proposed_consent import (
+    ALL,
     ConsentRequest,
     ProposedConsent,
     goes_on_unasked,
@@ -85,6 +86,39 @@ class Preview:
         self._running = running_tests(tests, self._findings.decisions)
         self._injecting = injecting_tests(self._running, self._findings.scene)
         self._proposal = self._propose_consent() if self._proposes_consent else None
+        self._is_narrowed = False
+
+    @property
+    def may_narrow(self) -> bool:
+        """Whether the plan can tell what is due, and no standing consent or its signature needs the whole plan."""
+        inventory, proposal = self._inventory, self._proposal
+        if self._findings.gaps is None:  # it is no whole acceptance, or the site wasn't read
+            return False
+        if self._standing_window is not None and (self._proposes_consent or needed(inventory)):
+            return False
+        if proposal is None:
+            return True
+        # more may be due under a consent that grants more
+        targets = [*inventory.model.nodes, *(guest.id for guest in inventory.model.ha_guests)]
+        if proposal.targets != ALL:
+            targets = list(proposal.targets)
+        has_targets = all(grants(inventory, target=name) or name in inventory.never_touch for name in targets)
+        return has_targets and all(grants(inventory, fault=family) for family in proposal.faults)
+
+    def narrow(self, asked: Plan, tests: Sequence[SuiteTest]) -> None:
+        """Show, price and time only these due tests.
+
+        Gaps and offers stay those of the whole acceptance. So does the proposed consent, except for its window.
+        """
+        whole = self._findings
+        self._asked, self._tests, self._is_narrowed = asked, tests, True
+        self._findings = replace(
+            self._survey(), gaps=whole.gaps, offers=whole.offers, withheld_restarts=whole.withheld_restarts
+        )
+        self._running = running_tests(tests, self._findings.decisions)
+        self._injecting = injecting_tests(self._running, self._findings.scene)
+        if self._proposal is not None and (shorter := self._propose_consent()):
+            self._proposal = replace(self._proposal, not_after=shorter.not_after)
 
     def tell(
         self, width: int | None, foresee_record: Callable[[Mapping[str, Finding]], RecordOutlook]
@@ -280,6 +314,8 @@ class Preview:
         guests_before = self._asked.history.guests(when_tested=True)
         expected = self._estimate(document)
         all_risks = list(risks)
+        if self._is_narrowed:
+            all_risks.append("This is only what is due now. A consent for an acceptance also grants its other tests.")
         if self._proposes_consent:
             hands_over = findings.hands_over or self._standing_window is not None
             all_risks += also_granted(

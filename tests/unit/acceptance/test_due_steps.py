@@ -50,6 +50,27 @@ def test_one_command_proves_the_rest_under_a_consent_for_the_preset(lab: Lab) ->
     assert commands(lab) == ["pveha run lab.yml --preset acceptance --if-due"]
 
 
+def test_the_plan_before_that_command_is_for_what_is_due(lab: Lab) -> None:
+    lab.blocks["consent"] = CONSENT | {"purpose": "acceptance", "targets": ["pve1"]}
+    turn(lab, "pve1")
+    assert commands(lab)[0] == "pveha plan lab.yml --preset acceptance --consent -- --pveha-if-due"
+
+
+@pytest.mark.parametrize(("new_consent", "lost"), [(False, []), (True, [list(NODES)])])
+def test_a_plan_keeps_what_its_run_will_find_due(lab: Lab, monkeypatch, new_consent: bool, lost: list[object]) -> None:
+    turn(lab, "pve1", "no")
+    turn(lab, "pve1", "no")  # the job has given up, until a new consent changes the inventory
+    config, selected = MagicMock(), MagicMock(status=lab.status(), nodes_to_lose=lambda tests: set(NODES))
+    config.option.pveha_plan_consent = new_consent
+    preview = MagicMock(tell=lambda width, gaps: ([], True))
+    monkeypatch.setattr(session, "Preview", lambda *arguments: preview)
+    monkeypatch.setattr(session.acceptance, "is_whole", lambda config: True)
+    plan = session.RunSession(config, None, MagicMock(), selected, MagicMock(), MagicMock(), MagicMock())
+    plan._tell_plan(MagicMock(), [MagicMock(id=test, fixtures=[session.EVENT]) for test in LOSSES], lab.inventory())
+    assert [call.args[2] for call in selected.keep_due.call_args_list] == lost
+    assert preview.narrow.call_count == len(lost)
+
+
 def test_only_the_job_of_a_whole_acceptance_fails_for_what_it_cannot_add(lab: Lab, monkeypatch) -> None:
     turn(lab, "pve1")
     selected = MagicMock(status=lab.status(), nodes_to_lose=lambda tests: set())

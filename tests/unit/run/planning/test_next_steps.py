@@ -16,6 +16,7 @@ from pytest_pveha.run.selection.rest import TYPED
 from tests.support.whole_run import ROOT
 
 AGAIN = "Correct what stands in the way, and plan again: "
+RENEWAL = {"pveha_preset": "acceptance", "markexpr": "destructive", "pveha_if_due": True}
 
 
 class Options(SimpleNamespace):
@@ -45,6 +46,7 @@ def steps(place: Path, purpose: str = "night", *, only_due: bool = False, **give
         ("quick", {"pveha_preset": "quick", "pveha_plan_shutdowns": True}, "plan site.yml --preset quick"),
         ("night", {"pveha_reports": "runs", "deselect": ["a"]}, "plan site.yml -- --deselect=a --pveha-reports=runs"),
         ("night", {"pveha_continue": "reports/latest"}, "plan site.yml -- --pveha-continue=reports/latest"),
+        ("acceptance", RENEWAL, "plan site.yml --preset acceptance -- --pveha-if-due"),
         ("update", {}, "update site.yml --plan"),
     ],
 )
