@@ -27,6 +27,7 @@ NOT_TRIED = define(
 )
 _FOR_HARDWARE = "Run `pveha plan -v` to see why no test guest can have that hardware"
 _FOR_NO_TRIAL = "Give it a probe under `guests` that this machine reaches. Or add `test_guests`, and grant their trials"
+_FOR_PROTECTED = "No test guest may run there. Remove {node} from `consent.never_touch`"
 _FOR_STORAGE = "Run an HA guest there that has an agent or a probe, and a disk on that storage"
 
 
@@ -56,6 +57,7 @@ def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Sta
         return
     tried_storages = {guest.storage for guest in staging.guests}
     yield from unseen_needs(guests, staging.emptied, _untried(staging), tried_storages)
+    yield from on_protected_nodes(guests, inventory.never_touch)
 
 
 def left_out_by_trials(staging: Staging, sids: frozenset[str]) -> frozenset[str]:
@@ -91,6 +93,15 @@ def without_network_trial(guests: Iterable[RecoveredGuest]) -> Iterator[Finding]
     for guest in guests:
         if guest.has_nic and not guest.has_network_probe:
             yield NOT_TRIED(guest.sid, need="network", node=guest.recovery_nodes[0]).advising(_FOR_NO_TRIAL)
+
+
+def on_protected_nodes(guests: Iterable[RecoveredGuest], never_touch: Collection[str]) -> Iterator[Finding]:
+    """Yield a finding for each guest that HA may start on a node that neither trials nor moves may use."""
+    for guest in guests:
+        protected = [node for node in guest.recovery_nodes if node in never_touch]
+        if guest.has_nic and protected:
+            remedy = _FOR_PROTECTED.format(node=protected[0])
+            yield NOT_TRIED(guest.sid, need="network", node=protected[0]).advising(remedy)
 
 
 def unseen_needs(

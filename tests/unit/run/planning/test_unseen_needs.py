@@ -8,7 +8,12 @@ import pytest
 
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.evacuation import Evacuation
-from pytest_pveha.run.planning.unseen_needs import RecoveredGuest, unseen_needs, without_network_trial
+from pytest_pveha.run.planning.unseen_needs import (
+    RecoveredGuest,
+    on_protected_nodes,
+    unseen_needs,
+    without_network_trial,
+)
 
 DB = RecoveredGuest("vm:101", "pve1", ["pve2"], {"lun"}, has_network_probe=True)
 TRUNK = Trial("network", "vmbr0 VLAN 3", guests=[DB.sid])
@@ -33,6 +38,13 @@ def test_without_a_network_trial_only_a_probe_shows_a_network():
     unprobed = replace(DB, sid="vm:102", has_network_probe=False)
     guests = [DB, unprobed, replace(unprobed, sid="vm:103", has_nic=False)]
     assert [why.subject for why in without_network_trial(guests)] == ["vm:102"]
+
+
+def test_nothing_shows_a_network_on_a_protected_node():
+    guests = [DB, replace(DB, sid="vm:102", recovery_nodes=["pve2", "pve3"]), replace(DB, sid="vm:103", home="pve3")]
+    (why,) = on_protected_nodes(guests, {"pve3"})
+    assert (why.subject, why.fields["node"]) == ("vm:102", "pve3")
+    assert "never_touch" in why.remedy
 
 
 def test_untried_hardware_counts_only_where_the_guest_or_its_copy_boots():
