@@ -172,7 +172,7 @@ class Offers:
 
         A node is left out if it has an obstacle besides consent and memory, or if a protected guest is in the way.
         """
-        must_keep_running = self.inventory.never_touch | self.inventory.asked_for.keep_running
+        must_keep_running = self.inventory.must_keep_running
         allowed = replace(self._evacuations.allowed, for_memory=frozenset(self._guests) - must_keep_running)
         evacuations = {}
         for node in self._untested_nodes():
@@ -182,7 +182,7 @@ class Offers:
                 continue
             evacuation = self._evacuations.assuming(node, allowed)
             untouchable = self.inventory.never_touch.intersection([*evacuation.guests, *evacuation.kept])
-            if not (evacuation.stuck or untouchable or must_keep_running.intersection(evacuation.shutdowns)):
+            if not (evacuation.stuck or untouchable or must_keep_running.intersection(evacuation.stops)):
                 evacuations[node] = evacuation
         return evacuations
 

@@ -61,7 +61,8 @@ from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import left_ha
-from pytest_pveha.terms.permissions import MAY_RESTART
+from pytest_pveha.terms.permissions import KEEP_RUNNING, MAY_RESTART
+from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import UPDATE
 from pytest_pveha.terms.run_plan import RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
@@ -321,6 +322,8 @@ class Preview:
             all_risks += also_granted(
                 self._inventory, self._asked, findings.document, findings.decisions, hands_over=hands_over
             )
+            if self._inventory.asked_for.keep_running and not never_crashes(self._inventory.production):
+                all_risks.append(f"{KEEP_RUNNING} protects no guest from a CRASH. Only consent.never_touch does that.")
         proposed = self._proposal if self._advises_proposal(consent_check) else None
         return PlanPage(
             document,

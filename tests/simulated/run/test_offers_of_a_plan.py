@@ -68,3 +68,9 @@ def test_question_and_plan_count_every_test_that_the_run_may_give_to_the_node(tm
     downtime = planner.priced(run_plan(), tests, known, Pace(), {}, staging).price.downtimes["vm:111"]
     assert longest(2 * 1200) < downtime < longest(3 * 1200)
     assert length(60 * ceil(downtime / 60)) in offer.question
+
+
+def test_no_room_is_offered_for_a_container_that_must_keep_running(tmp_path) -> None:
+    site = Moving(tmp_path, sized(110, 20, ha=True, kind="ct"), *OTHERS)
+    assert list(offers_for(site).to_empty_nodes())
+    assert list(offers_for(site, "ct:110").to_empty_nodes()) == []
