@@ -316,7 +316,8 @@ def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], t
         return _AdvisedRun(text, options, purposes.NIGHT, targets, (), way)
     # a run that isn't for one node may also restore these guests
     if not way.node:
-        targets += [sid for sid in _ids(requirements, Kind.GUEST) if model.guest(sid)]
+        restored = [needed for needed in requirements if needed.way and needed.way.restore]
+        targets += [sid for sid in _ids(restored, Kind.GUEST) if model.guest(sid)]
     return _AdvisedRun(text, options, purposes.QUICK, targets, _families_of_preset(site, way), way)
 
 

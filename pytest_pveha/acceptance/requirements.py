@@ -794,6 +794,8 @@ class _Guest:
             why = "It was restarted, but we couldn't see when it was ready."
             remedy = "Give it a probe that reaches it, under `guests` in the inventory."
             return guest.unprovable(why, remedy, retry=ProvingRun(node=self.present.node))
+        if (failed := self.site.failed_shutdowns.get(home)) and self.sid in failed.fields["guests"]:
+            return guest.ruled_out(failed)
         why = f"Only a test of {home} restarts this {'VM' if self._may_restart else 'container'}, and times its boot."
         return guest.unprovable(why, "Move it to a node that can be tested.")
 

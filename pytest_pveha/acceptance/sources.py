@@ -42,6 +42,7 @@ from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.left_out import NOT_DUE, OTHER_NODE, OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, target_of, without_target
+from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
 from pytest_pveha.terms.updates import FINISHED, WATCH
 from pytest_pveha.terms.verdicts import END, GATE
 
@@ -233,8 +234,11 @@ class SourceRun:
 
     @cached_property
     def obstacles(self) -> dict[str, Finding]:
-        """Node → why the run found beforehand that it can't be emptied, or that its loss can't be tested."""
+        """Node → why the run found that it can't be emptied, or that its loss can't be tested."""
         found = list(self.entry.unfit_nodes)
+        for result in self.results:
+            if result.has_found(NOT_SHUT_DOWN):
+                found += [why for why in result.findings if why.code == NOT_SHUT_DOWN.name]
         for row in dicts(self.verdict.get("not_proven")):
             if row.get("id") == NO_TURN:
                 found.append(Finding.from_json(mapping(row.get("finding"))))

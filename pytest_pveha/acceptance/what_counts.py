@@ -103,7 +103,7 @@ _OBSTACLES: Final = _NO_ROOM_FOR_A_COPY | _names(
 )
 """Why a test can't run until somebody changes the site. Neither can one that lacks a need of its target."""
 TOO_COSTLY: Final = evacuations.NOT_GRANTED | _names(evacuations.DOWNTIME_NOT_GRANTED)
-CANNOT_BE_EMPTIED: Final = TOO_COSTLY | _names(evacuations.NO_ROOM, evacuations.MUST_NOT_STOP)
+CANNOT_BE_EMPTIED: Final = TOO_COSTLY | _names(evacuations.NO_ROOM, evacuations.MUST_NOT_STOP, refusals.NOT_SHUT_DOWN)
 """Why a node can't be emptied until somebody changes the site; or the consent, for those that are too costly."""
 _FAIL_WHILE_GUESTS_MOVE: Final = ("lrms", "services", "answering", "capacity", "services-respond", "services-apart")
 _SHOWN_ONCE: Final = (caveats.NO_POWER_CUT, caveats.NO_CONTENT, caveats.NO_FAILBACK)
@@ -644,6 +644,12 @@ class Evidence:
             if run.could_choose(node):  # it considered the node, and found nothing against it
                 break
         return None
+
+    @cached_property
+    def failed_shutdowns(self) -> dict[str, Finding]:
+        """Node → the finding that one of its guests didn't shut down, until a run has got past that."""
+        obstacles = filter(None, map(self.why_untestable, self.nodes))
+        return {why.subject: why for why in obstacles if why.code == refusals.NOT_SHUT_DOWN.name}
 
     def _has_got_guests(self, node: str, run: SourceRun, obstacle: Finding) -> bool:
         """Return whether the run had nothing to measure on the node, and guests with an RTO run there now."""

@@ -38,6 +38,7 @@ def agenda(status: Status) -> Agenda:
         tried_watchdogs=_tried_watchdogs(site),
         timed_boots=frozenset(sid for sid in site.inventory.may_restart if has_boot(site, sid)),
         proven_guests=frozenset(guest.id for guest in status.of(Kind.GUEST) if guest.state is State.PROVEN),
+        failed_shutdowns=site.failed_shutdowns,
         is_begun=bool(tested),
         lacking=[needed.label for needed in status.due],
         why_lacking=next((needed.why for needed in status.due if needed.why), ""),

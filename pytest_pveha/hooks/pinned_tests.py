@@ -231,16 +231,18 @@ class PinnedTests:
         """Return the ``Pins`` that will give the tests their nodes, set up by the options and the consent.
 
         On a simulated site without a consent, guests may be shut down, unless the plan proposes a consent that doesn't
-        ask for that.
+        ask for that. Only a run that somebody chooses by hand asks a guest again that didn't shut down.
         """
         test_guests = self.staging.guests
         asks_for_shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
+        follows_the_record = acceptance.is_chosen(self._config) or self._config.getoption("--pveha-if-due")
         evacuations = Evacuations(
             self.inventory,
             site,
             test_guests,
             assume_shutdowns=asks_for_shutdowns or not self._new_consent,
             allowed=Allowance(self.inventory.may_stop_for_memory, self._to_restart(known.history.agenda)),
+            failed_shutdowns=known.history.agenda.failed_shutdowns if follows_the_record else None,
         )
         consent_is_unwritten = self._new_consent or self.inventory.model.consent is None
         return Pins(

@@ -77,6 +77,7 @@ class Evacuations:
         at_once: whether the guests leave now. In an update's plan, older nodes are updated before that.
         found: the nodes' software as the run found it; see ``routes``.
         allowed: by default, all that the consent allows or that the plan asks for.
+        failed_shutdowns: node → an earlier run's finding. It refuses the node while one of its guests would stop.
     """
 
     def __init__(
@@ -89,11 +90,13 @@ class Evacuations:
         at_once: bool = False,
         found: Mapping[str, routes.Software] | None = None,
         allowed: Allowance | None = None,
+        failed_shutdowns: Mapping[str, Finding] | None = None,
     ) -> None:
         """Prepare to plan how each node's production guests leave it. ``own`` are the run's test guests."""
         self._inventory, self._site, self._own = inventory, site, own
         self._assume_shutdowns = assume_shutdowns
         self._at_once, self._found_software = at_once, found or {}
+        self._failed_shutdowns = failed_shutdowns or {}
         self.allowed = allowed or Allowance(inventory.may_stop_for_memory, inventory.may_restart)
         updating = inventory.updating
         self._facts = MoveFacts(site, returns_updated=updating, targets_updated=updating and not at_once)
@@ -197,6 +200,10 @@ class Evacuations:
             yield MUST_NOT_STOP(node, why, guest=sid)
         for sid in sorted(emptied.clean_stops & self._inventory.asked_for.keep_running):
             yield MUST_NOT_STOP(node, f"{emptied.stops[sid]}, and {KEEP_RUNNING} names it", guest=sid)
+        # a due run may skip a restart, but it must not empty a node that its plan has refused
+        may_stop = self._inventory.may_restart.intersection(emptied.moves).union(emptied.stops)
+        if (failed := self._failed_shutdowns.get(node)) and may_stop.intersection(failed.fields["guests"]):
+            yield failed
         if emptied.no_room:
             yield NO_ROOM(node, guests=sorted(emptied.no_room), gib=round(sum(emptied.no_room.values()) / 2**30, 1))
 

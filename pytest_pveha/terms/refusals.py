@@ -275,6 +275,12 @@ NOT_EMPTIED: Final = _reason(
     "the production guests couldn't leave the node under test",
     "Correct the cause; if a migration failed, its task shows why. Or test another node with --pveha-node",
 )
+NOT_SHUT_DOWN: Final = _reason(
+    "guest-did-not-shut-down",
+    "{subject} couldn't be emptied, because {guests} didn't shut down",
+    "{way_round}. Or make ACPI or the guest agent work, and then try the node again with "
+    "`--preset quick --node {subject}`",
+)
 DOWNTIME_SPENT: Final = _reason(
     "downtime-used-up",
     "a guest would be shut down for longer than the plan says",

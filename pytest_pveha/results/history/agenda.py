@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pytest_ids import target_of
 
 
@@ -23,6 +24,8 @@ class Agenda:
     timed_boots: frozenset[str] = frozenset()
     """The VMs that may restart, but whose boot the record has."""
     proven_guests: frozenset[str] = frozenset()
+    failed_shutdowns: Mapping[str, Finding] = field(default_factory=dict)
+    """Node → the finding that one of its guests didn't shut down when a run last tried to empty it."""
     is_begun: bool = False
     """Whether any run has injected a fault."""
     lacking: Sequence[str] = ()

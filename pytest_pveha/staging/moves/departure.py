@@ -5,10 +5,11 @@ Only the guests that make room on a target are shut down before the moves.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import groupby
 
 from pytest_pveha.clock import SECOND, heed_interrupt
+from pytest_pveha.errors import PreflightRefused, printable
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.changes import Stopped
@@ -19,8 +20,9 @@ from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.staging.moves.vm_restart import AwaitBoot, restart
+from pytest_pveha.terms.finding import carrying, some
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.refusals import NOT_EMPTIED, RUN_ENDED, refusal
+from pytest_pveha.terms.refusals import NOT_EMPTIED, NOT_SHUT_DOWN, RUN_ENDED, refusal
 from pytest_pveha.terms.startup import start_order
 from pytest_pveha.terms.tasks import ASK_TO_MOVE, starts_or_moves
 
@@ -55,6 +57,8 @@ def depart(
     node = evacuation.node
 
     def require(trouble: MoveTrouble) -> None:
+        if trouble.not_shut_down and not trouble.danger:
+            raise _not_shut_down(evacuation, trouble.not_shut_down)
         if why := str(trouble):
             raise refusal(RUN_ENDED if trouble.harm else NOT_EMPTIED, f"{node} couldn't be emptied", details=why)
 
@@ -70,6 +74,17 @@ def depart(
         require(restart(guarded_moves, move, may_go, await_boot))
     staying = _prepare_running(guarded_moves, evacuation, dict.fromkeys(evacuation.staying, node))
     require(_shut_down_in_order(guarded_moves, staying, may_go))
+
+
+def _not_shut_down(evacuation: Evacuation, errors: Mapping[str, str]) -> PreflightRefused:
+    """Return the refusal for these guests. Later runs read its finding, so that they don't try the same in vain."""
+    sids = sorted(errors)
+    if sids[0] in evacuation.restarts:  # VMs restart one at a time
+        way_round = f"Remove {sids[0]} from consent.restart_once, so that it migrates live"
+    else:
+        way_round = f"Shut {', '.join(sids)} down yourself before the next run"
+    why = NOT_SHUT_DOWN(evacuation.node, printable(some(list(errors.values()))), guests=sids, way_round=way_round)
+    return carrying(PreflightRefused(why.text), why)
 
 
 def _make_room(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None]) -> MoveTrouble:
@@ -149,4 +164,4 @@ def _shut_down(guarded_moves: GuardedMoves, guests: Sequence[PlannedMove], *, ma
     guarded_moves.shut_down |= {move.sid: move for move in guests}
     mover = Mover(changes.observer, changes.dead_men, {move.sid: Goal(state="stopped") for move in guests})
     mover.reach("the guests that can't move are shut down")
-    return MoveTrouble(failed=mover.failed)
+    return MoveTrouble(failed=mover.failed, not_shut_down=mover.not_shut_down)

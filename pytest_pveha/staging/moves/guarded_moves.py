@@ -40,6 +40,8 @@ class MoveTrouble:
     """Why we can't tell whether a guest works."""
     failed: dict[str, str] = field(default_factory=dict)
     """Guest that didn't arrive → why."""
+    not_shut_down: dict[str, str] = field(default_factory=dict)
+    """Failed guest that kept running although we asked it to shut down → its task's error."""
 
     @property
     def danger(self) -> str:
@@ -370,6 +372,7 @@ class GuardedMoves:
         """Put the guests that didn't arrive or can't be seen into the journey's trouble, and conclude the others."""
         mover, trouble = journey.mover, journey.trouble
         trouble.failed |= mover.failed
+        trouble.not_shut_down |= mover.not_shut_down
         # if a request got no answer, we don't know where the guest is, so no other may follow
         for sid in sorted(mover.unanswered & mover.failed.keys()):
             trouble.unseen = mover.failed[sid]

@@ -76,6 +76,8 @@ class Mover:
         """The guests that have neither arrived nor failed."""
         self.failed: dict[str, str] = {}
         """Guest → why we gave it up."""
+        self.not_shut_down: dict[str, str] = {}
+        """Failed guest that kept running although we asked it to shut down → its task's error."""
         self.unanswered: set[str] = set()
         """The guests whose last request, or our last look at them, got no answer."""
         self._since = self._clock.now().utc / SECOND
@@ -299,3 +301,5 @@ class Mover:
         why = first_failure(self._observer, row.sid, self._since) or self._errors.get(row.sid, "see its last task")
         failure = {"shuts down": "didn't shut down on", "starts": "didn't start on"}.get(step, "couldn't leave")
         self.failed[row.sid] = f"{row.sid} {failure} {row.node}: {why}"
+        if step == "shuts down" and row.sid not in self.unanswered:
+            self.not_shut_down[row.sid] = why

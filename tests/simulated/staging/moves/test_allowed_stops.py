@@ -5,7 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.staging.moves.timers import LOST_AFTER
+from pytest_pveha.terms.finding import carried_by
+from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
 from tests.simulated.staging.moves.night_kit import HOME, Night
 from tests.simulated.staging.moves.night_kit import guest as at_home
 from tests.simulated.staging.moves.test_undo_of_changes import die_when
@@ -132,6 +135,25 @@ def test_a_vm_whose_restart_fails_runs_at_home_again_and_no_other_follows(point:
     assert (night.end(), night.where(110), night.resource("vm:110")) == ([], HOME, before)
     (stopped,), (started,) = night.told("guest_process_stop", "at"), night.told("guest_process_start", "at")
     assert started - stopped < 180
+
+
+@pytest.mark.parametrize(("key", "more"), [("restart_once", {"ha": True}), ("clean_stops", {"storage": "local-lvm"})])
+def test_a_guest_that_does_not_shut_down_is_named_with_a_remedy_that_fits(key: str, more: dict) -> None:
+    night = Night(at_home(110, acpi=False, **more), blocks={"consent": CONSENT | {key: ["vm:110"]}})
+    with pytest.raises(PreflightRefused) as caught:
+        night.empty()
+    (why,) = carried_by(caught.value)
+    assert (why.code, why.subject, why.fields["guests"]) == (NOT_SHUT_DOWN.name, HOME, ["vm:110"])
+    assert ("restart_once" in why.remedy) == (key == "restart_once")
+    assert (night.end(), night.told("guest_process_stop")) == ([], [])
+
+
+def test_a_failed_shutdown_refuses_its_node_only_while_that_guest_must_stop(tmp_path) -> None:
+    site, failed = Moving(tmp_path, guest(ha=True)), NOT_SHUT_DOWN("pve1", guests=["vm:110"], way_round="")
+    for restart_once, refusals in ((["vm:110"], (failed,)), ([], ())):
+        site.consent(restart_once=restart_once)
+        evacuations = Evacuations(site.inventory(), site.site, (), failed_shutdowns={"pve1": failed})
+        assert evacuations.refusals("pve1") == refusals
 
 
 @pytest.mark.parametrize("has_left", [False, True])

@@ -1,0 +1,41 @@
+"""A guest that didn't shut down rules its node out, until a run gets past it."""
+
+from __future__ import annotations
+
+from pytest_pveha.acceptance.requirements import by_name
+from pytest_pveha.acceptance.whose_turn import agenda
+from pytest_pveha.run.present import HaGuest
+from pytest_pveha.terms.completeness import State
+from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
+from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.test_completeness import CONSENT, UNTIMED, answers, commands, spared, turn
+
+__all__ = ["spared"]
+
+FAILED = NOT_SHUT_DOWN("pve1", guests=["vm:102"], way_round="Let it migrate live")
+GUESTS = {"vm:101": HaGuest("db", "pve2"), "vm:102": HaGuest("web", "pve1")}
+
+
+def begin(lab: Lab) -> None:
+    grant = {"purpose": "acceptance", "targets": ["pve1", "pve2", "pve3"], "restart_once": ["vm:102"]}
+    lab.blocks["consent"] = CONSENT | grant
+    for node in ("pve2", "pve3"):
+        turn(lab, node, judged=answers(web=UNTIMED))
+
+
+def test_the_node_and_the_guest_name_the_cause_until_the_node_is_tested(lab: Lab) -> None:
+    begin(lab)
+    step = {"id": "evacuation[pve1]", "verdict": "not proven", "findings": [FAILED.to_json()], "phases": []}
+    lab.run(test=None, judged={"tests": [step | {"title": "", "reason": "", "claims": []}]})
+    status = lab.status(guests=GUESTS)
+    for name in ("pve1", "web"):
+        needed = by_name(name, status.requirements)
+        assert (needed.state, "--node pve1" in needed.remedy) == (State.UNPROVABLE, True)
+    assert list(agenda(status).failed_shutdowns) == ["pve1"]
+    turn(lab, "pve1")
+    assert agenda(lab.status(guests=GUESTS)).failed_shutdowns == {}
+
+
+def test_a_guest_that_a_restart_proves_need_not_be_a_target_of_the_consent(lab: Lab) -> None:
+    begin(lab)
+    assert commands(lab, guests=GUESTS) == ["pveha run lab.yml --preset acceptance --if-due"]
