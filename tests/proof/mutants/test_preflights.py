@@ -581,7 +581,7 @@ ELSEWHERE = {
     "cluster_lease.py: this cluster is no longer ours": f"{SAFETY}::test_one_run_a_cluster",
     "operator.py: gave no answer in ": "tests/unit/observe/test_questions.py::test_no_answer_in_time_is_a_refusal",
     "operator.py: refuses (": "tests/unit/observe/test_questions.py::test_a_refusal_is_one",
-    "questions.py: no majority of the nodes takes down": "tests/unit/observe/test_questions.py"
+    "questions.py: the request to ": "tests/unit/observe/test_questions.py"
     "::test_what_breaks_something_is_asked_only_if_it_is_known_elsewhere",
     "heal_all.py: has this cluster for ": "tests/simulated/cli/commands/test_lease.py::test_nobody_somebody_nobody",
     "copies.py: which no tool takes away": "tests/unit/observe/test_copies.py::test_what_can_be_taken_away_is",
