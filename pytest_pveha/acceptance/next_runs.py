@@ -159,14 +159,14 @@ def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:
 
 
 def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
-    """Yield the steps that would prove the unprovable requirements, once their obstacles are removed.
+    """Yield the steps that would prove the requirements that no run can prove now, once their obstacles are removed.
 
     A requirement's ``retry`` is the run that would then prove it. Those that only wait for a node that can be emptied
     share one run of the preset ``acceptance``, if the site wants that preset.
     """
     requirements_by_run: dict[ProvingRun, list[Requirement]] = {}
     after_evacuation = []
-    for needed in status.unprovable:
+    for needed in (*status.due, *status.unprovable):
         if needed.retry is None:
             continue
         fits_the_preset = _wants_one_run(status.evidence) and _is_in_acceptance(status.evidence, needed.retry)

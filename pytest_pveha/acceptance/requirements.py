@@ -33,6 +33,7 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.power import controls, means_of
 from pytest_pveha.judge import caveats
 from pytest_pveha.judge.classic import CLASSICS, RESTORE, Classic
+from pytest_pveha.judge.come_back import least_recovery
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.defaults import shutdown_policy
@@ -41,6 +42,7 @@ from pytest_pveha.results.report import words
 from pytest_pveha.results.report.answer import stayed_down
 from pytest_pveha.results.report.come_back import ONLY_AGENT
 from pytest_pveha.results.report.results import with_target
+from pytest_pveha.results.report.stored_verdict import ComeBack
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.run.selection.waivers import in_force
@@ -579,15 +581,30 @@ class _Guest:
             return self._needs_a_run("What could have kept it down in the last run is gone.")
         if forecast.why or forecast.latest is None:
             return self._stays_down(forecast.why, is_certain=forecast.latest is None)
-        if forecast.rto is None:
-            return self._needs_a_run("It had no RTO in the last run.")
         if forecast.boot is not None and forecast.boot.unfinished:
             why = f"It was still booting when we stopped waiting, after {length(forecast.boot.high)}."
             return guest.unprovable(why, _FINISH_BOOT, retry=self._timing_run)
-        if forecast.in_time is InTime.MAYBE:
-            why = f"Its recovery may take {length(forecast.latest)}, and its RTO is {limit(forecast.rto)}."
-            return guest.unprovable(why, _SPEED_UP, retry=self._timing_run)
+        rto = self.site.rtos.get(self.sid, forecast.rto)
+        misses_new_rto = rto is not None and rto != forecast.rto and forecast.latest > rto
+        # ``_by_measurements`` asks for a new time of an outdated boot
+        if rto is not None and (forecast.in_time is InTime.MAYBE or (misses_new_rto and not self._is_boot_outdated)):
+            return self._too_slow(answer, forecast.latest, rto)
+        if forecast.rto is None:
+            return self._needs_a_run("It had no RTO in the last run.")
         return self._by_measurements(answer)
+
+    def _too_slow(self, answer: GuestAnswer, latest: float, rto: float) -> Requirement:
+        """Return a guest whose forecast exceeds its present RTO. Another run helps only after the remedy.
+
+        It has failed if even the measured lower bounds exceed that RTO, as a run would judge.
+        """
+        failovers = ComeBack.from_json(answer.run.verdict["come_back"]).failovers
+        is_measured = self._failover_measured_in is not None and not self._is_boot_outdated
+        if is_measured and least_recovery(failovers, answer.forecast.boot) > rto:
+            late = self._rejected(replace(answer.forecast, in_time=InTime.NO, rto=rto))
+            return replace(late, way=None, retry=late.way or late.retry)
+        why = f"Its recovery may take {length(latest)}, and its RTO is {limit(rto)}."
+        return self._guest.unprovable(why, _SPEED_UP, retry=self._timing_run)
 
     def _late_in_a_test(self) -> Requirement | None:
         """Return the guest as failed if it has missed its RTO in a test whose rejection still counts."""
@@ -682,6 +699,11 @@ class _Guest:
         return self.site.changed_hardware(self.sid, self._boot_timed_in.entry.times.boots[self.sid].settings)
 
     @property
+    def _is_boot_outdated(self) -> bool:
+        """Whether its boot was timed with other hardware, or too long ago."""
+        return bool(self._changed_since_boot or (self._boot_timed_in and self.site.why_old(self._boot_timed_in)))
+
+    @property
     def _may_need_a_backup(self) -> bool:
         """Whether its newest backup may have other hardware. The copy of such a backup passes, but times no boot."""
         if self._boot_timed_in is not None:
@@ -725,14 +747,7 @@ class _Guest:
 
     def _why_stale(self, answer: GuestAnswer) -> str:
         """Return why the guest's forecast no longer counts; empty if it does."""
-        site, forecast = self.site, answer.forecast
-        if why := site.stale_runs[answer.run] or site.why_reconfigured(answer.run, map(Setting, OF_A_FORECAST)):
-            return why
-        was_in_time = forecast.in_time in (InTime.YES, InTime.ONLY_AGENT)
-        is_changed = site.rtos.get(self.sid, forecast.rto) != forecast.rto
-        if was_in_time and is_changed and not self._meets_present_rto(forecast):
-            return "It may miss its RTO, which was tightened since."
-        return ""
+        return self.site.stale_runs[answer.run] or self.site.why_reconfigured(answer.run, map(Setting, OF_A_FORECAST))
 
     def _stays_down(self, cause: str, *, is_certain: bool) -> Requirement:
         """Return a guest that HA won't restart as failed, unless that is uncertain or the inventory expects it."""
@@ -761,8 +776,8 @@ class _Guest:
 
     def _needs_a_run(self, why: str) -> Requirement:
         """Return the guest as missing. Any run will do, unless its boot must be timed too."""
-        is_timed = self._answer is not None and self._answer.forecast.boot is not None and not self._changed_since_boot
-        if is_timed and not (self._boot_timed_in and self.site.why_old(self._boot_timed_in)):
+        is_timed = self._answer is not None and self._answer.forecast.boot is not None
+        if is_timed and not self._is_boot_outdated:
             return self._guest.missing(why, QUICK)
         return self._with_untimed_boot(why)
 

@@ -33,6 +33,11 @@ LONGEST_FAILOVER: Final = ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]
 """Seconds that HA's timers allow for the loss of the CRM master. No guest is proven within a shorter RTO."""
 
 
+def least_recovery(failovers: Mapping[str, Timed], boot: Timed | None) -> float:
+    """Return the sum of the measured lower bounds. Any node may be CRM master, so the slower failover counts."""
+    return (boot.low if boot else 0.0) + max((timed.low for timed in failovers.values()), default=0.0)
+
+
 @dataclass(frozen=True, slots=True)
 class GuestRecovery:
     """The answer for one guest. Times are seconds since the loss of its node."""
@@ -63,8 +68,7 @@ class GuestRecovery:
 
     @property
     def _at_least(self) -> float:
-        """The sum of the measured lower bounds. Any node may be CRM master when it fails, so the slower case counts."""
-        return self._least_boot + max((timed.low for timed in self.failovers.values()), default=0.0)
+        return least_recovery(self.failovers, self.boot)
 
     @property
     def earliest(self) -> float:

@@ -158,10 +158,16 @@ def test_a_guest_needs_only_the_rto_of_a_power_loss(lab: Lab) -> None:
     assert finish(lab).is_complete
 
 
-def test_a_tightened_rto_of_a_power_loss_reopens_a_guest(lab: Lab) -> None:
-    turns(lab)
-    lab.blocks["objectives"]["scenarios"] = {POWER_LOSS: {"gold": {"rto": "3 min"}}}
-    assert open_(lab) == {"vm:101": State.MISSING, "vm:102": State.MISSING}
+@pytest.mark.parametrize("former_rto", [300, None])
+@pytest.mark.parametrize(("rto", "state"), [("220 s", State.UNPROVABLE), ("200 s", State.FAILED)])
+def test_a_guest_that_misses_a_tightened_rto_costs_no_run(lab: Lab, former_rto: Any, rto: str, state: str) -> None:
+    judged = answers({"rto": former_rto}, {"rto": former_rto})  # each boots in 20 s, and is back within 225 s
+    judged["come_back"]["failovers"] = {"master": {"low": 185, "high": 190}}
+    turns(lab, **judged)
+    lab.blocks["objectives"]["scenarios"] = {POWER_LOSS: {"gold": {"rto": rto}}}
+    assert open_(lab) == {"vm:101": state, "vm:102": state}
+    assert (due(lab, "pve1").reasons, commands(lab)[0].split()[1]) == ([], "acceptance")
+    assert (QUICK in commands(lab)) == (state == State.FAILED)  # for after the remedy
 
 
 @pytest.mark.parametrize("is_read", [True, False])
