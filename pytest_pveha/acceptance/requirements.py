@@ -668,6 +668,8 @@ class _Guest:
         why = f"No run saw its {needs} work on {nodes}, where HA would start it."
         if not answer.run.tested_nodes:
             return self._guest.missing(why, QUICK)
+        if protected := self.site.inventory.never_touch.intersection(answer.forecast.nodes):
+            return self._awaiting_node_test(why, f"Remove {listed(sorted(protected))} from `consent.never_touch`.")
         return self._awaiting_node_test(why, "That takes test guests, and a consent that grants their trials.")
 
     def _proven(self, answer: GuestAnswer, failover: SourceRun) -> Requirement:

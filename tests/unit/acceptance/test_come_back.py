@@ -10,6 +10,7 @@ from pytest_pveha.terms.come_back import MAY_MISS_RTO, QUESTION
 from pytest_pveha.terms.verdicts import COME_BACK
 from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.test_completeness import CONSENT
 
 
 def boots_in(seconds: float) -> tuple[Entry]:
@@ -44,6 +45,13 @@ def test_a_warning_about_another_guest_replaces_no_rejection(lab: Lab) -> None:
     entry = {"id": COME_BACK, "title": "", "verdict": "accepted", "reason": "", "findings": [warning], "claims": []}
     lab.run(test=None, judged={"tests": [entry], "come_back": late})
     assert lab.record()["verdict"] == "rejected"
+
+
+def test_the_remedy_for_a_protected_recovery_node_names_its_protection(lab: Lab) -> None:
+    lab.blocks["consent"] = CONSENT | {"never_touch": {"nodes": ["pve2", "pve3"]}}
+    lab.run(more=boots_in(20))
+    (guest,) = (needed for needed in lab.status().requirements if needed.id == "vm:102")
+    assert "pve2 from `consent.never_touch`" in guest.remedy
 
 
 def test_an_update_ends_what_was_shown(lab: Lab) -> None:
