@@ -66,7 +66,7 @@ class PinnedTests:
         """The session's inventory, which knows the test guests."""
         self.staging = Staging()
         self.only_what_is_due = False
-        """Whether ``--pveha-if-due`` has left tests out."""
+        """Whether ``--pveha-if-due`` has narrowed the tests, or only their nodes."""
         self.reuses_boots = bool(config.getoption("--pveha-if-due")) and not only_plans(config)
         """Whether a VM whose boot the record has migrates live, although it may restart."""
         self._trouble: PvehaError | None = None

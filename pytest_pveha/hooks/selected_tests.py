@@ -639,7 +639,7 @@ class SelectedTests:
         others = [test for test in suite_tests(items) if test.id not in ids]
         self._leave_out(items, "not selected", dict.fromkeys(others, why.NOT_DUE()))
         if self._pinned is not None:
-            self._pinned.only_what_is_due = bool(others)
+            self._pinned.only_what_is_due = True
             self._pinned.reuses_boots = True  # a plan begins with the whole acceptance
         self._stage(items)
 

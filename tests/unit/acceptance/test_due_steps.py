@@ -9,6 +9,10 @@ import pytest
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.hooks import session
+from pytest_pveha.hooks.pinned_tests import PinnedTests
+from pytest_pveha.hooks.selected_tests import SelectedTests
+from pytest_pveha.run.assignment import Staging
+from pytest_pveha.terms.left_out import NODE_NOT_GRANTED
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, commands, spared, turn, turns
 
@@ -69,6 +73,16 @@ def test_a_plan_keeps_what_its_run_will_find_due(lab: Lab, monkeypatch, new_cons
     plan._tell_plan(MagicMock(), [MagicMock(id=test, fixtures=[session.EVENT]) for test in LOSSES], lab.inventory())
     assert [call.args[2] for call in selected.keep_due.call_args_list] == lost
     assert preview.narrow.call_count == len(lost)
+
+
+def test_a_due_run_that_leaves_out_no_test_still_records_the_obstacles_of_the_other_nodes(lab: Lab) -> None:
+    config = MagicMock(getoption={}.get)
+    pinned = PinnedTests(config, lab.inventory())
+    obstacles = (NODE_NOT_GRANTED("pve1", node="pve1"),)
+    pinned.staging = Staging(without_turn=obstacles)
+    SelectedTests(config, pinned, MagicMock())._keep_only([], ids=())
+    pinned._stage(MagicMock(without_turn=[]))  # the new pins consider only the nodes that are due
+    assert pinned.staging.without_turn == obstacles
 
 
 def test_only_the_job_of_a_whole_acceptance_fails_for_what_it_cannot_add(lab: Lab, monkeypatch) -> None:
