@@ -63,7 +63,12 @@ def outlook_of(status: Status) -> RecordOutlook:
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
     can_go_on = any(needed.way is not None for needed in status.due)
     will_reject = any(needed.state is State.FAILED for needed in beyond_any_run)
-    return RecordOutlook(gaps, is_begun=can_go_on and bool(status.having(State.PROVEN)), will_reject=will_reject)
+    is_begun = can_go_on and bool(status.having(State.PROVEN))
+    proven = {}
+    for needed in status.requirements:
+        if needed.kind is not Kind.OTHER and (needed.since or needed.way):
+            proven[needed.id] = needed.label
+    return RecordOutlook(gaps, is_begun=is_begun, will_reject=will_reject, proven=proven)
 
 
 def _needs_a_run(status: Status) -> bool:

@@ -160,8 +160,8 @@ def _offer(options: argparse.Namespace, handover: Handover) -> bool:
     from pytest_pveha.cli.grant_consent import offer
 
     say()
-    if handover.short_window:
-        say(f"warning: {handover.short_window}")
+    for warning in filter(None, (handover.short_window, handover.kernel_change)):
+        say(f"warning: {warning}")
     if not offer(options.inventory, handover.block):
         return False
     say(f"written: {options.inventory}")

@@ -78,6 +78,8 @@ class RecordOutlook(NamedTuple):
     """Whether earlier runs have proven a part, and another run can add to it."""
     will_reject: bool
     """Whether a gap is a known failure, which no run ends and which nobody can accept."""
+    proven: Mapping[str, str]
+    """Id → name of each classic test, node and guest that will rest on a proof, of this run or an earlier one."""
 
 
 def foreseen_gaps(

@@ -37,6 +37,8 @@ class Handover:
     short_window: str | None = None
     """The warning that the run may not fit into the consent's window."""
     offers: Sequence[Offer] = ()
+    kernel_change: str | None = None
+    """The warning that the run will boot another kernel, and so prove nothing."""
 
     def dumps(self) -> str:
         return json.dumps(asdict(self))

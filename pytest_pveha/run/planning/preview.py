@@ -64,7 +64,7 @@ from pytest_pveha.terms.found_guests import left_ha
 from pytest_pveha.terms.permissions import KEEP_RUNNING, MAY_RESTART
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import UPDATE
-from pytest_pveha.terms.run_plan import RunPlan
+from pytest_pveha.terms.run_plan import Gap, RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
 
@@ -140,9 +140,12 @@ class Preview:
         approval_risks = also_approved(findings.document, self._tests, findings.decisions, history)
         document = replace(findings.document, risks=(*risks, *approval_risks))
         only_due, hindered = False, findings.expects_trouble
+        gaps: Sequence[Gap] = ()  # without those of a new kernel, which no permission closes
         if findings.gaps is not None:
             record = foresee_record(findings.gaps)
-            document = replace(document, stays_unproven=tuple(record.gaps))
+            gaps = record.gaps
+            reopened = findings.kernel_change.gaps(record.proven) if findings.kernel_change else []
+            document = replace(document, stays_unproven=(*reopened, *gaps))
             only_due = record.is_begun
             hindered = hindered or record.will_reject
         checksum = self._save(document)
@@ -154,10 +157,10 @@ class Preview:
         proposal = []
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
-            offers = self._useful_offers(document)
+            offers = self._useful_offers(gaps)
             will_be_asked = self._hand_over(steps, document, offers, hindered=hindered)
             questions = _offer_lines([] if will_be_asked else offers, steps)
-            page = replace(page, offers=[*findings.shortages, *self._withheld_restarts(document), *questions])
+            page = replace(page, offers=[*findings.shortages, *self._withheld_restarts(gaps), *questions])
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
         return [*lines, *proposal], can_run
@@ -290,22 +293,24 @@ class Preview:
         consent_suffices = not (needs_approval or hindered)
         window_warning = self._short_window(document, self._proposal)
         handover = Handover("\n".join(as_yaml(self._proposal)), next_step, consent_suffices, window_warning, offers)
+        if change := self._findings.kernel_change:
+            handover = replace(handover, kernel_change=f"{change.why} {change.remedy}")
         Path(path).write_text(handover.dumps(), encoding="utf-8")
         return True
 
-    def _useful_offers(self, document: RunPlan) -> list[Offer]:
+    def _useful_offers(self, gaps: Sequence[Gap]) -> list[Offer]:
         """Return the offers, without restarts that neither save time nor close a gap of the acceptance record."""
-        gaps = {gap.id for gap in document.stays_unproven or ()}
+        unproven = {gap.id for gap in gaps}
         useful = []
         for offer in self._findings.offers:
-            if offer.option != MAY_RESTART or offer.saves_time or gaps.intersection(offer.guests):
+            if offer.option != MAY_RESTART or offer.saves_time or unproven.intersection(offer.guests):
                 useful.append(offer)
         return useful
 
-    def _withheld_restarts(self, document: RunPlan) -> list[str]:
+    def _withheld_restarts(self, gaps: Sequence[Gap]) -> list[str]:
         """Return why no restart is offered, for the VMs that stay unproven."""
         withheld = self._findings.withheld_restarts
-        return [withheld[gap.id] for gap in document.stays_unproven or () if gap.id in withheld]
+        return [withheld[gap.id] for gap in gaps if gap.id in withheld]
 
     # --- the page --------------------------------------------------------------------------------------------------
 

@@ -23,6 +23,7 @@ from pytest_pveha.run.planning.gaps import foreseen_gaps
 from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.live_facts import live_facts, with_ceph
 from pytest_pveha.run.planning.losses import with_failovers
+from pytest_pveha.run.planning.new_kernels import KernelChange, kernel_change
 from pytest_pveha.run.planning.notices import avoided_nodes, next_backup, replication_mails
 from pytest_pveha.run.planning.offers import Offers
 from pytest_pveha.run.planning.onboot import changed_by_a_boot
@@ -75,6 +76,8 @@ class PlanFindings:
     """Notices that a full screen can do without."""
     gaps: Mapping[str, Finding] | None = None
     """Of a whole acceptance: the requirements that its tests won't reach."""
+    kernel_change: KernelChange | None = None
+    """Of a whole acceptance: the update that its own faults would bring about."""
     offers: list[Offer] = field(default_factory=list)
     """The permissions that would remove an obstacle, if a consent is asked for."""
     shortages: list[str] = field(default_factory=list)
@@ -206,6 +209,7 @@ class PlanSurvey:
         )
         if acceptance.is_whole(self._config):  # a full acceptance run also says what it will leave unproven
             findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)
+            findings.kernel_change = kernel_change(observer.site, document, running_tests(tests, findings.decisions))
 
     def _add_offers(self, findings: PlanFindings, observer: Observer) -> None:
         """Add what further permissions would achieve, and why some that were given have no effect."""

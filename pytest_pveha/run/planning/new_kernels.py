@@ -1,0 +1,47 @@
+"""Announce that a run will boot a kernel which is installed but doesn't run yet. That update reopens every proof."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.nodes.boot import kernels
+from pytest_pveha.handles.site import Site
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.run_plan import Gap, RunPlan
+
+
+class KernelChange(NamedTuple):
+    """The plan's sentences."""
+
+    why: str
+    remedy: str
+
+    def gaps(self, proven: Mapping[str, str]) -> list[Gap]:
+        """Return a gap for each requirement (id → name) that the record would otherwise have proven."""
+        return [Gap(key, name, self.why, self.remedy) for key, name in proven.items()]
+
+
+def kernel_change(site: Site, document: RunPlan, running: Iterable[SuiteTest]) -> KernelChange | None:
+    """Return the announcement if one of the ``running`` tests may boot a node into another kernel."""
+    targets = document.targets_by_test
+    booted = set[str]().union(*(targets[test.id] for test in running if test.footprint.may_boot))
+    if not booted or not site.cluster.proxmox:
+        return None
+    # not by the check `boot-kernel`: the inventory can silence that, and the proofs are reopened anyway
+    waiting = []
+    for name, answer in site.nodes.tried(lambda node: kernels(node, site.clock.deadline(READ))).items():
+        if not isinstance(answer, SiteError):
+            present, coming = answer
+            if present != coming:
+                waiting.append(name)
+    updated = [name for name in waiting if name in booted]
+    if not updated:
+        return None
+    return KernelChange(
+        f"This run will boot {listed(updated)} into ANOTHER KERNEL, so neither its proofs nor earlier ones will count.",
+        f"Reboot {listed(waiting, len(waiting))} first, one node at a time, and plan again.",
+    )
