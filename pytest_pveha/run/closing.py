@@ -110,18 +110,18 @@ def sort_losses(
 def as_work_of_others(comparison: at_the_end.WhatDiffers) -> at_the_end.WhatDiffers:
     """Return the comparison of a run that has changed nothing, and so has caused no difference."""
     by_others = [*comparison.by_others, *comparison.differences]
-    return replace(comparison, unhealed=[], left_running=[], lost={}, by_others=by_others)
+    return replace(comparison, unhealed=[], lost={}, by_others=by_others)
 
 
 def as_work_of_update(comparison: at_the_end.WhatDiffers, software: Sequence[str]) -> at_the_end.WhatDiffers:
     """Return the comparison of a watched update, which has made every change."""
     changes = [*software, *comparison.differences, *comparison.by_others]
-    return replace(comparison, unhealed=changes, left_running=[], lost={}, by_others=[])
+    return replace(comparison, unhealed=changes, lost={}, by_others=[])
 
 
 def final_warnings(comparison: at_the_end.WhatDiffers, leftovers: Sequence[str]) -> list[Finding]:
     """Return a warning about each difference that doesn't make the site dirty."""
-    warnings = [LEFT_ALONE("", row) for row in (*comparison.left_running, *leftovers)]
+    warnings = [LEFT_ALONE("", row) for row in leftovers]
     if comparison.unused_storages:
         warnings.append(at_the_end.UNUSED_STORAGE_OFF("", "; ".join(comparison.unused_storages)))
     return warnings

@@ -9,7 +9,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings, snapshot
 from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it, settings_as_left
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.observe.state.started_at_boot import left_running
+from pytest_pveha.observe.state.started_at_boot import left_running, still_runs
 from pytest_pveha.observe.storages import without_unused
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.requests import RESOURCE
@@ -29,8 +29,6 @@ class WhatDiffers:
 
     unhealed: list[str]
     """What healing waits for: nodes, guests, settings, and the storages that guests use."""
-    left_running: list[str]
-    """The guests that started with their node, and ignore a shutdown. We don't kill them."""
     lost: Mapping[str, Finding]
     """What nodes and pools have lost, each with its finding. Healing doesn't repair that."""
     unused_storages: list[str]
@@ -43,7 +41,7 @@ class WhatDiffers:
     @property
     def differences(self) -> list[str]:
         """What the run should have restored, or has cost the site."""
-        return [*self.unhealed, *self.left_running, *self.lost]
+        return [*self.unhealed, *self.lost]
 
 
 def compare(
@@ -74,10 +72,7 @@ def compare(
     moved_by_people = [f"guest {row}" for row in moved(found, expected)]
     unhealed = snapshot.differences(expected, left, observer.requested)
     return WhatDiffers(
-        unhealed=unhealed,
-        left_running=[
-            f"guest {sid} started with its node (onboot), and didn't shut down when asked" for sid in started_by_boot
-        ],
+        unhealed=[*unhealed, *map(still_runs, started_by_boot)],
         lost=config_changes.lost,
         unused_storages=[row for row in snapshot.lost_storages(found.storages, left.storages) if row not in unhealed],
         by_others=[

@@ -90,6 +90,11 @@ def _is_shutdown(task: RecentTask, of_the_node: Collection[str]) -> bool:
     return ChangeKind.STOPPED in task_type(task.type).does and task.upid not in of_the_node
 
 
+def still_runs(sid: str) -> str:
+    """Describe a guest that we can't stop again, because we kill none."""
+    return f"guest {sid} still runs, because it started with its node (onboot) and didn't shut down when asked"
+
+
 def left_running(observer: Observer, found: Snapshot, now: Snapshot) -> list[str]:
     """Return the guests that were found stopped, and are known to run because their node booted."""
     sids = []

@@ -200,7 +200,7 @@ def remarks(run: StoredRun, *, with_comparison: bool = True) -> list[str]:
     levels = [f"{changed.code} ({changed.level}): {changed.reason}" for changed in verdict.levels_of_site]
     text_by_label = {
         "alerts": alerts.told(verdict.alerts),
-        "changed guests": some(verdict.guest_changes, most=8),
+        "changed guests (before this run)": some(verdict.guest_changes, most=8),
         "levels changed by the inventory": words.short("; ".join(levels), 300),
         "repaired by the run": _each_kind(list(verdict.repairs)),
         "changed by others, and left so": _each_kind(verdict.left.by_others),

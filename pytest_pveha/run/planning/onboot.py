@@ -42,5 +42,7 @@ def changed_by_a_boot(site: Site) -> BootChanges:
     if by_hand := named("running", starts=False):
         remark = f"running without HA and without onboot, so the run starts them after their node's boot: {by_hand}"
     if unwanted := named("stopped", starts=True):
-        risk = f"Stopped guests with onboot START when their node boots, until the run stops them: {unwanted}"
+        risk = (
+            f"Stopped guests with onboot START when their node boots, and stay on if they ignore a shutdown: {unwanted}"
+        )
     return BootChanges(remark, risk)

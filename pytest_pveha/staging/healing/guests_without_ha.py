@@ -11,14 +11,15 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_pveha.clock import READ, SECOND, Deadline
-from pytest_pveha.errors import SiteError
+from pytest_pveha.errors import HealFailed, SiteError
 from pytest_pveha.faults.repairs import Repair, Repairs
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.handles.nodes import start_all, system
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.observe.state.started_at_boot import shutdowns_after_boot, without_ha
+from pytest_pveha.observe.state.started_at_boot import shutdowns_after_boot, still_runs, without_ha
+from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.placement import Placement
 
 AGAIN = 60.0
@@ -45,6 +46,8 @@ class GuestsWithoutHa:
         self.nodes: list[str] = []
         """The nodes that have such guests."""
         self.repairs = Repairs(observer)
+        self._left_running: set[str] = set()
+        """The guests that have ignored all our shutdowns, and ran at the last look."""
         self._next_request: dict[str, Deadline] = {}
         """Guest → when we may ask for its start or shutdown again."""
         self._requests = Counter[str]()
@@ -110,6 +113,7 @@ class GuestsWithoutHa:
             return [f"{node} is still starting or stopping its guests"]
         now = {sid: Placement(state, node) for sid, state in self._observer.site.cluster.guests_on(node).items()}
         self.repairs.look(replace(self._found, guests={sid: str(place) for sid, place in now.items()}))
+        self._left_running.difference_update(now)
         differences, request_count = [], 0
         for sid, was in self._differing(node, now):
             was_running = was.state == "running"
@@ -121,6 +125,14 @@ class GuestsWithoutHa:
                 request_count += 1
             differences.append(f"guest {sid}: {was} → {now[sid]}")
         return differences
+
+    def require_none_left_running(self) -> None:
+        """Raise HealFailed if a guest has ignored all our shutdowns. Waiting longer wouldn't stop it."""
+        if rows := [still_runs(sid) for sid in sorted(self._left_running)]:
+            raise HealFailed(
+                f"the site is DIRTY: {some(rows)}. Stop it by hand, and switch its onboot off. Then type `pveha heal`. "
+                "If it may keep running, type `pveha heal --accept`."
+            )
 
     def _was_just_asked(self, sid: str) -> bool:
         return sid in self._next_request and not self._next_request[sid].expired()
@@ -187,6 +199,7 @@ class GuestsWithoutHa:
             return True
         # a guest that has ignored so many requests is left running
         if max(len(tasks), self._requests[sid]) >= SHUTDOWNS:
+            self._left_running.add(sid)
             return False
         self._ask(sid, _shutting_down(sid, node))
         with self._observer.tolerating(f"that counts as a try to shut {sid} down", SiteError):

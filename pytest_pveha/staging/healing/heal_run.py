@@ -173,7 +173,7 @@ def _heal_all(
             for row in rows:
                 tell(f"accepted: {row}")
                 Note(f"accepted by `pveha heal --accept`: {row}").write_to(observer.write)
-        heal_site(observer, found, within)
+        heal_site(observer, found, within, final=True)
     except HealFailed as error:
         raise _failure([error], observer, lines) from error
     for name, fired in dead_men.clear().items():

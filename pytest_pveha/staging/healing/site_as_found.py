@@ -93,6 +93,7 @@ def heal_site(
     *,
     may_relocate: bool = True,
     keeps_migrations: bool = False,
+    final: bool = False,
 ) -> Met:
     """Wait until the site is as found, and request what HA doesn't do by itself.
 
@@ -105,6 +106,7 @@ def heal_site(
         without_ha: has looked after the guests without HA so far.
         may_relocate: whether a VM that can't migrate home live is restarted there.
         keeps_migrations: no fault can have made a guest migrate, so each one that has stays where it is.
+        final: nothing compares the site afterwards, so fail if a guest has ignored all our shutdowns.
 
     Raises:
         HealFailed: the site still differs after that time; the message says how.
@@ -127,6 +129,8 @@ def heal_site(
         if not diffs and found.settings:
             diffs = _compare_settings(observer, found, search)
         if not diffs:
+            if final:
+                unmanaged.require_none_left_running()
             return yes("as found")
         if _is_whole(observer, now):
             diffs += _request_repairs(observer, meant, now, requests, repairs, may_relocate=may_relocate)

@@ -82,7 +82,7 @@ def _not_shut_down(evacuation: Evacuation, errors: Mapping[str, str]) -> Preflig
     if sids[0] in evacuation.restarts:  # VMs restart one at a time
         way_round = f"Remove {sids[0]} from consent.restart_once, so that it migrates live"
     else:
-        way_round = f"Shut {', '.join(sids)} down yourself before the next run"
+        way_round = f"Shut {', '.join(sids)} down yourself before the next run, and switch onboot off"
     why = NOT_SHUT_DOWN(evacuation.node, printable(some(list(errors.values()))), guests=sids, way_round=way_round)
     return carrying(PreflightRefused(why.text), why)
 

@@ -128,7 +128,7 @@ def test_a_full_disk_keeps_no_heal_from_being(here: Place, monkeypatch: pytest.M
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         return opening(path, flags, *rest, **how)
 
-    def unseen(*_: Any) -> None:
+    def unseen(*_: Any, **__: Any) -> None:
         raise EvidenceError("what it was like cannot be read")
 
     with monkeypatch.context() as patched:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.errors import HealFailed, SiteError
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.agent_locks import FREE_WITHIN, nodes_can_start
@@ -123,7 +123,7 @@ def test_a_guest_that_a_person_started_keeps_running_after_a_boot(monkeypatch: p
 
 
 def test_a_guest_that_ignores_its_shutdown_is_named_and_not_killed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The site isn't dirty for it, and nobody else is blamed."""
+    """Tests go on, but the run's end and `pveha heal` find the site dirty. Nobody else is blamed."""
     with site(monkeypatch, guests=[RETIRED | {"acpi": False}]) as observer:
         found = fenced_and_back(observer, "pve2")
         heal_site(observer, found, 1200)
@@ -131,3 +131,6 @@ def test_a_guest_that_ignores_its_shutdown_is_named_and_not_killed(monkeypatch: 
         assert observer.site.cluster.guests_on("pve2")["vm:202"] == "running"
         assert len(began(observer, "qmshutdown", "vm:202", "pve2")) == 5
         assert ([row.split()[1] for row in left.differences], left.by_others) == (["vm:202"], [])
+        assert left.unhealed == left.differences
+        with pytest.raises(HealFailed, match="vm:202 still runs"):
+            heal_site(observer, found, 1200, final=True)

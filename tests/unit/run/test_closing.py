@@ -15,7 +15,7 @@ from tests.support.journal_builder import Entry, chained
 
 ROW = "node pve1: /srv: mounted → none"
 MOUNT = LOST("pve1", ROW, item="/srv")
-DIFFERS = WhatDiffers([], [], {ROW: MOUNT}, [], [], [])
+DIFFERS = WhatDiffers([], {ROW: MOUNT}, [], [], [])
 
 
 def journal(*lines: LineData) -> list[Line]:

@@ -145,6 +145,7 @@ def test_a_guest_that_does_not_shut_down_is_named_with_a_remedy_that_fits(key: s
     (why,) = carried_by(caught.value)
     assert (why.code, why.subject, why.fields["guests"]) == (NOT_SHUT_DOWN.name, HOME, ["vm:110"])
     assert ("restart_once" in why.remedy) == (key == "restart_once")
+    assert ("switch onboot off" in why.remedy) == (key == "clean_stops")
     assert (night.end(), night.told("guest_process_stop")) == ([], [])
 
 
