@@ -200,6 +200,9 @@ def _untested_classic(site: Evidence, test: Requirement, result: ClassicResult, 
         return test.ruled_out(obstacle, retry=QUICK)
     # a plan that can test a node overrules earlier runs
     if not nodes.testable and (obstacle := site.why_not_emptied(classic.is_shown_by)):
+        # a run weighs the other causes for all nodes, but it finds a failed shutdown only on the node that it tries
+        if obstacle.code == refusals.NOT_SHUT_DOWN.name and (way := nodes.way_to_test_any()):
+            return test.missing(as_sentence(obstacle.text), way)
         return test.ruled_out(obstacle, retry=_retry_after(obstacle))
     if classic.id == "restore" and site.inventory.model.ha_guests and not _restorable(site):
         return test.unprovable("No HA guest can be restored.", "Back up a container, or a VM with a guest agent.")
@@ -382,6 +385,14 @@ class _Nodes:
         if name in self.foreseen or (obstacle and rules_out_a_node(obstacle)):
             return None
         return ProvingRun(node=name)
+
+    def way_to_test_any(self) -> ProvingRun | None:
+        """Return the quick preset for a node that can be tested, preferably an unproven one; None if there is none."""
+        names = [name for name in self.requirements if name not in self.site.inventory.never_touch]
+        ways = {name: way for name in names if (way := self.way_to_test(name))}
+        if QUICK in ways.values():
+            return QUICK
+        return next((ProvingRun(node=name) for name in ways), None)
 
     def _obstacle(self, name: str) -> Finding | None:
         return None if name in self.testable else self.site.why_untestable(name)

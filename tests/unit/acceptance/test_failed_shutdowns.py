@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
+from pytest_pveha.acceptance.model import QUICK, ProvingRun
 from pytest_pveha.acceptance.requirements import by_name
 from pytest_pveha.acceptance.whose_turn import agenda
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
-from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.conftest import OTHERS, Lab
 from tests.unit.acceptance.test_completeness import CONSENT, UNTIMED, answers, commands, spared, turn
 
 __all__ = ["spared"]
@@ -39,3 +42,26 @@ def test_the_node_and_the_guest_name_the_cause_until_the_node_is_tested(lab: Lab
 def test_a_guest_that_a_restart_proves_need_not_be_a_target_of_the_consent(lab: Lab) -> None:
     begin(lab)
     assert commands(lab, guests=GUESTS) == ["pveha run lab.yml --preset acceptance --if-due"]
+
+
+@pytest.mark.parametrize(
+    ("proven", "failed", "way"),
+    [
+        ([], ["pve1", "pve2"], QUICK),
+        (["pve2"], ["pve1"], QUICK),
+        (["pve3"], ["pve1", "pve2"], ProvingRun(node="pve3")),
+        ([], ["pve1", "pve2", "pve3"], None),
+    ],
+)
+def test_a_classic_test_needs_a_run_while_any_node_can_take_it(
+    lab: Lab, proven: list[str], failed: list[str], way: ProvingRun | None
+) -> None:
+    reboot = next(row["id"] for row in OTHERS if "reboot" in row["id"])
+    others = [row for row in OTHERS if "reboot" not in row["id"]]
+    for node in proven:
+        turn(lab, node, not_applicable=others)
+    findings = [NOT_SHUT_DOWN(node, guests=["vm:102"], way_round="Stop it").to_json() for node in failed]
+    test = {"id": reboot, "title": "", "verdict": "not proven", "reason": "", "findings": findings, "claims": []}
+    lab.run(test=None, judged={"tests": [test]}, selected=[{"id": reboot, "title": ""}], not_applicable=others)
+    needed = by_name("reboot", lab.status().requirements)
+    assert (needed.state, needed.way) == (State.MISSING if way else State.UNPROVABLE, way)
