@@ -15,7 +15,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
 from pytest_pveha.acceptance.repetition import due_steps
-from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING
+from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING, BACKUP_TRIAL
 from pytest_pveha.acceptance.what_counts import TRIES, Evidence
 from pytest_pveha.acceptance.whose_turn import due_tests
 from pytest_pveha.inventory import InventoryFile, grants
@@ -251,6 +251,9 @@ def _by_proving_run(due: Sequence[Requirement]) -> dict[ProvingRun, list[Require
         is_restore_test = run.restore and needed.kind is Kind.TEST
         if is_restore_test and is_quick_preset_due and _only_lacks_a_run(needed):
             run = QUICK  # that preset restores a backup anyway, so no run of its own is needed
+        if needed.id == BACKUP_TRIAL:  # the quick preset or another due restore makes that trial anyway
+            restores = (other.way for other in due if other is not needed and other.way and other.way.restore)
+            run = QUICK if is_quick_preset_due else next(restores, run)
         by_run.setdefault(run, []).append(needed)
     return by_run
 

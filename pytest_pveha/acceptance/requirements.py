@@ -61,6 +61,7 @@ from pytest_pveha.terms.pytest_ids import target_of, without_file, without_targe
 ACCEPT: Final = "--accept"
 ANYTHING: Final = "classic"
 """The id of the requirement that at least one other is proven."""
+BACKUP_TRIAL: Final = "backup_trial[all]"
 
 
 def evaluate(
@@ -995,6 +996,8 @@ def _name_of(result: Result) -> str:
 def repetition(site: Evidence, result: Result) -> ProvingRun:
     """Return the run whose result would replace this one. It must hit the same node, and measure the same guests."""
     target, model, run = target_of(result.id), site.inventory.model, result.run
+    if result.id == BACKUP_TRIAL and model.backup and model.backup.restore and (sids := _restorable(site)):
+        return ProvingRun(restore=sids[0])  # that run makes the trials too, and takes no node down
     if "::" not in result.id:  # a step or a check of the whole run, such as return[pve1]
         return ProvingRun(node=target if target in model.nodes else "")
     if not run.checks or words.is_readiness_check(result.id):  # a run without a gate has only read

@@ -1,0 +1,50 @@
+"""A failed backup trial is repeated by the run that does the least harm."""
+
+from __future__ import annotations
+
+from pytest_pveha.run.present import HaGuest
+from tests.unit.acceptance.conftest import OTHERS, Lab
+from tests.unit.acceptance.test_completeness import (
+    BACKUP,
+    QUICK,
+    commands,
+    restore_of,
+    restored,
+    spared,
+    turn,
+    turns,
+)
+
+__all__ = ["spared"]
+
+
+def fail_trial(lab: Lab) -> None:
+    step = {"id": "backup_trial[all]", "title": "", "verdict": "rejected", "reason": "", "findings": [], "claims": []}
+    others = [row for row in OTHERS if "restore" not in row["id"]]
+    lab.run(test=None, judged={"verdict": "rejected", "tests": [step]}, not_applicable=others)
+
+
+def test_a_restore_repeats_it_without_the_loss_of_a_proven_node(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turns(lab)
+    restored(lab, "vm:101")
+    fail_trial(lab)
+    assert commands(lab) == [restore_of("vm:101")]
+    lab.blocks["guests"].append({"id": "vm:103", "tier": "gold"})
+    guests = {"vm:101": HaGuest("db", "pve1"), "vm:103": HaGuest("new", "pve1")}
+    assert commands(lab, guests=guests) == [restore_of("vm:103")]
+
+
+def test_a_quick_run_that_is_due_anyway_repeats_it(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turn(lab, "pve1")
+    restored(lab, "vm:101")
+    fail_trial(lab)
+    assert commands(lab) == [QUICK]
+
+
+def test_the_quick_preset_repeats_it_if_the_site_restores_nothing(lab: Lab) -> None:
+    lab.blocks["backup"] = {"storage": "pbs"}
+    turns(lab)
+    fail_trial(lab)
+    assert commands(lab) == [QUICK]
