@@ -38,6 +38,7 @@ from pytest_pveha.terms.left_out import (
     OUTSIDE_PRESET,
     TOO_LONG,
 )
+from pytest_pveha.terms.permissions import KEEP_RUNNING
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import NIGHT, UPDATE
 from pytest_pveha.terms.run_plan import RunPlan
@@ -184,6 +185,16 @@ def also_granted(
             yield f"With the consent below, a later update may also empty and reboot {', '.join(others)}."
     if any(decision.refused for decision in decisions.values()):
         yield "These figures lack the tests that can't run now, which the consent below grants too."
+
+
+def newly_stopped(inventory: InventoryFile, proposed: ProposedConsent | None) -> Iterator[str]:
+    """Yield a line if the proposed consent lets us stop guests that the present one doesn't."""
+    if proposed is None or not proposed.new_stops:
+        return
+    line = f"The consent below newly lets us stop {', '.join(proposed.new_stops)}."
+    if not inventory.updating:  # `pveha update` lacks that option
+        line += f" To leave them out, plan with {KEEP_RUNNING} {','.join(proposed.new_stops)}"
+    yield line
 
 
 def _is_narrowed(asked: Plan) -> bool:

@@ -35,6 +35,7 @@ from pytest_pveha.run.planning.notices import (
     fencing_mails,
     first_loss_notice,
     guest_remarks,
+    newly_stopped,
     short_window,
 )
 from pytest_pveha.run.planning.planned_tests import (
@@ -327,6 +328,7 @@ class Preview:
             all_risks += also_granted(
                 self._inventory, self._asked, findings.document, findings.decisions, hands_over=hands_over
             )
+            all_risks += newly_stopped(self._inventory, self._proposal)
             if self._inventory.asked_for.keep_running and not never_crashes(self._inventory.production):
                 all_risks.append(f"{KEEP_RUNNING} protects no guest from a CRASH. Only consent.never_touch does that.")
         proposed = self._proposal if self._advises_proposal(consent_check) else None

@@ -82,6 +82,8 @@ class ProposedConsent:
     present: Consent | None
     """The inventory's consent as it is written. The new one keeps its limits, such as ``never_touch``."""
     is_for_standby: bool
+    new_stops: tuple[str, ...] = ()
+    """The ids of the guests whose stop the present consent doesn't allow; none if this is the first consent."""
 
     @property
     def opening(self) -> float:
@@ -136,6 +138,7 @@ def proposed_consent(
         after_first_loss=_after_first_loss(inventory, request),
         present=inventory.written.consent,
         is_for_standby=model.standby is not None,
+        new_stops=tuple(sorted(_lacking_stops(model.consent, _evacuations(plan)) - inventory.must_keep_running)),
     )
 
 
@@ -173,8 +176,16 @@ def lacks_stops(inventory: InventoryFile, plan: RunPlan) -> bool:
         return False
     if any(map(inventory.asked_for.keep_running.intersection, _Stops.of(consent))):
         return True
-    needed = _needed_stops(plan.emptied)
-    return any(set(sids).difference(granted) for sids, granted in zip(needed, _Stops.of(consent), strict=True))
+    return bool(_lacking_stops(consent, plan.emptied))
+
+
+def _lacking_stops(consent: Consent | None, evacuations: Iterable[EmptiedNode]) -> set[str]:
+    """Return the guests that these evacuations stop in a way that the consent doesn't allow; none without a consent."""
+    lacking: set[str] = set()
+    if consent is not None:
+        for needed, granted in zip(_needed_stops(evacuations), _Stops.of(consent), strict=True):
+            lacking.update(set(needed).difference(granted))
+    return lacking
 
 
 def _evacuations(plan: RunPlan) -> list[EmptiedNode]:

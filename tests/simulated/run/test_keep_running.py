@@ -9,9 +9,11 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.run.planning.notices import newly_stopped
 from pytest_pveha.run.planning.proposed_consent import ConsentRequest, lacks_stops, proposed_consent
 from pytest_pveha.terms.found_guests import UNDER_HA, FoundGuest
 from pytest_pveha.terms.permissions import Permissions
+from pytest_pveha.terms.run_plan import EmptiedNode
 from tests.simulated.run.test_pins import LOCAL, SCENE, loss, pinned
 from tests.support.moves_kit import Moving, guest
 from tests.support.plan_kit import entry, run_plan
@@ -40,3 +42,19 @@ def test_a_new_consent_withdraws_each_stop_of_a_guest_that_must_keep_running(tmp
     assert (new.clean_stops, new.stops_for_memory, new.restart_once) == (("tag:web", "vm:111"), (), ("vm:111",))
     assert (inventory.may_restart, inventory.may_stop_for_memory) == ({"vm:111"}, set())
     assert lacks_stops(inventory, document)
+
+
+def test_the_plan_names_the_stops_that_a_new_consent_adds(tmp_path: Path) -> None:
+    site = Moving(tmp_path)
+    emptied = EmptiedNode("pve1", {}, dict.fromkeys(("ct:110", "ct:111", "ct:112"), "it restarts"))
+    document = run_plan(tests=(entry("test", ["pve1"]),), emptied=(emptied,))
+
+    def lines(*allowed: str) -> list[str]:
+        site.consent(clean_stops=list(allowed))
+        inventory, request = site.inventory(), ConsentRequest("quick", 600, datetime(2026, 6, 1, tzinfo=UTC))
+        return list(newly_stopped(inventory, proposed_consent(inventory, document, SCENE, request)))
+
+    assert lines("ct:110") == [
+        "The consent below newly lets us stop ct:111, ct:112. To leave them out, plan with --keep-running ct:111,ct:112"
+    ]
+    assert lines("ct:110", "ct:111", "ct:112") == []
