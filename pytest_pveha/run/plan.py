@@ -411,11 +411,12 @@ def refusals(
 def _refused(
     planned: RunPlan, inventory: InventoryFile, test: PlanEntry, now: datetime, *, hits: bool
 ) -> Iterator[str]:
-    """Yield the consent's objections to each fault of the test, and with ``hits`` to each target and its guests.
+    """Yield the consent's objections to each fault of the test, and to each target and its guests.
 
-    Without ``hits`` or without families, the loops still run once with None, so that the consent checks the rest.
+    ``hits`` is false if the test will skip itself. Without a target or a family of faults, the loops still run once
+    with None, so that the consent checks the rest.
     """
-    if not test.breaks and not inventory.simulated:
+    if not test.breaks and not inventory.simulated:  # its mark names no fault, so nobody can have agreed to one
         yield f"{inventory.path}: {UNSAID}"
     targets: Sequence[Target | None] = test.targets if hits else [None]
     for target in targets:

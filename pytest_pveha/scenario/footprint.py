@@ -303,7 +303,7 @@ def _risk(footprint: Footprint) -> Risk:
     is_planned_work = "maintenance" in footprint.families
     if footprint.site_reset:
         return Risk.QUORUM if is_partition else Risk.SITE
-    # a partition that names no side may hit any node
+    # a partition that names no side may reach all nodes, although the cluster is meant to keep its quorum
     if is_partition and not {"victim", "minority", "node"} & footprint.targets.keys():
         return Risk.SITE
     if footprint.combined or (footprint.loses_a_node and is_planned_work):
