@@ -606,7 +606,7 @@ class _Guest:
         return self._by_measurements(answer)
 
     def _too_slow(self, answer: GuestAnswer, latest: float, rto: float) -> Requirement:
-        """Return a guest whose forecast exceeds its present RTO. Another run helps only after the remedy.
+        """Return the state of a guest that may miss its present RTO. Merely repeating the run won't help.
 
         It has failed if even the measured lower bounds exceed that RTO, as a run would judge.
         """

@@ -1070,7 +1070,7 @@ def is_loss(result: Result, node: str) -> bool:
 
 
 def _measured_production(result: Result) -> bool:
-    """Return whether its run had no stand-ins, or its faults hit only production guests, as a restore does."""
+    """Return whether the test measured production guests. A restore does that even in a run that spares them."""
     return not result.run.spared or (bool(result.targets) and result.targets <= result.run.production)
 
 

@@ -62,7 +62,7 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
 
 
 def _parser_notes(parser: Parser, path: Path) -> Iterator[str]:
-    """Tell the user about lines that were cut off, were skipped or had an incomplete date."""
+    """Warn about log lines that are truncated, that we skipped, or whose date is incomplete."""
     if parser.cut:
         yield (
             f'{parser.cut} lines of {path.name} end in ">", because a pager has cut them. An outage may be missing '

@@ -38,7 +38,7 @@ class Handover:
     """The warning that the run may not fit into the consent's window."""
     offers: Sequence[Offer] = ()
     kernel_change: str | None = None
-    """The warning that the run will boot another kernel, and so prove nothing."""
+    """Warns that the run will boot a new kernel, after which its results no longer count."""
 
     def dumps(self) -> str:
         return json.dumps(asdict(self))

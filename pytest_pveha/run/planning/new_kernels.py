@@ -1,4 +1,4 @@
-"""Announce that a run will boot a kernel which is installed but doesn't run yet. That update reopens every proof."""
+"""Warn if a test will reboot a node into a newly installed kernel, because all tests must then be repeated."""
 
 from __future__ import annotations
 

@@ -213,7 +213,7 @@ class Pins:
     _master: str = field(init=False, default="")
     """The node that is kept for the master's loss."""
     _master_stays: str | None = field(init=False, default=None)
-    """Why the run can't make another node CRM master, until a test has hit the present one."""
+    """Why we may not change the CRM master. It becomes None once a test takes that node down."""
     _empty_node: str = field(init=False, default="")
     """The node that is empty after the tests so far."""
     _nodes_of_test: dict[str, set[str]] = field(init=False, default_factory=dict)
