@@ -72,8 +72,8 @@ _READING_CLUSTERS: Final = {
     **dict.fromkeys(("vms", "containers", "resources"), "cluster.guests()"),
     **dict.fromkeys(("master", "ha", "ha_status"), "cluster.manager()"),
     **dict.fromkeys(("name", "status"), 'cluster.get("/cluster/status")'),
-    "node": 'cluster.nodes["pve1"]',
-    **dict.fromkeys(("guest", "vm"), 'guests["vm:101"]'),
+    "node": 'cluster.nodes["NAME"]',
+    **dict.fromkeys(("guest", "vm"), 'guests["vm:ID"]'),
     "storages": 'cluster.get("/cluster/resources", type="storage")',
 }
 _READING_GUESTS: Final = {

@@ -80,7 +80,7 @@ def test_a_wrong_mark_refuses_only_the_run_that_selects_it(here):
 
 MOVE = """
 import pytest
-from pytest_pveha.api import ha
+from pytest_pveha.api import ha, recovery_time
 
 @pytest.mark.destructive(breaks=("guest-moved",))
 @pytest.mark.parametrize("guest", ["vm:101"], indirect=True)
@@ -89,10 +89,12 @@ def test_move(guest, guests, faults, run):
     with faults.guest_moved(guest, target):
         run.expect(ha.answering(guest))
         assert guest.node == target
+    run.claim(recovery_time(guest), at_most=5)
 """
 
 
-def test_a_guest_responds_again_only_after_its_move(here):
+def test_a_guest_responds_again_only_after_its_move_and_only_its_pause_counts(here):
     (here.folder / "test_ours.py").write_text(MOVE)
     done = here.type("run", str(here.inventory()), "test_ours.py")
     assert done.returncode == 0, done.output
+    assert '"measure":"downtime"' in (here.latest / "journal.jsonl").read_text()

@@ -219,7 +219,7 @@ CLAIM = ";run.claim(lost_writes(guests), none=True)"
         ("print(objectives.RTO)", "objectives.rto"),
         ("run.expect(ha.answering(cluster.guests))", "Use the fixture `guests`"),
         ("run.expect(ha.answering(cluster.guests()))", "Use the fixture `guests`"),
-        ('print(cluster.guest("db"))', 'guests["vm:101"]'),
+        ('print(cluster.guest("db"))', 'guests["vm:ID"]'),
     ],
 )
 def test_a_first_guess_is_refused_with_its_correction(tmp_path, body, correction):
