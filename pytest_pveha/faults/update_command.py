@@ -6,7 +6,7 @@ import fcntl
 import json
 import os
 import re
-import signal
+import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -62,11 +62,11 @@ class UpdateCommand:
         private_directory(self.folder)
         with (self.folder / "lock").open("w") as lock, self.log.open("a") as log:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            streams = [(os.POSIX_SPAWN_DUP2, file.fileno(), number) for number, file in enumerate((lock, log, log))]
-            keeper = ["sh", "-c", _KEEPER, str(self.folder / "exit-code"), *words]
-            os.posix_spawn(
-                "/bin/sh", keeper, environment(), file_actions=streams, setsid=True, setsigdef=[signal.SIGPIPE]
+            words = ["/bin/sh", "-c", _KEEPER, str(self.folder / "exit-code"), *words]
+            shell = subprocess.Popen(
+                words, stdin=lock, stdout=log, stderr=log, env=environment(), start_new_session=True
             )
+        shell.returncode = 0  # Python would warn that nobody waits for it, but it may outlive us
 
     @property
     def started(self) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import pty
 import re
 import subprocess
 import sys
@@ -15,6 +14,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from tests.simulated.plugin.plugin_kit import Bench, Result
+from tests.support.terminal import at_a_terminal
 
 ASKS = '''
 def test_asked(operator, run):
@@ -41,11 +41,8 @@ def typed(bench: Bench) -> list[str]:
 def test_an_answer_is_typed_at_the_terminal(bench: Bench) -> None:
     """Past pytest's capturing; the terminal says for whom, what, and how, and the journal who answered."""
     bench.suite(ASKS)
-    pid, person = pty.fork()
-    if pid == 0:
-        os.chdir(bench.project)
-        environment = {**bench.env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "WITHIN": LONG, "NO_COLOR": "1"}
-        os.execve(sys.executable, typed(bench), environment)
+    environment = {**bench.env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "WITHIN": LONG, "NO_COLOR": "1"}
+    process, person = at_a_terminal(typed(bench), env=environment, cwd=bench.project)
     shown, answered = "", False
     while True:
         try:
@@ -59,7 +56,7 @@ def test_an_answer_is_typed_at_the_terminal(bench: Bench) -> None:
             os.write(person, b"done\n")
             answered = True
     os.close(person)
-    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    code = process.wait()
     assert code == 0, shown
     assert re.search(r"the operator: look at the rack\s+Then type: pveha answer [0-9a-f]{8} look done", shown), shown
     answer = answers(Result(code, shown, "", bench.project / "reports"))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pty
 import sys
 from pathlib import Path
 from unittest.mock import Mock
@@ -11,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_pveha.hooks.terminal_prompt import Prompt
+from tests.support.terminal import at_a_terminal
 
 ROOT = Path(__file__).parents[3]
 
@@ -41,41 +41,38 @@ def said(person: int, until: str) -> str:
     return text
 
 
-def at_a_terminal(*words: str) -> tuple[int, int]:
-    """A process with a terminal of its own, and our end of that."""
-    pid, person = pty.fork()
-    if pid == 0:
-        os.execve(sys.executable, [sys.executable, "-c", PERSON, *words], {**os.environ, "PYTHONPATH": str(ROOT)})
-    return pid, person
+def prompted(*words: str):
+    """Start the prompt at a terminal, and return its process and our end of that terminal."""
+    return at_a_terminal([sys.executable, "-c", PERSON, *words], env={**os.environ, "PYTHONPATH": str(ROOT)})
 
 
 def test_a_line_is_heard() -> None:
     """What was typed after the question, without its end."""
-    pid, person = at_a_terminal()
+    process, person = prompted()
     said(person, "asked")
     os.write(person, b" done \n")
     assert "heard 'done'" in said(person, "closed")
-    assert os.waitpid(pid, 0)[1] == 0
+    assert process.wait() == 0
     os.close(person)
 
 
 def test_enter_alone_ends_a_prompt_so_that_it_can_be_repeated() -> None:
-    pid, person = at_a_terminal("prompts")
+    process, person = prompted("prompts")
     said(person, "asked")
     os.write(person, b"\n")
     assert said(person, "closed").split()[:4] == ["entered", "True", "heard", "''"]
-    assert os.waitpid(pid, 0)[1] == 0
+    assert process.wait() == 0
     os.close(person)
 
 
 def test_what_was_typed_before_is_no_answer() -> None:
     """An Enter too many, or a word for an earlier question, is thrown away when the next one is shown."""
-    pid, person = at_a_terminal("early")
+    process, person = prompted("early")
     os.write(person, b"go\nrefuse\n")
     said(person, "asked")
     os.write(person, b"done\n")
     assert "heard 'done'" in said(person, "closed")
-    assert os.waitpid(pid, 0)[1] == 0
+    assert process.wait() == 0
     os.close(person)
 
 
@@ -93,7 +90,7 @@ def test_without_a_terminal_nobody_types(tmp_path: Path) -> None:
 @pytest.mark.parametrize("ours", [False])
 def test_somebody_elses_terminal_is_not_read(ours: bool) -> None:
     """A terminal that is not this process's own, as in the background, is left alone: reading would stop us."""
-    master, slave = pty.openpty()
+    master, slave = os.openpty()
     prompt = Prompt(lambda line: None, os.ttyname(slave), input_line=Mock())
     os.write(master, b"done\n")
     assert prompt.listens is ours
