@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from unittest.mock import patch
 
 import pytest
-from hypothesis import settings
+from hypothesis import given, settings, strategies
 from hypothesis.internal.conjecture import providers
 
 from tests.support import shortcuts, warm_start
@@ -39,6 +39,11 @@ def file_in_process() -> Iterator[None]:
     """The same for a whole file, including the runs that its tests share."""
     with patch.dict(os.environ, warm_start.IN_PROCESS):
         yield
+
+
+def pytest_collection() -> None:
+    """Let Hypothesis register its random generator. It asks the garbage collector, which ignores frozen objects."""
+    given(strategies.none())(lambda _: None)()
 
 
 def pytest_collection_finish() -> None:

@@ -62,9 +62,9 @@ class UpdateCommand:
         private_directory(self.folder)
         with (self.folder / "lock").open("w") as lock, self.log.open("a") as log:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            words = ["/bin/sh", "-c", _KEEPER, str(self.folder / "exit-code"), *words]
+            keeper = ["/bin/sh", "-c", _KEEPER, str(self.folder / "exit-code"), *words]
             shell = subprocess.Popen(
-                words, stdin=lock, stdout=log, stderr=log, env=environment(), start_new_session=True
+                keeper, stdin=lock, stdout=log, stderr=log, env=environment(), start_new_session=True
             )
         shell.returncode = 0  # Python would warn that nobody waits for it, but it may outlive us
 
