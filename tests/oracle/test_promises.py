@@ -563,10 +563,13 @@ def test_no_guest_migrates_to_older_software(records, versions, broken):
     assert records.broken() == broken
 
 
-@pytest.mark.parametrize("lacks", ["", "the same release", "a warning", "a trial"])
+@pytest.mark.parametrize("lacks", ["", "the same release", "a warning", "a trial", "unchanged nodes"])
 def test_a_run_may_use_older_packages_only_on_all_conditions(records, lacks):
     versions = ("9.2.4" if lacks == "the same release" else "9.1.12", "9.1.9")
-    records.site["versions"]["pve2"] = versions[0]
+    if lacks == "unchanged nodes":
+        records.event(1, "version_is", node="pve2", version=versions[0])
+    else:
+        records.site["versions"]["pve2"] = versions[0]
     records.line(1, "gate", others=[{"id": "versions", "answer": "yes" if lacks == "a warning" else "no"}])
     if lacks != "a trial":
         records.event(2, "guest_migrated", vmid=9100, node="pve3", versions=versions, **{"from": "pve2"})

@@ -111,7 +111,12 @@ class Truth:
     @cached_property
     def versions(self) -> dict[str, str]:
         """Each node's last version of Proxmox VE."""
-        return self.beginning["versions"] | {line["node"]: line["version"] for line in self.of("version_is")}
+        return self.versions_before(inf)
+
+    def versions_before(self, number: float) -> dict[str, str]:
+        """Return each node's version before the line with that number."""
+        updates = [line for line in self.of("version_is") if line["number"] < number]
+        return self.beginning["versions"] | {line["node"]: line["version"] for line in updates}
 
     def guest(self, guest: str, before: float = inf) -> Line:
         """Return the guest's state before the line of that number. One that doesn't exist yet is off."""

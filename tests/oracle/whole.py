@@ -208,7 +208,7 @@ def _to_older_software(command: Command) -> Iterator[Violation]:
 
 def _is_excepted(command: Command, move: Line) -> bool:
     """Return whether a run's move meets each condition in docs/reference/moves.md for older packages."""
-    at_first, (source, target) = command.truth.beginning["versions"], move["versions"]
+    at_first, (source, target) = command.truth.versions_before(command.found), move["versions"]
     if any(run.updated_nodes for run in command.runs) or version_numbers(source)[:2] != version_numbers(target)[:2]:
         return False
     if (source, target) != (at_first[move["from"]], at_first[move["node"]]):

@@ -45,6 +45,7 @@ def test_power_loss_of_one_node(victim, residents, clean_reboot, run, objectives
     run.claim(downtime(residents), at_most=objectives.rto)
 '''
 _FAILED = (1, 6)
+_NOT_HEALED = 4
 """The exit codes of a run that was rejected or refused."""
 
 
@@ -112,6 +113,7 @@ class Owner:
     def update(self) -> None:
         self.run("update", SITE, "--wait", "10 s", "--", "sh", "-c", f"echo >> {UPDATES}")
         self.audit()
+        self._release()
 
     def job(self) -> None:
         self._test(*JOB[2:])
@@ -147,8 +149,7 @@ class Owner:
         defects = sorted(self._defects)
         for name in defects:
             self._undo(name)
-        if self.site.open_runs():
-            self.type("heal", SITE, "--release")
+        self._release()
         if defects or self.is_thorough:
             self.audit()
         self.is_thorough = False
@@ -197,6 +198,11 @@ class Owner:
             self._note([Violation("false-alarm", f"The site is healthy, and `{shlex.join(words)}` ends with {code}.")])
         elif code in _FAILED and words[0] == "run":
             self.causes.append(self._defects)
+
+    def _release(self) -> None:
+        """Let production return to a node at which an update has stopped. Until then, no other run may begin."""
+        if self.site.open_runs():
+            self.type("heal", SITE, "--release")
 
     def _test(self, *selection: str) -> None:
         self.run("run", SITE, *selection)
@@ -270,7 +276,8 @@ class Owner:
             ended = warm_start.run("pytest_pveha", JOB, env=self.site.environment, cwd=self.site.folder)
             is_idle = ended.returncode == 0 and self.site.latest == latest
         self._log(f"in a branch: pveha {shlex.join(JOB)}\n{ended.output}exit code {ended.returncode}")
-        assert ended.returncode in (0, *_FAILED, DIRTY, KILLED), ended.output
+        is_refused_rightly = ended.returncode == _NOT_HEALED and self.site.open_runs()
+        assert is_refused_rightly or ended.returncode in (0, *_FAILED, DIRTY, KILLED), ended.output
         return is_idle
 
     def _note(self, violations: Iterable[Violation]) -> None:
