@@ -238,7 +238,10 @@ def check_job(record: Record, reality: Reality, *, is_idle: bool) -> Iterator[Vi
     """Judge an ``--if-due`` right after the record. It is idle if it has succeeded without a run."""
     if record.lacking and is_idle:
         yield Violation("disagree", f"The record {_summary(record)}, and --if-due succeeds without a run.")
-    if record.is_complete and record.days_left * DAY > _RENEWAL * reality.interval and not is_idle:
+    if unchecked := record.stored.get("unchecked"):
+        if is_idle:
+            yield Violation("disagree", f"--if-due succeeds without a run, although the record says: {unchecked[0]}")
+    elif record.is_complete and record.days_left * DAY > _RENEWAL * reality.interval and not is_idle:
         yield Violation("disagree", f"The record {_summary(record)}, and --if-due runs or fails.")
 
 

@@ -127,6 +127,13 @@ def test_the_job_is_idle_while_the_record_holds(past, written, right):
     assert agreeing == right
 
 
+def test_the_job_does_not_succeed_while_a_part_of_the_site_is_unchecked(past):
+    written = record()
+    written.stored["unchecked"] = ["A node is in maintenance."]
+    assert any(signed_record.check_job(written, reality(past), is_idle=True))
+    assert not any(signed_record.check_job(written, reality(past), is_idle=False))
+
+
 def test_a_migration_is_not_proven_while_migrations_fail(past):
     assert broken(record(), reality(past, trials=replace(TRIALS, migrates=False))) == {"no-longer-true"}
 
