@@ -167,7 +167,8 @@ class GuestMoved(Fault):
         """Refuse unless the guest is started at home, and the target is another node whose CPU it can run on."""
         _require_started_on(observer, self.sid, self.home)
         if self.target == self.home:
-            raise refusal(WRONG_TARGET, f"{self.sid} runs on {self.home} already: that is no move")
+            advice = "`guests.other_node_for(guest)` returns another node"
+            raise refusal(WRONG_TARGET, f"{self.sid} runs on {self.home} already: that is no move; {advice}")
         cluster = observer.site.cluster
         hardware = cluster.running_hardware(self.sid, self.home)
         if hardware.inherited:  # the guest sees the host's CPU

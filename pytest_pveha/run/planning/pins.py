@@ -100,7 +100,7 @@ def why_spared(test: SuiteTest, inventory: InventoryFile) -> Finding:
     if "maintenance" in kinds:
         why = "maintenance moves all HA guests of a node and restarts its containers, so it needs `--production all`"
     else:
-        why = 'only a VM with `needs(target="other-nodes")` may be moved without `--production all`'
+        why = 'without `--production all`, only a test with `@pytest.mark.needs(target="other-nodes")` may move a VM'
     remedy = "Have `production: all` granted, or migrate one VM live as in docs/how-to/test-your-application.md"
     return replace(finding, headline=f"{why} (production: {inventory.production})", remedy=remedy)
 
