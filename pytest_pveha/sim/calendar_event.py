@@ -45,8 +45,7 @@ class CalendarEvent:
         """Return the first run after that moment (epoch seconds); 0 if there is none."""
         day, second = divmod(moment, _DAY)
         index = bisect_right(self.times, second)
-        last = max(self.years)
-        while (date := datetime.fromtimestamp(day * _DAY, UTC)).year <= last:
+        while (date := datetime.fromtimestamp(day * _DAY, UTC)).year in self.years or date.year < max(self.years):
             dated = date.day in self.days and date.month in self.months and date.year in self.years
             if dated and date.weekday() in self.weekdays and index < len(self.times):
                 return day * _DAY + self.times[index]
