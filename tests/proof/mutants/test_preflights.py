@@ -270,7 +270,8 @@ CASES = (
          "guest-restored"),
     Case("no leave", "backup_restore.py", restored("vm:101"),
          "what would be restored cannot be told, so nothing was made: *VM.Backup*", "guest-restored"),
-    Case("plain", "guest.py", move("vm:101", "pve1"), "vm:101 runs on pve1 already: that is no move; *other_node_for*", "guest-moved"),
+    Case("plain", "guest.py", move("vm:101", "pve1"),
+         "vm:101 runs on pve1 already: that is no move; *other_node_for*", "guest-moved"),
     Case("plain", "guest.py", move("vm:101", "pve2"), "vm:101 is stopped on pve1; it must be started on pve1",
          "guest-moved", stopped_guest),
     Case(
