@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.boots import had_boot, has_boot
 from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
-from pytest_pveha.acceptance.requirements import evaluate, restore_test
+from pytest_pveha.acceptance.requirements import evaluate, repetition, restore_test
 from pytest_pveha.acceptance.sources import Result, SourceRun
 from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.acceptance.what_counts import CANNOT_BE_EMPTIED, TRIES, Evidence
@@ -355,14 +355,22 @@ class _Job:
         return all(test in self.site.tests.left_out or self.site.obstacle(test.__eq__) for test in selected)
 
     def steps(self) -> Iterator[_Reason]:
-        """Yield a reason for each step, such as ``return[pve1]``, that didn't pass in the last round of the nodes."""
-        with_faults = [run for run in self.site.runs if run.entry.targets]
-        last_round = with_faults[-len(self.site.inventory.model.nodes) :]
+        """Yield a reason for each step, such as ``return[pve1]``, that didn't pass in the last round of the nodes.
+
+        A run that a failed trial stopped before its first fault belongs to that round too.
+        """
+        disturbing_runs = [run for run in self.site.runs if run.has_disturbed]
+        last_round = disturbing_runs[-len(self.site.inventory.model.nodes) :]
         for step in self.site.fresh:
             if step.is_step and not step.is_accepted and step.run in last_round:
                 failures = [run for run in self.site.tries if _has_not_passed(run, step.id)]
                 text = f"{step.id} was {step.outcome} in run {step.run.id}."
-                yield _Reason(text, is_given_up=len(failures) >= TRIES, node=target_of(step.id))
+                is_given_up = len(failures) >= TRIES
+                restore = restore_test(repetition(self.site, step).restore)
+                if restore in self.selected:  # that repeats the backup trial, and takes no node down
+                    yield _Reason(text, is_given_up, restore=restore)
+                else:
+                    yield _Reason(text, is_given_up, node=target_of(step.id))
 
     # --- nodes and guests
 

@@ -1,9 +1,13 @@
-"""A failed backup trial is repeated by the run that does the least harm."""
+"""A failed trial is repeated by the run that does the least harm."""
 
 from __future__ import annotations
 
+import pytest
+
+from pytest_pveha.acceptance.repetition import due_steps
+from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.run.present import HaGuest
-from tests.unit.acceptance.conftest import OTHERS, Lab
+from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     QUICK,
@@ -18,8 +22,8 @@ from tests.unit.acceptance.test_completeness import (
 __all__ = ["spared"]
 
 
-def fail_trial(lab: Lab) -> None:
-    step = {"id": "backup_trial[all]", "title": "", "verdict": "rejected", "reason": "", "findings": [], "claims": []}
+def fail_trial(lab: Lab, trial: str = "backup_trial[all]") -> None:
+    step = {"id": trial, "title": "", "verdict": "rejected", "reason": "", "findings": [], "claims": []}
     others = [row for row in OTHERS if "restore" not in row["id"]]
     lab.run(test=None, judged={"verdict": "rejected", "tests": [step]}, not_applicable=others)
 
@@ -48,3 +52,16 @@ def test_the_quick_preset_repeats_it_if_the_site_restores_nothing(lab: Lab) -> N
     turns(lab)
     fail_trial(lab)
     assert commands(lab) == [QUICK]
+
+
+@pytest.mark.parametrize(
+    ("trial", "repeated"), [("hardware_trial[all]", POWER), ("backup_trial[all]", restore_test("vm:101"))]
+)
+def test_the_job_repeats_a_trial_that_stopped_a_run_before_its_fault_and_then_gives_up(lab, trial, repeated):
+    lab.blocks["backup"] = BACKUP
+    turns(lab)
+    restored(lab, "vm:101")
+    for expected in ([repeated], []):
+        fail_trial(lab, trial)
+        due = due_steps(lab.status(), [POWER, restore_test("vm:101")], [POWER], ["pve1", "pve2", "pve3"])
+        assert (due.only, due.nodes, bool(due.given_up)) == (expected, [], not expected)
