@@ -65,7 +65,7 @@ class Reality:
     @property
     def listed(self) -> dict[str, str]:
         """The tier of each guest for which the inventory promises an RTO by name."""
-        return {guest["id"]: guest["tier"] for guest in self.inventory["guests"]}
+        return {guest["id"]: guest["tier"] for guest in self.inventory["guests"] if guest.get("ha", True)}
 
     def rto(self, guest: str) -> float:
         tier = self.listed.get(guest) or self.inventory["find_guests"]["tier"]

@@ -150,6 +150,7 @@ class Owner:
         for name in defects:
             self._undo(name)
         self._release()
+        self._list_guests_that_left_ha()
         if defects or self.is_thorough:
             self.audit()
         self.is_thorough = False
@@ -203,6 +204,20 @@ class Owner:
         """Let production return to a node at which an update has stopped. Until then, no other run may begin."""
         if self.site.open_runs():
             self.type("heal", SITE, "--release")
+
+    def _list_guests_that_left_ha(self) -> None:
+        """Say in the inventory that a guest's time under HA is over, if the record asks for that."""
+        inventory = self.inventory
+        listed = {guest["id"] for guest in inventory["guests"]}
+        for row in self.record.requirements:
+            if (
+                row["id"] not in listed
+                and "`ha: false`" in row.get("why", "")
+                and "guest_joins_ha" not in self.in_force
+            ):
+                inventory["guests"].append({"id": row["id"], "ha": False})
+                self.site.write_inventory(inventory)
+                self.audit()
 
     def _test(self, *selection: str) -> None:
         self.run("run", SITE, *selection)
