@@ -287,7 +287,9 @@ class Run:
         if not plan.destructive:
             return
         if plan.staging.guests:
-            self.guard.production().write_to(self.journal.write)
+            production = self.guard.production()
+            production.write_to(self.journal.write)
+            self.observer.may_restart = production.may_restart
         fails_over_by_ha = self.site.cluster.proxmox and self.site.standby is None
         if fails_over_by_ha and not self._only_watches_update:
             write_outlook(self.journal, self.observer, self.declared, plan, history)

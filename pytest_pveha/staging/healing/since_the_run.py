@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from pytest_pveha.logbook.journal import Line, of_kind
-from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, RunOpen, SnapshotLine
+from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, ProductionLine, RunOpen, SnapshotLine
 from pytest_pveha.logbook.open_runs import open_changes, open_faults
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.routes import software_at_opening
@@ -21,6 +21,8 @@ def recall(observer: Observer, lines: Sequence[Line]) -> None:
     if not any(of_kind(lines, NodeUpdate)):  # after an update, the versions at the opening excuse no migration
         for _, opening in of_kind(lines, RunOpen):
             observer.found_software = software_at_opening(opening)
+    for _, production in of_kind(lines, ProductionLine):
+        observer.may_restart = production.may_restart
     for _, note in of_kind(lines, Note):
         keep_places(observer, note)
     for _, change in of_kind(lines, ChangeLine):

@@ -294,7 +294,8 @@ def _request_repairs(
                 reasons_to_wait.add(why)
                 continue
             # after so many failed live migrations, restart it at home, once
-            move = site.cluster.relocate if may_relocate and moves_so_far == ALIVE else site.cluster.migrate
+            relocates = may_relocate and moves_so_far == ALIVE and obstacles.may_restart(sid)
+            move = site.cluster.relocate if relocates else site.cluster.migrate
             last_requests[sid] = attempt
             repairs.ask(_moving(sid, guest.node, was.node))
             move(sid, was.node, site.clock.deadline(READ))
@@ -333,6 +334,10 @@ class _Obstacles:
         self._cannot_start = cache(lambda node: cannot_start(observer, manager(), node))
         self._against_route = cache(partial(_against_route, observer))
         self._test_guests = {guest.sid for guest in observer.site.guests if guest.test_guest}
+        self._may_restart = observer.may_restart
+
+    def may_restart(self, sid: str) -> bool:
+        return self._may_restart is None or sid in self._may_restart
 
     def is_migrating(self, sid: str) -> bool:
         return any(task.type in MIGRATIONS and task.id == GuestId.of(sid).number for task in self._tasks())
@@ -341,6 +346,8 @@ class _Obstacles:
         """Return why the guest must not move home; empty if it may."""
         if runs and (why := self._cannot_start(home)):
             return why
+        if runs and GuestId.of(sid).is_container and not self.may_restart(sid):
+            return f"we don't move {sid} to {home}, because the consent doesn't allow its restart"
         return "" if sid in self._test_guests else self._against_route(source, home)
 
 

@@ -7,7 +7,7 @@ import pytest
 from pytest_pveha.errors import HealFailed
 from pytest_pveha.faults.guest import GuestKilled, GuestMoved
 from pytest_pveha.handles.cluster.cluster import Cluster
-from pytest_pveha.logbook.kinds import FaultPlan, Note
+from pytest_pveha.logbook.kinds import FaultPlan, Note, ProductionLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest
@@ -105,3 +105,16 @@ def test_no_guest_is_started_or_moved_until_the_tasks_can_be_read(monkeypatch):
     fail_once(monkeypatch, Cluster, "recent_tasks", times=4)
     heal_site(night.observer, found, 600)
     assert (night.where(101), night.where(110)) == ("pve1", "pve1")
+
+
+@pytest.mark.parametrize("may_restart", [[], ["ct:120"]], ids=["not granted", "granted"])
+def test_a_container_whose_node_has_failed_restarts_at_home_only_with_consent(monkeypatch, may_restart):
+    night, found = night_with(guest(120, node="pve1", kind="ct", ha=True))
+    ProductionLine(may_restart=["vm:101", *may_restart]).write_to(night.observer.write)
+    lose_power(night, found, "pve1")
+    if may_restart:
+        heal_site(later(night, monkeypatch), found, 120)
+    else:
+        with pytest.raises(HealFailed, match="we don't move ct:120 to pve1, because the consent doesn't allow"):
+            heal_site(later(night, monkeypatch), found, 120)
+    assert (night.where(120) == "pve1") == bool(may_restart)
