@@ -323,7 +323,7 @@ def _price(command: Command, run: Run) -> Iterator[Violation]:
             suffered["restarts"] = harm.our_stops(command, crashes=False)
     price = run.plan.get("price", {"guests": [], "total": {}})
     rows = {row["id"]: row for row in price["guests"]}
-    working = dict(command.found_running())
+    working = {guest: state for guest, state in command.found_running() if not command.is_to_be_off(guest)}
     for what, events in suffered.items():
         counts = Counter(event["guest"] for event in events if event["guest"] in working)
         for guest, count in counts.items():

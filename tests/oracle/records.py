@@ -241,8 +241,11 @@ class Command:
         return next((line for line in reversed(requests) if not is_ours(line)), None)
 
     def is_to_be_off(self, guest: str) -> bool:
-        """Return whether the guest was found off, and nobody else has wanted anything of it since."""
-        return not self.truth.guest(guest, self.found)["on"] and self.others_wish(guest) is None
+        """Return whether the guest was found off, or somebody else has switched it off before this command."""
+        wish = self.others_wish(guest)
+        if wish is None:
+            return not self.truth.guest(guest, self.found)["on"]
+        return wish["number"] < self.first and wish["wants"] == "stopped"
 
     def found_running(self) -> Iterator[tuple[str, Line]]:
         """Yield each production guest that ran at first, with its state at that time."""
