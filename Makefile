@@ -37,7 +37,7 @@ help:
 	@echo "make test-seeds  only the kept seeds and histories of the proof, each of which has found a bug"
 	@echo "make test-all  everything: before a release, as root (a night)"
 	@echo "make test-safeguards  remove each safeguard in turn, and show that make test notices it (a few minutes)"
-	@echo "make test-slow  whole runs and plans on simulated sites (half an hour)"
+	@echo "make test-slow  whole runs and plans on simulated sites, and the other slow tests (half an hour)"
 	@echo "make test-corpus  judge all stored journals again, after a change of the judge (a minute)"
 	@echo "make test-reference  the simulator against Proxmox's REST schema in REFERENCE=DIR; see CONTRIBUTING.md"
 	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; about ten minutes);"

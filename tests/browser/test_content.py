@@ -56,6 +56,7 @@ def test_an_error_is_rounded_up() -> None:
     assert figures.error(claim(30.5, 60, low=30.26, high=30.74)) == "± 0.3 s"
 
 
+@pytest.mark.slow
 def test_every_part_of_the_page_names_guests() -> None:
     """Findings, the statements and a test's details all have the name beside the id."""
     verdict, timelines, environment = made_run(scenarios=4)

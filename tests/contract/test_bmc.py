@@ -67,6 +67,7 @@ def pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
         yield paired(request.param, stack)
 
 
+@pytest.mark.slow
 def test_power_goes_off_and_on(pair: Pair) -> None:
     """Power goes off and on by command, and both kinds of reading say so, each between its two moments."""
     clock, client = LiveClock(), pair.client()

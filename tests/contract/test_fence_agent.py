@@ -180,6 +180,7 @@ def test_fence_apc_snmp_switches_both_outlets_of_a_node(tmp_path: Path) -> None:
         assert second.power_state(soon()).on
 
 
+@pytest.mark.slow
 @needs_dummy
 def test_an_unknown_option_is_refused_before_the_agent_gets_it(tmp_path: Path) -> None:
     with pytest.raises(ProtocolError, match="status_fiel"):
@@ -194,6 +195,7 @@ def test_an_agent_that_only_cuts_a_network_is_refused() -> None:
         client(agent="fence_ifmib", address="127.0.0.1", port=free_port(), plug=1).power_state(soon())
 
 
+@pytest.mark.slow
 @needs_dummy
 def test_a_node_switches_with_the_same_options(tmp_path: Path) -> None:
     """A dead-man reads them from a file, a peer from its standard input. ``status`` succeeds for on and for off."""
@@ -229,6 +231,7 @@ def site(tmp_path: Path) -> Iterator[Any]:
         server.close()
 
 
+@pytest.mark.slow
 @needs_dummy
 def test_dead_men_are_armed_where_the_agent_is(site: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A node without it keeps no secret, and doesn't count against the two that are wanted."""
@@ -249,6 +252,7 @@ def test_dead_men_are_armed_where_the_agent_is(site: Any, tmp_path: Path, monkey
     assert armed("pve2", "pve3") == ("pve3",)
 
 
+@pytest.mark.slow
 @needs_dummy
 def test_what_an_agent_leaves_open_hides_no_broken_path(
     site: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

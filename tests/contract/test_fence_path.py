@@ -88,6 +88,7 @@ def test_it_is_asked_and_switched(pair: Pair) -> None:
     assert "Tr0ub4dor" not in "".join(here.typed)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("ipmitool") is None, reason="ipmitool is not installed: apt-get install ipmitool")
 @pytest.mark.parametrize("order", ["ipmi", "smbios", "rfc4122"])
 def test_a_bmc_is_known_by_its_systems_guid(monkeypatch: pytest.MonkeyPatch, order: str) -> None:

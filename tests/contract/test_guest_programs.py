@@ -95,6 +95,7 @@ def test_cancelled_batch_ends_its_command_and_begins_no_other(site: Site) -> Non
     assert ended(site) == BatchState(False, False, waiting, (), 0, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("site", ["real"], indirect=True)
 @pytest.mark.parametrize("victim", ["$$", "$PPID"])
 def test_command_that_was_cut_short_is_remembered(site: Site, victim: str) -> None:

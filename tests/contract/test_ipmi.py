@@ -336,6 +336,7 @@ def test_beside_a_thousand_open_files(bench: Bench) -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, most))
 
 
+@pytest.mark.slow
 def test_privilege() -> None:
     """An operator cannot log in as administrator; a mere user may look and not switch; both are AuthRefused."""
     clock = LiveClock()
@@ -674,6 +675,7 @@ def test_what_ipmitool_says_of_a_suite_that_does_not_work(stderr: str, kind: str
     assert words in told.text
 
 
+@pytest.mark.slow
 @needs_ipmitool
 def test_ipmitool_sends_a_command_once(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """A command whose answer never comes is sent by ipmitool once, and a BMC silent from the start is Unreachable."""

@@ -104,6 +104,7 @@ def written(canary: Canary, count: int) -> tuple[WriterStatus, list[Any]]:
     return found[0], parse(found[1])
 
 
+@pytest.mark.slow
 def test_what_is_written_is_numbered_synced_and_chained(here: Here, folder: Path) -> None:
     """Each line follows from the one before, tells when that had been synced, and stands in its guest's uptime."""
     canary = Canary(here, str(folder), RUN)
@@ -121,6 +122,7 @@ def test_what_is_written_is_numbered_synced_and_chained(here: Here, folder: Path
     assert told.word == "writing"
 
 
+@pytest.mark.slow
 def test_a_second_start_does_not_write_twice(here: Here, folder: Path) -> None:
     """Whoever starts it again renews its lease, and nothing else."""
     canary = Canary(here, str(folder), RUN)
@@ -171,6 +173,7 @@ def test_a_reading_renews_the_lease(here: Here, folder: Path) -> None:
     until(lambda: int(lease.read_text()) >= now + LEASE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("here", [TEST_GUEST], indirect=True)
 def test_a_test_guest_starts_no_program_to_write_or_to_read(here: Here, folder: Path) -> None:
     canary = Canary(here, str(folder), RUN)
@@ -280,6 +283,7 @@ def test_the_readers_lines_are_what_the_judge_measures(here: Here, folder: Path)
     assert list(folder.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_a_write_that_vanished_is_counted(here: Here, folder: Path) -> None:
     """What had been read back as durable and is not in the file any more is lost, each write of it."""
     bench = Bench(here, folder)

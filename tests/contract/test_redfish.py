@@ -378,6 +378,7 @@ def test_a_user_with_a_colon_is_refused(bench: Bench) -> None:
 # --- the simulated service --------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_no_session_is_left_behind(tmp_path: Path) -> None:
     """A BMC whose every session is taken is read and commanded all the same, any number of times."""
     with service(sessions=1) as simulated:

@@ -384,6 +384,7 @@ def test_four_megabytes_on_stderr_do_not_deadlock(bench: Bench) -> None:
     assert done.stdout == b"done\n"
 
 
+@pytest.mark.slow
 def test_input_and_output_flow_together(bench: Bench) -> None:
     """Four megabytes through `cat` come back whole: input does not wait for output, nor output for input."""
     sent = os.urandom(1_000_000) * 4

@@ -20,6 +20,7 @@ def verdict_of(name: str) -> dict[str, Any]:
     return verdict
 
 
+@pytest.mark.slow
 def test_each_guest_is_listed_with_its_restore_and_the_estimate_is_marked() -> None:
     verdict = verdict_of("sites/restored-completely-from-files")
     guests, (tier,) = verdict["restores"]["guests"], verdict["restores"]["tiers"]

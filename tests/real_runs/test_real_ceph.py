@@ -57,6 +57,7 @@ def moment(utc: str) -> float:
     return datetime.fromisoformat(utc).timestamp()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "shortest", "count"), [(QUICK, 1, 20), (CUTS, 1, 6), (LOSSES, stalls.BRIEF, 8)])
 def test_every_true_stall_is_announced_and_reported(name: str, shortest: int, count: int) -> None:
     """A canary's gap includes its pause between two writes, and guests differ by up to 3.2 s."""

@@ -31,6 +31,7 @@ def test_the_quick_preset_is_accepted_and_has_the_outages_of_an_unlisted_contain
     ]
 
 
+@pytest.mark.slow
 def test_a_run_that_ends_while_a_guest_is_off_lists_it_as_ours_with_its_whole_downtime() -> None:
     lines = journal(QUICK)
     until = next(at for at, line in enumerate(lines) if line.test == "return[pve1]")

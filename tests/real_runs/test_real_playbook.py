@@ -54,6 +54,7 @@ def moves(name):
                     yield vm, version_numbers(state[source, "qemu-server"]), version_numbers(state[node, "qemu-server"])
 
 
+@pytest.mark.slow
 def test_the_update_is_accepted_with_the_versions_that_dpkg_has():
     judged, (first, *_, last) = verdict(GOOD), states(GOOD)
     assert judged["verdict"] == "accepted (partial, test guests)"

@@ -1,5 +1,7 @@
 """Runs of the unattended job on Proxmox VE 9.2.11 with Ceph 18.2.7."""
 
+import pytest
+
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
@@ -43,6 +45,7 @@ def test_changed_guests_stop_no_run_and_a_rebuild_is_seen() -> None:
     assert (len(judged["guest_changes"]), judged["left"]["differences"]) == (3, [])
 
 
+@pytest.mark.slow
 def test_all_trials_pass_after_the_repair() -> None:
     """This run is inconclusive: its nodes couldn't reach the BMCs, and were too busy to time the loss of quorum."""
     trials = gather(journal("101ee867")).trials

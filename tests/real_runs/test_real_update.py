@@ -27,6 +27,7 @@ def test_a_broken_bridge_stops_the_update_at_its_first_node():
     assert [row["state"] for row in judged["updated_nodes"]] == ["waiting", "waiting", "unproven"]
 
 
+@pytest.mark.slow
 def test_no_rto_is_promised_while_ha_can_recover_guests_to_the_failed_node():
     def in_time(name):
         guests = verdict(name)["come_back"]["guests"]

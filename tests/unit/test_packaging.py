@@ -47,6 +47,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> ZipFile:
     return ZipFile(file)
 
 
+@pytest.mark.slow
 def test_wheel_holds_every_file_of_the_package(wheel: ZipFile) -> None:
     """Code, templates, suites and inventories are in it, and nothing else is."""
     here = {

@@ -30,11 +30,13 @@ def drawn() -> list[Case]:
     return [draw_case(seed) for seed in range(1, 101)]
 
 
+@pytest.mark.slow
 def test_each_kept_seed_still_draws_the_case_that_it_was_kept_for() -> None:
     described = kept_seeds.read()
     assert {seed: str(draw_case(seed)) for seed in described} == described
 
 
+@pytest.mark.slow
 def test_the_kept_seeds_have_every_command_and_every_mishap() -> None:
     kept = [draw_case(seed) for seed in kept_seeds.read()]
     assert {case.command for case in kept} == COMMANDS.keys()
@@ -56,6 +58,7 @@ def test_some_consents_allow_restarts_and_stops_for_memory() -> None:
     assert {case.production for case in new if case.allows_stops} == {"spare"}
 
 
+@pytest.mark.slow
 def test_updates_are_drawn_with_their_options() -> None:
     assert any(case.begins_with for case in drawn())
     assert any(case.if_due for case in drawn())
@@ -66,6 +69,7 @@ def test_each_command_is_drawn_healthy_with_a_defect_and_with_a_mishap() -> None
     assert kinds >= {(command, *wrong) for command in COMMANDS for wrong in [(0, 0), (0, 1), (1, 0)]}
 
 
+@pytest.mark.slow
 def test_a_new_option_changes_only_the_cases_that_take_it(monkeypatch: pytest.MonkeyPatch) -> None:
     before = drawn()[:30]
     monkeypatch.setitem(cases.COMMANDS, "new", 2.0)

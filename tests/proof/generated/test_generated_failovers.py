@@ -17,6 +17,7 @@ from tests.support.ha_kit import Site
 from tests.support.proof import in_turn
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", in_turn(range(1, 301), lambda seed: seed in (1, 2, 3, 4, 5, 145, 177)))
 def test_guests_end_where_the_model_says(seed: int) -> None:
     """Each HA guest restarts on one of the expected nodes. Only one that its rules leave no node stays down."""

@@ -65,6 +65,7 @@ def test_a_fault_of_another_package_is_one(project: Bench, with_package: dict[st
     assert project.register == []
 
 
+@pytest.mark.slow
 def test_without_the_package_nothing_is_begun(project: Bench) -> None:
     """The mark names a fault that nobody knows."""
     told = project.pytest("--inventory", "sim.yml")
@@ -79,6 +80,7 @@ def killed(project: Bench, by: str, environment: dict[str, str]) -> None:
     assert ended.code < 0, ended.text
 
 
+@pytest.mark.slow
 def test_the_supervisor_heals_it(project: Bench, with_package: dict[str, str]) -> None:
     """It finds the package where the run did."""
     killed(project, "kill", with_package)

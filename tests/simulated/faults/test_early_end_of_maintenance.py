@@ -36,6 +36,7 @@ def begun(observer: Observer) -> tuple[Maintenance, Snapshot]:
     return fault, found
 
 
+@pytest.mark.slow
 def test_its_lrm_is_restarted_when_the_guests_are_home(observer: Observer) -> None:
     """The site is as found only when the LRM serves again; no guest that stayed was stopped for it."""
     fault, found = begun(observer)
@@ -49,6 +50,7 @@ def test_its_lrm_is_restarted_when_the_guests_are_home(observer: Observer) -> No
     assert differences(found, take(observer)) == []
 
 
+@pytest.mark.slow
 def test_the_node_does_it_by_itself_when_nobody_comes(observer: Observer) -> None:
     """What is armed on the node leaves maintenance, and restarts its LRM where that is stuck."""
     fault, _ = begun(observer)

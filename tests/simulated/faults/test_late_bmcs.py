@@ -85,6 +85,7 @@ def rack_with(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Rack]]:
         yield start
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "bmc"),
     [
@@ -123,6 +124,7 @@ def test_a_heal_that_knows_only_the_plan_outlasts_a_pending_off(rack_with) -> No
     assert rack.victim.boot_id != first_boot
 
 
+@pytest.mark.slow
 def test_a_node_that_never_went_down_is_healed(rack_with) -> None:
     rack = rack_with()
     rack.world.points.replace("bmc_obeys", lambda obeys, node, command: False)
@@ -139,6 +141,7 @@ def test_the_dead_men_stay_armed_while_the_node_is_down(rack_with) -> None:
     assert rack.site.nodes["pve1"].units.active(f"{rack.dead_men.tag(NAME)}.timer")
 
 
+@pytest.mark.slow
 def test_a_bmc_that_stays_busy_ends_the_test(rack_with) -> None:
     rack = rack_with(busy_seconds=100)
     first_boot = rack.victim.boot_id

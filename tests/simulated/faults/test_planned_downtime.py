@@ -13,6 +13,7 @@ from pytest_pveha.observe.condition import Condition
 from tests.support.site_kit import site
 
 
+@pytest.mark.slow
 def test_a_guest_that_holds_a_shutdown_up_is_stopped_after_a_stall(monkeypatch: pytest.MonkeyPatch) -> None:
     """Not by the mere passing of time: it may still leave. Then the node goes down, and comes back."""
     with site(monkeypatch, shutdown_policy="migrate", defects=["guest-cannot-migrate"]) as observer:
@@ -32,6 +33,7 @@ def test_a_guest_that_holds_a_shutdown_up_is_stopped_after_a_stall(monkeypatch: 
         assert fault.healed(observer).verdict == "yes"
 
 
+@pytest.mark.slow
 def test_nobody_is_stopped_where_nothing_was_begun(monkeypatch: pytest.MonkeyPatch) -> None:
     """Healing is right even if the fault never came: the node stays up, and so do its guests."""
     with site(monkeypatch) as observer:
@@ -43,6 +45,7 @@ def test_nobody_is_stopped_where_nothing_was_begun(monkeypatch: pytest.MonkeyPat
         assert observer.site.nodes["pve2"].boot_id(clock.deadline(10)) == fault.boot_id
 
 
+@pytest.mark.slow
 def test_a_node_that_goes_down_already_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     """Somebody else is at work there; and healing waits until it is really back."""
     with site(monkeypatch) as observer:
@@ -60,6 +63,7 @@ def test_a_node_that_goes_down_already_is_refused(monkeypatch: pytest.MonkeyPatc
         assert fault.healed(observer).verdict == "yes"
 
 
+@pytest.mark.slow
 def test_conditions_of_planned_downtime_can_say_no(monkeypatch: pytest.MonkeyPatch) -> None:
     """A node that powers off under `conditional` is fenced, and its guests leave it; before that nothing is so."""
     with site(monkeypatch, shutdown_policy="conditional") as observer:
@@ -82,6 +86,7 @@ def test_conditions_of_planned_downtime_can_say_no(monkeypatch: pytest.MonkeyPat
         assert said(nodes.recovered_or_home(guests, victim)) == "yes"
 
 
+@pytest.mark.slow
 def test_a_guest_that_left_without_a_fence_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     """Moved by hand, it is elsewhere though no CRM took its node's lock."""
     with site(monkeypatch) as observer:

@@ -28,11 +28,13 @@ def run() -> Iterator[Run]:
             yield run
 
 
+@pytest.mark.slow
 def test_a_slow_network_is_refused(run: Run) -> None:
     answer = refusing.refused(run, "slow", lambda faults, site: faults.slow_link(site.nodes, 1), ("slow-network",))
     assert (answer.verdict, "enp2s0 of pve2 has an ingress qdisc" in answer.reason) == ("not proven", True)
 
 
+@pytest.mark.slow
 def test_a_full_network_is_refused(run: Run) -> None:
     answer = refusing.refused(run, "full", lambda faults, site: faults.saturation("migration"), ("saturation",))
     assert (answer.verdict, "pve3 doesn't report the speed" in answer.reason) == ("not proven", True)

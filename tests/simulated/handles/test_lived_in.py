@@ -42,6 +42,7 @@ def test_the_first_ha_resource_gets_a_master() -> None:
     assert (manager.nodes[manager.master], manager.services["vm:101"].state) == ("online", "started")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("left", [None, {"mode": "maintenance", "state": "active", "timestamp": 1}])
 def test_a_removed_node_is_no_node(left: dict[str, Any] | None) -> None:
     """HA lists it for an hour, with or without its folder, and keeps its request for maintenance after that."""

@@ -156,6 +156,7 @@ def test_the_agents_need_a_right_of_their_own() -> None:
     assert "may ask the guests' agents: our API token has not VM.GuestAgent.Audit (VM.Monitor before PVE 9)" in said
 
 
+@pytest.mark.slow
 def test_replication_that_our_token_may_not_see_is_not_missing() -> None:
     """PVE lists a guest's jobs only for whoever may see the guest."""
     assert ask(replicas.ask, _replicated(EVERYTHING)).verdict == "yes"
@@ -164,12 +165,14 @@ def test_replication_that_our_token_may_not_see_is_not_missing() -> None:
     assert "it needs VM.Audit on /vms/101" in answer.saw
 
 
+@pytest.mark.slow
 def test_the_replica_of_a_guest_without_ha_is_read_on_its_node() -> None:
     observer = _replicated(EVERYTHING)
     state(observer.site.cluster, manager=manager({}))
     assert ask(replicas.ask, observer).verdict == "yes"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("has_test_guests", "verdict"), [(True, "yes"), (False, "no")])
 def test_without_ha_guests_replication_is_for_the_test_guests(has_test_guests: bool, verdict: str) -> None:
     block = OwnGuests(ids=(9100, 9139)) if has_test_guests else None

@@ -25,6 +25,7 @@ def observer(monkeypatch: pytest.MonkeyPatch) -> Iterator[Observer]:
         yield found
 
 
+@pytest.mark.slow
 def test_a_guest_that_ha_has_just_started_is_found_running(observer: Observer) -> None:
     """The cluster calls it stopped until its node has reported; to have it stopped again would take for ever."""
     clock, cluster = observer.site.clock, observer.site.cluster
@@ -40,6 +41,7 @@ def test_a_guest_that_ha_has_just_started_is_found_running(observer: Observer) -
     assert take(observer).guests == was.guests
 
 
+@pytest.mark.slow
 def test_who_leaves_a_site_has_no_connection_open(observer: Observer) -> None:
     """Whoever looks at it again and again would run out of descriptors."""
     before = len(list(OPEN.iterdir()))
@@ -64,6 +66,7 @@ def test_nodes_that_lost_power_together_are_not_back_before_ha_is(observer: Obse
     assert clock.now().utc / SECOND - cluster.manager(clock.deadline(10)).timestamp < 30
 
 
+@pytest.mark.slow
 def test_ha_works_again_when_every_resource_has_settled(monkeypatch: pytest.MonkeyPatch) -> None:
     """After an LRM restart a stopped resource, in the inventory or not, is on its way for ten seconds longer."""
     with site(monkeypatch, guests=[{"id": "vm:901", "node": "pve1", "state": "stopped"}]) as observer:
@@ -78,6 +81,7 @@ def test_ha_works_again_when_every_resource_has_settled(monkeypatch: pytest.Monk
         assert states <= SETTLED
 
 
+@pytest.mark.slow
 def test_a_resource_that_was_just_added_is_waited_for(observer: Observer) -> None:
     """HA takes it in with its next round, and calls it queued until then; one to be ignored is never taken in."""
     clock = observer.site.clock

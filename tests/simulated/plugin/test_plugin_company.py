@@ -62,6 +62,7 @@ def plain(text: str) -> str:
     return re.sub(r" in \d+\.\d+s", "", re.sub(r"=+", "=", text)).replace("pveha-0, ", "")
 
 
+@pytest.mark.slow
 def test_a_foreign_project_sees_nothing_of_us(foreign: Bench) -> None:
     """Fixtures with our names, options and output of a foreign project are as without us; no folder appears."""
     ours = foreign.pytest("-v", "-p", "no:cacheprovider", PVEHA_INVENTORY="sim.yml")
@@ -76,6 +77,7 @@ def test_a_foreign_project_sees_nothing_of_us(foreign: Bench) -> None:
     assert not (foreign.root / "s").exists()
 
 
+@pytest.mark.slow
 def test_a_foreign_inventory_is_none_of_ours(foreign: Bench) -> None:
     """In a project that is not ours, pytest-ansible's --inventory is not read by us, whatever is in it."""
     foreign.file("hosts.ini", "[all]\nlocalhost ansible_connection=local\n")
@@ -98,6 +100,7 @@ print(json.dumps([took / 1e6, sorted(set(sys.modules) - before)]))
 """
 
 
+@pytest.mark.slow
 def test_loading_costs_next_to_nothing(bench: Bench, record_property: Callable[[str, object], None]) -> None:
     """The entry point loads two small modules of ours beyond pytest, and no library; the cost is printed."""
     done = subprocess.run([sys.executable, "-c", IMPORTS], env=bench.env, capture_output=True, text=True, check=True)
@@ -115,6 +118,7 @@ def pytest_unconfigure(config):
 """
 
 
+@pytest.mark.slow
 def test_a_foreign_run_loads_no_library_of_ours(foreign: Bench) -> None:
     """Nor does a whole foreign run load more of us."""
     (foreign.project / "conftest.py").write_text(FOREIGN_CONFTEST + LOADED)
@@ -166,6 +170,7 @@ def test_ansible_owns_inventory_and_we_read_it(calm: Bench) -> None:
     assert result.verdict["site"] == "bench"
 
 
+@pytest.mark.slow
 def test_ansible_without_an_inventory(calm: Bench) -> None:
     """pytest-ansible's default inventory is not taken for ours: the hint is what the person reads."""
     needs("pytest_ansible")
@@ -199,6 +204,7 @@ def test_xdist_is_refused_by_name(calm: Bench) -> None:
     assert not result.reports.exists()
 
 
+@pytest.mark.slow
 def test_collection_error_opens_no_site(calm: Bench) -> None:
     """A suite that cannot be imported stops the run before the site is touched, as pytest does."""
     calm.suite("import no_such_module\n", "test_broken.py")
@@ -225,6 +231,7 @@ def test_a_key_that_cannot_sign(calm: Bench) -> None:
     subprocess.run(["sha256sum", "-c", "--quiet", "--strict", "MANIFEST"], cwd=folder, check=True)
 
 
+@pytest.mark.slow
 def test_a_missing_guest_of_the_cluster_shuts_the_gate(bench: Bench) -> None:
     """A guest that the inventory promises to HA and HA does not manage: refused with that reason, nothing broken."""
     bench.suite(CALM.format("one"))
@@ -242,6 +249,7 @@ def test_a_missing_guest_of_the_cluster_shuts_the_gate(bench: Bench) -> None:
     assert result.test("test_one")["verdict"] == "not proven"
 
 
+@pytest.mark.slow
 def test_parameters_with_our_names_stay_theirs(foreign: Bench) -> None:
     """With an inventory named, a test that parametrizes `node` itself, or has a fixture of that name, is left alone."""
     foreign.file(

@@ -62,6 +62,7 @@ def test_check_does_not_say_ready_if_a_run_will_be_rejected(bench: Bench) -> Non
     assert (code, last.partition(":")[0]) == (1, "NOT READY")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["sim-hyperconverged", "sim-stretched"])
 def test_the_gate_has_the_checks_of_the_statements_tests(bench: Bench, name: str) -> None:
     """By the ids that the suites give them, which waivers name."""

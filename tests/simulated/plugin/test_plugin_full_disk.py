@@ -125,6 +125,7 @@ def test_no_paper_is_left_in_part(bench: Bench, name: str, error: str) -> None:
     assert bench.sites == []
 
 
+@pytest.mark.slow
 def test_with_a_full_disk_nothing_is_begun(bench: Bench) -> None:
     """No folder, no site, one line that says what to do; exit code 8."""
     bench.file("conftest.py", FULL)

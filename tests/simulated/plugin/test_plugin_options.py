@@ -293,6 +293,7 @@ def test_company_that_would_break_the_site_again(inside: Inside, args: list[str]
     assert re.sub("^-o", "--", said) in line
 
 
+@pytest.mark.slow
 def test_company_that_does_nothing(inside: Inside) -> None:
     """The same plug-ins, merely there, are no reason to refuse."""
     Path("conftest.py").write_text(REFUSED)
@@ -346,6 +347,7 @@ def collected(result: pytest.RunResult) -> list[str]:
     return [line.partition("::")[2] for line in result.outlines if "::" in line]
 
 
+@pytest.mark.slow
 def test_scopes(inside: Inside) -> None:
     """A wider scope takes more targets; what does not apply is not among the tests. The harmless ones come first."""
     Path("suites/test_it.py").write_text(HEAD + TARGETS)
@@ -388,6 +390,7 @@ def test_an_unmarked_test_without_a_fault_only_reads(inside: Inside) -> None:
     assert chosen == {"readiness": ["test_reads"], "not destructive": ["test_reads"], "destructive": both}
 
 
+@pytest.mark.slow
 def test_marks_select_only_our_tests(inside: Inside) -> None:
     """A test with a victim is destructive without a mark; one that only looks, and foreign ones, are not."""
     Path("suites/test_it.py").write_text(HEAD + TARGETS)

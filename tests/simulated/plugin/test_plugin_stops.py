@@ -92,6 +92,7 @@ def test_outage(victim, nodes, faults, run, capfd):
 '''
 
 
+@pytest.mark.slow
 def test_a_closed_pipe_heals_first(bench: Bench) -> None:
     """As with `pytest … | head`: the run heals, writes and seals its record, and ends as after a signal."""
     bench.suite(UNREAD + CALM.format("later"))
@@ -151,6 +152,7 @@ def test_a_request_to_stop_heals_and_ends_the_campaign(bench: Bench) -> None:
     healed(bench, result)
 
 
+@pytest.mark.slow
 def test_signal_before_anything_is_broken(bench: Bench) -> None:
     """A signal while the gate is asked ends the run with code 2, nothing broken, and the record says so."""
     bench.suite(CALM.format("one") + CALM.format("two"))

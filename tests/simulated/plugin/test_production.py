@@ -203,6 +203,7 @@ def test_above_the_price_nothing_is_touched(here: Place) -> None:
     assert not kinds & {"change", "fault.plan"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("blocks", "mode", "named"),
     [(SPARE | {"consent": CONSENT}, "once", "consent.production"), ({}, "spare", "test_guests")],
@@ -212,6 +213,7 @@ def test_the_option_cannot_exceed_consent_or_inventory(here: Place, blocks, mode
     assert (done.returncode, named in done.output) == (4, True), done.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("blocks", "simulator", "lack"),
     [

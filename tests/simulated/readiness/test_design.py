@@ -47,6 +47,7 @@ def test_each_defect_is_found_by_its_check(name: str, monkeypatch: pytest.Monkey
 FIVE = {"ceph": {}, "nodes": {f"pve{number}": {} for number in range(1, 6)}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("simulator", "warned"),
     [

@@ -434,6 +434,7 @@ def test_the_runbook_starts_no_guest_with_a_device_of_the_first_site():
     assert (tied.command, tied.tied) == ('qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm', ("hostpci0",))
 
 
+@pytest.mark.slow
 def test_the_printed_runbook_restores_the_first_sites_guests_and_not_the_standbys_own():
     standby = Standby()
     back = night_team.follow(standby.world, _of_standby(standby.inventory, standby.site, History()))

@@ -71,6 +71,7 @@ def counts_of_a_plan(guests: int) -> tuple[Counter[str], Counter[str]]:
     return Counter(sent), Counter(parsed)
 
 
+@pytest.mark.slow
 def test_a_further_guest_adds_only_work_about_itself() -> None:
     (few_sent, few_parsed), (sent, parsed) = counts_of_a_plan(FEW), counts_of_a_plan(MORE)
     added = MORE - FEW

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pytest_pveha.handles.wire.ssh import PRELUDE
 from pytest_pveha.sim.servers.ssh import note_missing_login
 from tests.support.servers_kit import PlayingGate, shell, small_site, told
 
 
+@pytest.mark.slow
 def test_fail2ban_bans_after_two_connections_without_a_login_in_an_hour() -> None:
     gate = PlayingGate(small_site(fail2ban=True))
     note_missing_login(gate, "pve1")

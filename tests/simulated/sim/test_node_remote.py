@@ -84,6 +84,7 @@ def test_a_filter_between_nodes_leaves_us_alone(remote: Remote) -> None:
     assert remote.run("corosync-quorumtool -s", node="pve2").exit_status == 0
 
 
+@pytest.mark.slow
 def test_a_dead_man_fires_without_us(remote: Remote) -> None:
     """With our cable out the node's timer goes on; plugged in again we see what it did, and when."""
     remote.run("mkdir -p /var/lib/pveha && cat > /var/lib/pveha/undo.sh", b"date +%s > /var/lib/pveha/fired\n")
@@ -101,6 +102,7 @@ def test_a_dead_man_fires_without_us(remote: Remote) -> None:
     assert 99 <= fired - armed <= 102
 
 
+@pytest.mark.slow
 def test_the_cable_is_out_until_it_is_in(remote: Remote) -> None:
     """Every port is silent, API, SSH, BMC and guests alike, until somebody plugs in, from wherever he is."""
     unplug_controller(remote.address)
@@ -115,6 +117,7 @@ def test_the_cable_is_out_until_it_is_in(remote: Remote) -> None:
     assert remote.run("hostname").stdout == b"pve1\n"
 
 
+@pytest.mark.slow
 def test_a_stopped_sshd(remote: Remote) -> None:
     """Whoever is logged in stays so and can start it again; nobody else comes in meanwhile."""
     assert remote.run("systemctl stop sshd", node="pve2").exit_status == 0

@@ -110,6 +110,7 @@ def test_a_transient_timer_dies_with_its_node(gate: PlayingGate) -> None:
     assert shell(gate, "test -e /var/lib/fired", "pve3").status == 1
 
 
+@pytest.mark.slow
 def test_an_enabled_timer_is_armed_again_at_boot(gate: PlayingGate) -> None:
     """A dead-man with unit files waits anew after each boot, and fires that much later."""
     stored(gate, "touch /var/lib/fired\n")

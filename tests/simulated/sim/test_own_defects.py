@@ -26,6 +26,7 @@ def test_the_simulator_tells_and_asks_what_is_listed() -> None:
     assert set(re.findall(r'\bask\(\s*"(\w+)"', SIMULATOR)) == ANSWERS.keys()
 
 
+@pytest.mark.slow
 def test_the_simulator_knows_no_defect() -> None:
     """The name of a defect stands in its definition alone."""
     world = [*(ROOT / "pytest_pveha" / "sim" / "world").rglob("*.py"), *(ROOT / "pytest_pveha" / "sim").glob("*/*.py")]

@@ -69,6 +69,7 @@ def test_every_link_leads_somewhere(vendor: str) -> None:
         assert any(path.endswith("/Roles/Administrator") for path in seen)
 
 
+@pytest.mark.slow
 def test_only_the_root_is_for_everybody() -> None:
     """Without a login, or with a wrong one, there is the service root and 401 for the rest, commands too."""
     with redfish() as bench:
@@ -96,6 +97,7 @@ def test_what_is_not_there() -> None:
         assert bench.machine.commands == []
 
 
+@pytest.mark.slow
 def test_sessions_are_few() -> None:
     """A session is opened, used, counted, ended by its owner or by idleness; one too many is refused."""
     sessions = "/redfish/v1/SessionService/Sessions"
@@ -117,6 +119,7 @@ def test_sessions_are_few() -> None:
         assert ask(bench, "POST", sessions, login, Authorization="").status == 201
 
 
+@pytest.mark.slow
 def test_makers_differ() -> None:
     """Names, allowed commands, spelling, content type and ETag are the maker's own."""
     seen = {}

@@ -233,6 +233,7 @@ def asked(server: PbsServer, method: str, path: str, cookie: str = "", **params:
         return server.answer(HttpRequest(method, f"/api2/json{path}", params, "", sock, cookie=cookie))
 
 
+@pytest.mark.slow
 def test_the_backup_server_knows_tickets() -> None:
     """A login gives a ticket, which opens what a token does, for two hours; another one does not."""
     bench = Bench()

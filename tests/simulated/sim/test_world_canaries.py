@@ -159,6 +159,7 @@ def test_a_guest_that_moves_lives_on(guest: Guest) -> None:
     assert len(guest.lines()) > 200
 
 
+@pytest.mark.slow
 def test_without_a_reader_nothing_stays(guest: Guest) -> None:
     """The writer's lease ends, and with it what it made."""
     guest.play(890)

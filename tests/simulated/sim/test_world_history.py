@@ -106,6 +106,7 @@ def journal(node: Node, *words: str) -> list[str]:
     return [line.text for line in node.journal if all(word in line.text for word in words)]
 
 
+@pytest.mark.slow
 def test_the_site_begins_healthy_and_stays_so() -> None:
     """A site nobody touches is healthy, with one master, for an hour."""
     site = Site()

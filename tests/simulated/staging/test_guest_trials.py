@@ -224,6 +224,7 @@ def test_trial_guests_take_turns_if_vmids_are_short(kind, vmids):
     assert {(one.outcome, *one.guests) for one in results} == {("passed", "vm:101"), ("passed", "ct:102")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [HardwareTrial, BackupTrial])
 def test_what_has_passed_is_tried_again_although_another_kind_now_covers_it(kind):
     tried = Tried({"scsihw": "virtio-scsi-single"}, {"scsihw": "virtio-scsi-single"})

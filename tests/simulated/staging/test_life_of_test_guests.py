@@ -72,6 +72,7 @@ def test_a_rebooted_node_keeps_no_device_on_shared_lvm(monkeypatch: pytest.Monke
     assert (refusal is None) is deactivates
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SITES)
 def test_guests_are_canaries_that_fail_over_and_leave_nothing(name: str) -> None:
     played = site(name)
@@ -255,6 +256,7 @@ def test_guest_with_a_disk_of_somebody_else_stays_and_the_others_go() -> None:
     assert played.world.restores.made == {9100}
 
 
+@pytest.mark.slow
 def test_removal_fails_while_a_replica_is_out_of_reach_and_ends_later() -> None:
     played = site("empty")
     before, guests = played.contents(), created(played, "pve1")

@@ -60,6 +60,7 @@ class Cluster:
         return {(one.subject, one.node): one.outcome for one in self.results if one.outcome != "passed"}
 
 
+@pytest.mark.slow
 def test_healthy_networks_pass_on_every_node_and_nothing_is_left(monkeypatch):
     monkeypatch.setattr(frames, "NICS", 2)
     cluster = Cluster(tagged(), tagged(103, kind="ct", vlan=40))
@@ -72,6 +73,7 @@ def test_healthy_networks_pass_on_every_node_and_nothing_is_left(monkeypatch):
     assert (after["guests"], after["volumes"]) == (before["guests"], before["volumes"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("users", "lacking", "outcomes"),
     [
@@ -88,6 +90,7 @@ def test_a_silent_vlan_fails_only_where_ha_needs_it(users, lacking, outcomes):
     assert cluster.not_passed() == {(VLAN, node): outcome for node, outcome in outcomes.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "rule", "lacking"),
     [
@@ -180,6 +183,7 @@ def test_a_node_on_which_the_guest_does_not_start_is_no_failure():
     assert cluster.not_passed() == {(PLAIN, "pve3"): "unknown"}
 
 
+@pytest.mark.slow
 def test_a_program_that_hangs_is_not_taken_for_silence(monkeypatch):
     usual = Frames._rounds
     monkeypatch.setattr(Frames, "_rounds", lambda self, one: 0 if one.node.name == "pve3" else usual(self, one))
@@ -187,6 +191,7 @@ def test_a_program_that_hangs_is_not_taken_for_silence(monkeypatch):
         Cluster().not_passed()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", ["guest_reachable", "uplink"])
 def test_what_passed_earlier_must_pass_again_also_without_ha(point):
     cluster = Cluster(tagged(ha=False))
@@ -217,6 +222,7 @@ def firewall(trunks):
     return guest(102, node="pve1", ha=True, **with_nic(f"trunks={trunks},bridge=vmbr0"))
 
 
+@pytest.mark.slow
 def test_the_vlans_of_a_trunk_are_tried():
     cluster = Cluster(firewall("30;40-41;100-4094"), vlan_aware=True)
     names = [str(network.link) for network in cluster.plan().announced]
@@ -225,6 +231,7 @@ def test_the_vlans_of_a_trunk_are_tried():
     assert cluster.not_passed() == {("vmbr0 VLANs 100-4094", ""): "unknown", (VLAN, "pve3"): "failed"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("trunks", "lost"), [("30", [VLAN]), ("29-31", [])])
 def test_a_silent_vlan_keeps_a_guest_at_home_only_if_its_trunk_names_it(trunks, lost):
     cluster = Cluster(firewall(trunks), vlan_aware=True)
@@ -233,6 +240,7 @@ def test_a_silent_vlan_keeps_a_guest_at_home_only_if_its_trunk_names_it(trunks, 
     assert lost_by_move(cluster.results, "vm:102", "pve1", "pve2") == lost
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("plans_anew", "lacking"), [(False, []), (True, []), (False, ["pve1"])])
 def test_a_network_that_has_passed_is_tried_again_while_its_guest_is_shut_down(plans_anew, lacking):
     cluster = Cluster(tagged(ha=False), tagged(103, ha=False, state="stopped", vlan=40))
@@ -332,6 +340,7 @@ def test_one_lost_call_in_the_trial_brings_no_guest_home_to_a_lost_vlan(monkeypa
     assert (errors, night.told("guest_migrated"), night.harm) == ([], [110], [])
 
 
+@pytest.mark.slow
 def test_a_guest_that_was_shut_down_does_not_wait_for_the_trial():
     night = night_with_the_trial(beside=[local(111)])
     night.empty()
@@ -342,6 +351,7 @@ def test_a_guest_that_was_shut_down_does_not_wait_for_the_trial():
     assert (started[0], len(started)) == (111, 1 + len(NODES))
 
 
+@pytest.mark.slow
 def test_a_node_that_has_lost_a_vlan_gets_no_production_back():
     night = night_with_the_trial()
     night.empty()

@@ -122,6 +122,7 @@ def test_a_guest_that_a_person_started_keeps_running_after_a_boot(monkeypatch: p
         assert (left.differences, left.by_others) == ([], ["guest vm:202: stopped@pve2 → running@pve2"])
 
 
+@pytest.mark.slow
 def test_a_guest_that_ignores_its_shutdown_is_named_and_not_killed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Tests go on, but the run's end and `pveha heal` find the site dirty. Nobody else is blamed."""
     with site(monkeypatch, guests=[RETIRED | {"acpi": False}]) as observer:

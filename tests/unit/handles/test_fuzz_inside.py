@@ -190,6 +190,7 @@ def test_a_program_that_never_ends_is_given_up() -> None:
         guest.run(CLOCK.deadline(0.2), "true")
 
 
+@pytest.mark.slow
 @tries(300)
 @given(st.binary(max_size=60))
 def test_a_file_of_a_container_is_base64_or_refused(printed: bytes) -> None:
@@ -218,6 +219,7 @@ def ledger(count: int) -> str:
     return "".join(lines)
 
 
+@pytest.mark.slow
 @budget(400, 6000)
 def test_a_spoilt_ledger_never_vouches_for_what_was_not_written(examples: int) -> None:
     """However it is cut, flipped or doubled: a line that follows from the one before is the line that was written."""
@@ -245,6 +247,7 @@ def test_a_spoilt_ledger_never_vouches_for_what_was_not_written(examples: int) -
 TOLD = f"{INC} 17.25 4711 writing\n"
 
 
+@pytest.mark.slow
 @budget(300, 4000)
 def test_a_spoilt_word_of_the_ledgers_program_is_read_or_refused(examples: int) -> None:
     """Its line about itself gives figures that are counted with, or a ProtocolError that names the guest."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -134,6 +135,7 @@ def test_a_group_is_a_rule() -> None:
     assert found == {"vm:101": {"n3"}, "vm:102": set(), "vm:103": set()}
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(NODES), st.integers(0, 9), min_size=1))
 def test_homes_are_members_of_the_rule(priorities: dict[str, int]) -> None:
     """Whatever the priorities: a home is named, and none is better."""

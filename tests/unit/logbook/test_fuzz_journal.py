@@ -47,6 +47,7 @@ def run(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.slow
 @budget(100, 4000)
 def test_a_changed_journal_is_never_accepted(run: Path, examples: int) -> None:
     """Cut, flipped, doubled, or with rubbish in it: refused, or without its end and then not accepted."""
@@ -98,6 +99,7 @@ def test_lines_taken_out_swapped_or_said_twice_are_refused(run: Path) -> None:
             assert verdict_of(run) == "refused", here
 
 
+@pytest.mark.slow
 @budget(60, 1000)
 def test_a_sealed_run_notices_what_the_chain_cannot(run: Path, examples: int) -> None:
     """Somebody who forges the whole chain anew, so that it is sound, is found out by the manifest."""
@@ -159,6 +161,7 @@ def test_a_sound_chain_of_nonsense_is_judged_and_shown(tmp_path: Path, examples:
         assert "\x1b" not in page
 
 
+@pytest.mark.slow
 @budget(80, 1500)
 def test_a_healer_goes_on_only_where_the_record_is_sound(tmp_path: Path, examples: int) -> None:
     """A journal reopened to heal is as it was but for a torn end, or is refused untouched."""

@@ -304,6 +304,7 @@ def test_flipped_bits_are_never_accepted(tmp_path: Path, flips: list[tuple[int, 
         assert tolerant or lines == truth
 
 
+@pytest.mark.slow
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=200, deadline=None)
 @given(size=st.integers(0, 2_000), tail=st.binary(max_size=8))
 def test_a_cut_journal_is_never_misread(tmp_path: Path, size: int, tail: bytes) -> None:

@@ -248,6 +248,7 @@ def test_a_copy_on_flash_and_the_others_on_disks() -> None:
     assert without(mixed, [0]).receivers == 2
 
 
+@pytest.mark.slow
 @given(
     hosts=st.integers(1, 6),
     per_host=st.integers(1, 3),

@@ -75,6 +75,7 @@ def test_its_children_end_with_it(end: str, timeout: float, answer: str, tmp_pat
         os.close(pipe)
 
 
+@pytest.mark.slow
 def test_two_calls_never_overlap(tmp_path: Path) -> None:
     """A readiness check may ask while the test's own probe does."""
     client = shell("mkdir running || exit 1; sleep 0.02; rmdir running", tmp_path)

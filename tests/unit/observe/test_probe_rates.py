@@ -36,6 +36,7 @@ def test_affected_guests_get_the_budget_first(guests: int, affected: int, theirs
     assert list(found.values()) == [theirs] * affected + [others] * (guests - affected)
 
 
+@pytest.mark.slow
 @given(st.integers(334, 1500), st.integers(0, 1500), st.integers(3, 10), st.integers(1, 3))
 def test_the_total_is_capped(guests: int, affected: int, fast: int, each: int) -> None:
     found = rates(dict.fromkeys(ports(guests), each), ports(affected).keys(), fast)
@@ -69,6 +70,7 @@ def test_the_sampler_keeps_the_rates_evenly_and_no_change_leaves_a_gap(monkeypat
     assert max(later - earlier for ticks in asked.values() for earlier, later in pairwise(ticks)) == 10
 
 
+@pytest.mark.slow
 def test_the_sampler_of_a_real_site_gets_the_rates() -> None:
     lines: list[tuple[str, dict[str, Any]]] = []
     asking, clock = SamplerProcess(lambda *line: lines.append(line)), LiveClock()

@@ -39,6 +39,7 @@ class Heard:
         return [data for kind, data in self.lines if kind == "samples"]
 
 
+@pytest.mark.slow
 def test_an_outage_is_heard_with_its_moments() -> None:
     """Good before and bad after a port stops listening, in runs whose moments lie on this host's clock."""
     clock, heard = LiveClock(), Heard()
@@ -114,6 +115,7 @@ def test_a_sampler_that_dies_is_missed() -> None:
     asking.stop()
 
 
+@pytest.mark.slow
 def test_what_a_dead_sampler_heard_last_is_not_so_now() -> None:
     """A guest that answered until then may be gone since: nobody asks it any more."""
     clock, heard = LiveClock(), Heard()
@@ -279,6 +281,7 @@ def test_an_outage_has_close_bounds_however_slow_the_guest(takes: int) -> None:
     assert clock.most <= 9
 
 
+@pytest.mark.slow
 def test_many_silent_guests_are_asked_less_often() -> None:
     """So many questions that wait for an answer are not more than the files that a process may have open."""
     clock = Slow(MS, (0, 10 * SECOND), 4 * SECOND)

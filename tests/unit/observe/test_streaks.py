@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -90,6 +91,7 @@ def test_after_the_end_it_begins_anew() -> None:
     assert (lines[1][1]["first"], lines[1][1]["worst_gap"], lines[1][1]["count"]) == (90 * SECOND, 0, 1)
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(st.sampled_from(["good", "bad"]), st.integers(0, 60), st.integers(1, 30)), min_size=1, max_size=30

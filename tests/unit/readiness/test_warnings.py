@@ -79,6 +79,7 @@ def asked(
     return answer.verdict, answer.saw
 
 
+@pytest.mark.slow
 def test_how_far_the_logs_reach_is_told() -> None:
     """Since the last run or for a week, unless the journal is younger, or more was written than is read."""
     assert asked() == ("yes", "since 2025-12-14 15:00 UTC none warns of anything")

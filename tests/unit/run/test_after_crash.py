@@ -204,6 +204,7 @@ def test_after_the_supervisors_seal_a_heal_only_prints_the_rest(crashed: Crashed
     assert (crashed.heal()[-1], crashed.heal()) == ("  pveha run lab.yml", [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("passphrase", [None, "secret"])
 def test_a_run_waits_for_its_key(crashed: Crashed, tmp_path: Path, passphrase: str | None) -> None:
     key = tmp_path / "key"
@@ -222,6 +223,7 @@ def test_a_run_whose_key_is_lost_can_be_sealed_without_it(crashed: Crashed, tmp_
     assert (crashed.counts, (crashed.folder / "MANIFEST.sig").exists()) == (True, False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["allowed_signers", "MANIFEST.sig", "MANIFEST"])
 def test_a_kill_during_the_seal_loses_no_signature(
     crashed: Crashed, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str

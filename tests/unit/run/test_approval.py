@@ -278,6 +278,7 @@ def test_an_unreadable_seal_key_is_no_other_persons(desk: Desk) -> None:
     assert told.startswith("can't tell whether the approver and the signer are different people: signing key ")
 
 
+@pytest.mark.slow
 def test_a_smaller_run_needs_no_new_signature(desk: Desk) -> None:
     """What is left out was approved all the same."""
     desk.subjects = [CUT, replace(CUT, id="t.py::test_cut[other-1]", role="other-1")]

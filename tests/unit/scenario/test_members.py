@@ -16,6 +16,7 @@ from pytest_pveha.scenario import watch as watching
 from tests.support.fake_site import fake_observer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("program", "was", "refused"), [("false", "running", True), ("true", "running", False), ("false", "stopped", False)]
 )

@@ -103,6 +103,7 @@ def test_a_condition_without_a_limit_needs_one_from_the_test():
         patience_of(fake_observer(), 600).limit_of(Condition("x", lambda _: no("not yet")))
 
 
+@pytest.mark.slow
 def test_every_expectation_of_the_package_has_a_limit():
     sources = [path.read_text() for path in Path(pytest_pveha.__file__).parent.rglob("*.py")]
     made = [

@@ -160,6 +160,7 @@ def test_a_sites_own_fixture_with_one_of_our_names_is_left_alone():
     assert typos_in(wrong_node, SITE, OURS | {"nodes": lambda: {}}) == []
 
 
+@pytest.mark.slow
 def test_no_copy_of_a_built_in_test_is_refused():
     for path in SUITES.glob("*/test_*.py"):
         spec = spec_from_file_location(path.stem, path)

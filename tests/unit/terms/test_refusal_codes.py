@@ -36,6 +36,7 @@ def test_the_message_behind_a_refusal_stays_out_of_its_headline() -> None:
     assert (found.headline, found.details, str(error)) == (MESSAGE, "eno2: no carrier", found.text)
 
 
+@pytest.mark.slow
 def test_the_package_raises_no_refusal_without_a_finding() -> None:
     bare = []
     for path in Path(pytest_pveha.__file__).parent.rglob("*.py"):

@@ -94,6 +94,7 @@ def test_monitoring_gets_one_line_about_an_error(capsys: Capture, monkeypatch: p
     assert capsys.readouterr().out == "HA UNKNOWN - no / answer at all\n"
 
 
+@pytest.mark.slow
 def test_json_and_html_have_every_finding(tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
     """The terminal has only a few of a kind, and their fix once."""
     result = result_with(Checked([finding("f", "fail", f"vm:{number}") for number in range(100, 200)]))

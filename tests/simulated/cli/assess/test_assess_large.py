@@ -39,6 +39,7 @@ def test_the_site_is_read_once(way: str, sent: list[tuple[Any, ...]]) -> None:
     assert 30 < len(sent) <= allowed(3, 30)
 
 
+@pytest.mark.slow
 def test_a_cluster_that_is_too_large_is_refused_before_any_guest_is_read(
     sent: list[tuple[Any, ...]], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -47,6 +47,7 @@ def drafted(site: Played) -> str:
     return (site.inventory.base / "night.md").read_text()
 
 
+@pytest.mark.slow
 def test_each_loss_has_its_four_parts(drafted: str) -> None:
     losses = [part for part in drafted.split("\n## ") if part.partition("\n")[0].endswith("is lost")]
     assert len(losses) == 5
@@ -90,6 +91,7 @@ def test_a_draft_passes_the_check_only_without_gaps(drafted: str, tmp_path: Path
         assert known(path, "Ann", day, 86400, day).verdict == verdict
 
 
+@pytest.mark.slow
 def test_only_an_untouched_draft_is_overwritten(site: Played, drafted: str, tmp_path: Path) -> None:
     path = tmp_path / "night.md"
     for edited in (drafted.replace(GAP, "Ann", 1), f"{drafted}Call Ann.\n", "Ours."):

@@ -51,6 +51,7 @@ def test_only_checks_before_a_fault_advise_a_command_for_a_guest() -> None:
     assert advising == {"guest-in-error-state", "guest-left-ha", "guest-unmanaged", "runs-nowhere"}
 
 
+@pytest.mark.slow
 def test_every_test_is_listed_with_its_risk(capsys: pytest.CaptureFixture[str]) -> None:
     tests = {test.id.rpartition("::")[2]: test for test in catalogue.tests()}
     assert sorted(test.id for test in catalogue.tests()) == sorted(suite_tests())

@@ -29,6 +29,7 @@ def test_the_example_is_accepted_without_connecting(shell: Shell) -> None:
     assert "it expired 2026-03-08" in done.out
 
 
+@pytest.mark.slow
 def test_a_node_without_power_switch_is_a_warning(shell: Shell) -> None:
     """Any power control runs every test, so only a node without one gets a warning."""
     text = EXAMPLE.read_text(encoding="utf-8")
@@ -261,6 +262,7 @@ def test_a_guest_that_our_token_may_not_see_is_said_and_planned_for(shell: Shell
     assert "down: vm:103" in planned.out
 
 
+@pytest.mark.slow
 def test_names_of_tests_that_do_not_exist_are_warnings(tmp_path: Path) -> None:
     """A scenario or waiver that applies to no test of the suites has one line, with the closest name."""
     assert [line for line in check.warnings(load(EXAMPLE)) if "no test of the suites" in line] == []

@@ -96,6 +96,7 @@ def test_wrong_token(realish: Realish, tmp_path: Path) -> None:
     assert realish.touched() == []
 
 
+@pytest.mark.slow
 def test_wrong_certificate(realish: Realish, tmp_path: Path) -> None:
     """A pinned certificate that is another one: both fingerprints, and nothing was sent."""
     described = realish.describe(pinned=True)
@@ -257,6 +258,7 @@ def test_a_secret_that_cannot_be_had(realish: Realish, tmp_path: Path, reference
     assert words in line
 
 
+@pytest.mark.slow
 def test_a_secret_that_others_may_read(realish: Realish, tmp_path: Path) -> None:
     """A password file with a wrong mode is refused, with the command that puts it right."""
     described = realish.describe()

@@ -80,6 +80,7 @@ def test_nothing_to_heal(shell: Shell) -> None:
     assert not list(Path(shell.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
 
 
+@pytest.mark.slow
 def test_a_dead_runs_fault_is_healed(broken: Broken) -> None:
     """The node has power, the site is as it was found, the register is empty; again there is nothing to heal."""
     code, out, err = broken.heal()
@@ -149,6 +150,7 @@ def test_a_fault_that_cannot_be_undone_keeps_no_other_from_being(broken: Broken)
     assert broken.open() == [broken.run]
 
 
+@pytest.mark.slow
 def test_the_inventory_alone_is_enough(shell: Shell) -> None:
     """As with the other commands; both ways at once are refused, and so is none."""
     for words in (["no-such.yml"], ["--inventory", "no-such.yml"]):
@@ -157,6 +159,7 @@ def test_the_inventory_alone_is_enough(shell: Shell) -> None:
         assert shell.pveha("heal", *words).code == 2
 
 
+@pytest.mark.slow
 def test_another_cluster_is_not_touched(broken: Broken) -> None:
     """An inventory of the same name that reaches another cluster than the run's: nothing is done there."""
     lines = read(broken.run / "journal.jsonl", tolerant_tail=True)
@@ -195,6 +198,7 @@ def test_a_lost_journal_is_not_healed(broken: Broken) -> None:
     assert broken.open() == [broken.run]
 
 
+@pytest.mark.slow
 def test_a_simulated_site_that_is_gone_took_its_trouble_with_it(broken: Broken) -> None:
     """Its process has ended: nothing is left to heal, and the register is cleared."""
     embedded = attach(load(broken.inventory))
@@ -206,6 +210,7 @@ def test_a_simulated_site_that_is_gone_took_its_trouble_with_it(broken: Broken) 
     assert broken.open() == []
 
 
+@pytest.mark.slow
 def test_a_site_in_use_is_left_alone(broken: Broken) -> None:
     """While another process holds the site, nothing is healed under its feet; exit code 6."""
     from pytest_pveha.logbook.lease import Lease

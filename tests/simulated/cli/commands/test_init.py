@@ -387,6 +387,7 @@ def test_nodes_on_another_ssh_port_behind_a_jump_host(
         assert node.bmc is not None  # only its shell tells that
 
 
+@pytest.mark.slow
 def test_an_unconfirmed_certificate_gets_nothing(somebody: Somebody) -> None:
     """Neither without an answer nor after a no is the token sent, or a file written."""
     shell, runtime = somebody.shell, somebody.site.runtime
@@ -405,6 +406,7 @@ def test_an_unconfirmed_certificate_gets_nothing(somebody: Somebody) -> None:
     assert "is not the one in the inventory" in wrong.err
 
 
+@pytest.mark.slow
 def test_no_file_is_overwritten(somebody: Somebody) -> None:
     """An existing inventory stops the description early, and the message says what to type instead."""
     path = somebody.shell.place / "mine.yml"

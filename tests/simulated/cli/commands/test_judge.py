@@ -17,6 +17,7 @@ def verdict_of(folder: Path) -> bytes:
     return dump(judge(read(folder / "journal.jsonl")))
 
 
+@pytest.mark.slow
 def test_a_missing_verdict_is_written(shell: Shell, run_folder: Path) -> None:
     """The file has the bytes that the run would have written; a second time it is the same."""
     first = shell.pveha("judge", run_folder)
@@ -57,6 +58,7 @@ def test_print_gives_the_bytes_and_writes_nothing(shell: Shell, run_folder: Path
     assert sorted(each.name for each in run_folder.iterdir()) == before
 
 
+@pytest.mark.slow
 def test_links_and_journals_name_a_run_too(shell: Shell, run_folder: Path) -> None:
     """``reports/latest`` and the journal itself are the run."""
     latest = shell.place / "reports" / "latest"

@@ -79,6 +79,7 @@ def test_a_run_that_was_killed_before_its_first_fault_keeps_nobody_out(realish: 
     assert realish.shell.pveha("heal", inventory).out == "nothing to heal\n"
 
 
+@pytest.mark.slow
 def test_a_run_that_may_be_alive_keeps_its_lease(realish: Realish, tmp_path: Path) -> None:
     """With nothing to heal `heal` disturbs nobody, and says why the next run would be refused."""
     inventory = write(realish.describe(), tmp_path / "real.yml")

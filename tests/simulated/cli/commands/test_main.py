@@ -52,6 +52,7 @@ def test_schemas(shell: Shell) -> None:
         assert printed == schema
 
 
+@pytest.mark.slow
 def test_a_reader_who_goes_away_is_no_error(shell: Shell) -> None:
     """As in ``pveha schema inventory | head -1``: nothing on standard error."""
     process = shell.begin("schema", "inventory")
@@ -63,6 +64,7 @@ def test_a_reader_who_goes_away_is_no_error(shell: Shell) -> None:
     assert process.wait(BACKSTOP) == cli.NOBODY_READS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143), (signal.SIGHUP, 129)])
 def test_an_interrupted_check_ends_quietly(realish: Realish, shell: Shell, number: signal.Signals, code: int) -> None:
     """While an endpoint lets us wait, a signal ends the command at once, with one word and no traceback."""
@@ -78,6 +80,7 @@ def test_an_interrupted_check_ends_quietly(realish: Realish, shell: Shell, numbe
     assert err == "pveha: interrupted\n"
 
 
+@pytest.mark.slow
 def test_an_interrupted_check_ends_the_site_it_started(shell: Shell) -> None:
     """SIGTERM in the middle: the simulated site that was started for the check does not outlive it."""
     from pathlib import Path
@@ -93,6 +96,7 @@ def test_an_interrupted_check_ends_the_site_it_started(shell: Shell) -> None:
     assert not list(Path(shell.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
 
 
+@pytest.mark.slow
 def test_help_does_not_import_the_heavy_libraries() -> None:
     """``pveha --help`` loads neither the inventory's nor the wire's libraries."""
     code = "import sys; from pytest_pveha.cli import parser; parser(); print(*sorted(sys.modules))"
@@ -103,6 +107,7 @@ def test_help_does_not_import_the_heavy_libraries() -> None:
     assert not loaded & {"pydantic", "ruamel.yaml", "paramiko", "requests", "proxmoxer", "asyncssh", "pytest"}
 
 
+@pytest.mark.slow
 def test_what_a_file_says_cannot_move_the_cursor(shell: Shell) -> None:
     """Escape sequences in a path are spelled, not sent to the terminal."""
     done = shell.pveha("check", "--no-connect", "\x1b[2J.yml")

@@ -183,6 +183,7 @@ def test_it_is_the_selection_of_the_run(project: Shell) -> None:
     assert done.code == 5
 
 
+@pytest.mark.slow
 def test_a_word_of_pytests_own(project: Shell) -> None:
     """What a run would refuse is refused here; what it would take is taken."""
     done = project.pveha("plan", SIMULATED, "--", "--pveha-real-only")
@@ -205,6 +206,7 @@ def test_a_real_site_is_only_read(realish: Realish, project: Shell) -> None:
     assert realish.touched() == []
 
 
+@pytest.mark.slow
 def test_what_a_real_sites_consent_refuses(realish: Realish, project: Shell) -> None:
     """The refusal of the run stands in the plan, word for word."""
     described = realish.describe()
@@ -218,6 +220,7 @@ def test_what_a_real_sites_consent_refuses(realish: Realish, project: Shell) -> 
     assert "next: To get a consent for this, run: pveha plan real.yml --consent" in done.lines
 
 
+@pytest.mark.slow
 def test_a_plan_that_breaks_nothing_prints_no_consent(project: Shell) -> None:
     """A block without faults would make the inventory invalid."""
     done = project.pveha("plan", "--consent", "--no-connect", "-m", "readiness", SIMULATED)
@@ -268,6 +271,7 @@ def test_the_reset_of_the_site_needs_a_request_of_its_own(realish: Realish, shel
     assert asked("-k", both) == (False, ["site-reset-not-granted"])
 
 
+@pytest.mark.slow
 def test_every_reason_is_told_before_the_window_opens(realish: Realish, project: Shell) -> None:
     """A window that is still closed hides neither a missing kind of fault nor a missing target."""
     described = realish.describe()
@@ -285,6 +289,7 @@ def test_every_reason_is_told_before_the_window_opens(realish: Realish, project:
     assert '--pveha-within "5 min"' in done.out
 
 
+@pytest.mark.slow
 def test_another_cluster_is_not_planned_for(realish: Realish, project: Shell) -> None:
     """Endpoints of one cluster in the inventory of another: nothing that the plan said would be true."""
     described = realish.describe()
@@ -328,6 +333,7 @@ def test_a_second_person_approves(realish: Realish, project: Shell) -> None:
     assert "second signature: valid" in done.lines
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "message"),
     [
@@ -345,6 +351,7 @@ def test_what_cannot_be_used(project: Shell, words: tuple[object, ...], message:
     assert message in done.err + done.out
 
 
+@pytest.mark.slow
 def test_a_key_that_cannot_sign(project: Shell) -> None:
     """It is named, with what to do."""
     planned(project, SIMULATED, "--no-connect")

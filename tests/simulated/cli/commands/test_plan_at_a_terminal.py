@@ -51,6 +51,7 @@ def agree_to_plan(here: whole_run.Place, *options: str) -> tuple[int, str]:
     return plan.returncode, " ".join(shown.decode().split())
 
 
+@pytest.mark.slow
 def test_the_second_signature_comes_before_the_run() -> None:
     approval = {"file": "plan.json.approval", "allowed_signers": "approvers"}
     with whole_run.place() as here:
@@ -62,6 +63,7 @@ def test_the_second_signature_comes_before_the_run() -> None:
     assert code == 1
 
 
+@pytest.mark.slow
 def test_the_plan_succeeds_once_it_has_written_the_first_consent() -> None:
     with whole_run.place() as here:
         YAML().dump(REAL_SITE, here.folder / SITE)

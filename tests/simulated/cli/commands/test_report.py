@@ -62,6 +62,7 @@ def test_an_interrupted_run_gets_its_reports(shell: Shell, run_folder: Path) -> 
     assert "Art. 12(3)" not in page
 
 
+@pytest.mark.slow
 def test_a_run_that_still_writes_is_left_alone(shell: Shell, tmp_path: Path) -> None:
     """Its folder gets nothing, but another one does."""
     folder = tmp_path / "run"
@@ -146,6 +147,7 @@ def test_a_pdf_uses_the_reports_alone(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_bad_input_is_one_message(shell: Shell, run_folder: Path) -> None:
     """Exit code 4 for what is no run or no folder, 6 for a changed journal."""
     (run_folder / "file").write_text("")

@@ -58,6 +58,7 @@ def test_signed_by_whoever_is_intact(shell: Shell, judged: Path, key: Path) -> N
     assert done.code == 0
 
 
+@pytest.mark.slow
 def test_signed_by_an_allowed_signer_is_verified(shell: Shell, judged: Path, key: Path, signers: Path) -> None:
     """With the signers that the reader brings, and the identity they expect."""
     seal(judged, key, SIGNER)

@@ -40,6 +40,7 @@ def test_a_node_with_an_ha_guest_is_refused_because_maintenance_would_migrate_it
     assert (night.end(), state_of(night), night.where(201)) == ([], "online", HOME)
 
 
+@pytest.mark.slow
 def test_ha_does_not_fence_a_node_that_stays_away_for_long_with_a_stopped_guest():
     night = Night(guest(201, ha=True))
     shell(night.gate, "ha-manager set vm:201 --state stopped")
@@ -54,6 +55,7 @@ def test_ha_does_not_fence_a_node_that_stays_away_for_long_with_a_stopped_guest(
     assert state_of(night) == "maintenance"
 
 
+@pytest.mark.slow
 def test_a_playbook_may_end_the_maintenance():
     night = taken_out()
     shell(night.gate, f"ha-manager crm-command node-maintenance disable {HOME}")
@@ -62,6 +64,7 @@ def test_a_playbook_may_end_the_maintenance():
     assert state_of(night) == "maintenance"
 
 
+@pytest.mark.slow
 def test_ha_starts_a_new_test_guest_on_the_node_that_is_put_back():
     night = taken_out()
     night.stage.servicing.put_back(HOME)

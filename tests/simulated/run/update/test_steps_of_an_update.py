@@ -86,6 +86,7 @@ def test_production_stays_away_if_the_run_ends_once_the_command_has_begun(update
     assert (update.at_home, f"unproven {HOME}" in left) == ([], True)
 
 
+@pytest.mark.slow
 def test_production_returns_only_after_the_nodes_trials(update):
     seen = update.plan_trial(Trial.PASSED)
     update.rollout.command_begins(HOME)
@@ -102,6 +103,7 @@ def test_production_stays_away_after_a_failed_trial(update):
     assert (update.at_home, update.rollout.record.state(HOME)) == ([], "unproven")
 
 
+@pytest.mark.slow
 def test_a_node_loses_its_proof_if_a_trial_fails_on_it_later(update):
     update.plan_trial(Trial.PASSED)
     update.rollout.command_begins(HOME)
@@ -112,12 +114,14 @@ def test_a_node_loses_its_proof_if_a_trial_fails_on_it_later(update):
     assert update.rollout.record.state(HOME) == "harmful"
 
 
+@pytest.mark.slow
 def test_a_node_whose_command_has_brought_less_than_another_node_has_is_behind(update):
     assert not update.rollout.why_behind(HOME)
     update.night.sim.replace("node_version", lambda old, node: old if node.name == HOME else "9.1.12")
     assert f"{HOME} has older software" in update.rollout.why_behind(HOME)
 
 
+@pytest.mark.slow
 def test_a_continuation_compares_the_node_with_what_it_had_at_first(update):
     update.rollout.command_begins(HOME)
     continued = Rollout(update.rollout.run, update.rollout.record)
@@ -158,6 +162,7 @@ def test_a_node_with_a_half_installed_package_is_not_rebooted_whatever_the_exit_
     assert node.boot_id() == before
 
 
+@pytest.mark.slow
 def test_a_lost_call_does_not_start_the_command_while_a_colleagues_apt_runs(update, monkeypatch):
     node, looks, started = update.night.site.nodes[HOME], [], []
     run = node.ssh.run
@@ -177,6 +182,7 @@ def test_a_lost_call_does_not_start_the_command_while_a_colleagues_apt_runs(upda
     assert started == []
 
 
+@pytest.mark.slow
 def test_a_lost_call_does_not_show_that_apt_has_ended(update, monkeypatch):
     """The command leaves apt running, which downloads for longer than any wait without progress, and then fails."""
     node, downloads, looks = update.night.site.nodes[HOME], [], []

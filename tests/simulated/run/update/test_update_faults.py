@@ -69,6 +69,7 @@ def test_only_a_clean_reboot_excuses_a_lost_connection(tmp_path, code, event, ve
     assert fault.succeeded(played.observer).verdict == verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [StopAsked, Interrupted])
 def test_a_stop_and_a_signal_wait_for_the_command_however_long_it_takes(tmp_path, monkeypatch, error):
     """``pveha stop`` and the window's end both reach a fault as a reason to stop."""

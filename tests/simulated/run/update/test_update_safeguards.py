@@ -87,6 +87,7 @@ def unproven():
     return night
 
 
+@pytest.mark.slow
 def test_neither_the_end_nor_healing_nor_a_timer_returns_guests_to_an_unproven_node(unproven):
     unproven.alive = False
     unproven.site.clock.sleep(700)
@@ -96,6 +97,7 @@ def test_neither_the_end_nor_healing_nor_a_timer_returns_guests_to_an_unproven_n
     assert {unproven.where(201), unproven.where(202)} <= {"pve1", "pve3"}
 
 
+@pytest.mark.slow
 def test_a_site_that_only_waits_for_a_proof_isnt_dirty(unproven):
     assert not awaited_node(unproven.changes.lines)  # the test guest is still there
     unproven.end()
@@ -106,6 +108,7 @@ def test_a_site_that_only_waits_for_a_proof_isnt_dirty(unproven):
     assert not awaited_node([line for line in left if line.type != "Unproven"])
 
 
+@pytest.mark.slow
 def test_a_fence_that_would_take_too_long_leaves_the_return_to_the_update():
     night = Night(guest(201), local(202))
     night.empty()
@@ -118,6 +121,7 @@ def test_a_fence_that_would_take_too_long_leaves_the_return_to_the_update():
     assert (night.where(201), night.where(202)) == (HOME, HOME)
 
 
+@pytest.mark.slow
 def test_guests_return_to_a_proven_node_and_nothing_leaves_it_for_an_older_one(unproven):
     before = len(unproven.truth)
     unproven.sim.replace("node_version", lambda old, node: "9.1.12" if node.name == HOME else old)

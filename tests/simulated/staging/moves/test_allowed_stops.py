@@ -59,6 +59,7 @@ def test_a_guest_with_pending_changes_neither_makes_room_nor_restarts(full: Movi
     assert (emptied.stops, list(emptied.not_restarted)) == ({}, ["vm:110"])
 
 
+@pytest.mark.slow
 def test_a_vm_migrates_live_and_takes_its_stopped_partner_along() -> None:
     rules = [{"name": "pair", "affinity": "positive", "guests": ["vm:110", "vm:111"]}]
     night = Night(at_home(110, ha=True), at_home(111, ha=True, state="stopped"), blocks=RESTART, rules=rules)
@@ -74,6 +75,7 @@ def test_a_stop_for_memory_allows_no_stop_of_a_guest_that_cannot_move(tmp_path) 
     assert site.refusals() == ["clean-stops-not-granted"]
 
 
+@pytest.mark.slow
 def test_a_vm_restarts_once_on_another_node_is_under_ha_there_and_comes_back_live() -> None:
     night = Night(at_home(110, ha=True), at_home(111, ha=True), blocks=RESTART)
     before = dict(night.resource("vm:110"))
@@ -88,6 +90,7 @@ def test_a_vm_restarts_once_on_another_node_is_under_ha_there_and_comes_back_liv
     assert night.where(110) == HOME
 
 
+@pytest.mark.slow
 def test_the_undo_of_a_restart_is_recorded_before_the_vm_stops() -> None:
     night = Night(at_home(110, ha=True), blocks=RESTART)
     recorded = []
@@ -101,6 +104,7 @@ def test_the_undo_of_a_restart_is_recorded_before_the_vm_stops() -> None:
     assert sorted(recorded) == ["Held", "Moved", "Stopped"]
 
 
+@pytest.mark.slow
 def test_a_vm_that_a_colleague_shuts_down_right_after_its_restart_stays_off() -> None:
     night = Night(at_home(110, ha=True), blocks=RESTART)
     vm, answers = night.world.guests[110], []
@@ -124,6 +128,7 @@ def test_a_vm_that_we_cannot_see_respond_is_not_restarted() -> None:
     assert (night.told("guest_process_stop"), night.told("guest_migrated")) == ([], [110])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", ["start_error", "migration_error"])
 def test_a_vm_whose_restart_fails_runs_at_home_again_and_no_other_follows(point: str) -> None:
     consent = {"consent": CONSENT | {"restart_once": ["vm:110", "vm:111"]}}
@@ -137,6 +142,7 @@ def test_a_vm_whose_restart_fails_runs_at_home_again_and_no_other_follows(point:
     assert started - stopped < 180
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("key", "more"), [("restart_once", {"ha": True}), ("clean_stops", {"storage": "local-lvm"})])
 def test_a_guest_that_does_not_shut_down_is_named_with_a_remedy_that_fits(key: str, more: dict) -> None:
     night = Night(at_home(110, acpi=False, **more), blocks={"consent": CONSENT | {key: ["vm:110"]}})
@@ -157,6 +163,7 @@ def test_a_failed_shutdown_refuses_its_node_only_while_that_guest_must_stop(tmp_
         assert evacuations.refusals("pve1") == refusals
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_left", [False, True])
 def test_a_vm_runs_again_if_the_runner_is_lost_during_its_restart(*, has_left: bool) -> None:
     night = Night(at_home(110, ha=True), blocks=RESTART)
@@ -219,6 +226,7 @@ def test_a_run_shuts_down_no_guest_of_a_target_that_its_plan_has_not_announced()
     assert night.told("guest_process_stop") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_arrived", [False, True])
 def test_without_the_runner_a_guest_that_makes_room_starts_only_if_no_visitor_came(*, has_arrived: bool) -> None:
     night = crowded_night()
@@ -228,6 +236,7 @@ def test_without_the_runner_a_guest_that_makes_room_starts_only_if_no_visitor_ca
     assert (night.heal(), night.where(110), night.where(130)) == ([], HOME, "pve3")
 
 
+@pytest.mark.slow
 def test_a_guest_that_makes_room_stays_down_and_listed_while_the_visitor_cannot_leave() -> None:
     night = crowded_night()
     night.empty()

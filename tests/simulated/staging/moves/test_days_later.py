@@ -14,6 +14,7 @@ from pytest_pveha.staging.moves.failback import keep_ha_away
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest, local
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restorer", ["run", "timer"])
 def test_failback_is_given_back_after_groups_have_become_rules(restorer):
     night = Night(guest(201, ha=True), guest(202, ha=True, node="pve3"), version="8.4.14")

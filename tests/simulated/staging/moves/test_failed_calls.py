@@ -36,6 +36,7 @@ def fail_once(monkeypatch, owner, name, when=lambda: True, times=1):
     monkeypatch.setattr(owner, name, failing)
 
 
+@pytest.mark.slow
 def test_production_does_not_follow_a_harmed_test_guest_after_an_error(monkeypatch):
     night = Night(guest(201), guest(202))
     night.empty()
@@ -46,6 +47,7 @@ def test_production_does_not_follow_a_harmed_test_guest_after_an_error(monkeypat
     assert HOME not in (night.where(201), night.where(202))
 
 
+@pytest.mark.slow
 def test_failback_stays_off_after_harm_on_the_way_home_and_an_error(monkeypatch):
     night = Night(guest(201, ha=True), guest(202))
     night.prefer_home("vm:201")
@@ -57,6 +59,7 @@ def test_failback_stays_off_after_harm_on_the_way_home_and_an_error(monkeypatch)
     assert night.where(201) != HOME
 
 
+@pytest.mark.slow
 def test_no_guest_returns_if_an_error_hides_whether_the_started_ones_respond(monkeypatch):
     night = Night(guest(201), local(202))
     night.empty()
@@ -67,6 +70,7 @@ def test_no_guest_returns_if_an_error_hides_whether_the_started_ones_respond(mon
     assert night.where(201) == HOME
 
 
+@pytest.mark.slow
 def test_a_timer_that_could_not_be_withdrawn_is_reported_and_does_not_fire(monkeypatch):
     night = Night(guest(201, ha=True), guest(202))
     night.prefer_home("vm:201")
@@ -78,6 +82,7 @@ def test_a_timer_that_could_not_be_withdrawn_is_reported_and_does_not_fire(monke
     assert night.where(201) != HOME
 
 
+@pytest.mark.slow
 def test_a_timer_is_armed_again_if_only_the_reply_to_its_withdrawal_was_lost(monkeypatch):
     night = Night(guest(201, ha=True))
     night.prefer_home("vm:201")
@@ -97,6 +102,7 @@ def test_a_timer_is_armed_again_if_only_the_reply_to_its_withdrawal_was_lost(mon
     assert night.where(201) == HOME
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("updated_before", [False, True])
 def test_an_update_that_is_refused_for_a_timer_keeps_production_only_off_a_changed_node(monkeypatch, updated_before):
     night = Night(guest(201, ha=True))
@@ -122,6 +128,7 @@ def with_trial(night, run):
     night.stage.trials.planned = (trial, *night.stage.trials.planned)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("errors", "returns"), [(1, True), (2, False)])
 @pytest.mark.parametrize("step", ["trial", "test guest"])
 def test_production_returns_only_after_its_way_was_tried_to_the_end(monkeypatch, step, errors, returns):

@@ -29,6 +29,7 @@ def refused(night):
     return carried_by(caught.value)[0]
 
 
+@pytest.mark.slow
 def test_a_test_guest_takes_each_route_first_and_then_the_least_important_guest():
     night = Night(*FOUR)
     night.empty()
@@ -52,6 +53,7 @@ def test_migrations_that_freeze_guests_freeze_only_the_test_guest():
     assert (night.harm, night.told("guest_migrated"), night.end()) == ([("silent-after-move", "vm:9100")], [], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["vm", "ct"])
 def test_an_unlisted_guest_that_loses_its_network_goes_back_and_none_follows(kind):
     night = Night(guest(110, kind=kind), guest(111, kind=kind), local(112))
@@ -71,6 +73,7 @@ def test_no_guest_follows_one_that_freezes_on_its_way_home():
     assert len({110, 111}.intersection(night.told("guest_migrated"))) == 1
 
 
+@pytest.mark.slow
 def test_a_vlan_that_is_missing_on_one_node_cuts_off_one_guest():
     tagged = {vmid: {"net0": f"virtio=BC:24:11:00:01:{vmid - 100},bridge=vmbr0,tag=20"} for vmid in range(112, 118)}
     night = Night(*(guest(vmid, ha=vmid in tagged) for vmid in range(110, 118)), config=tagged, links=2)
@@ -79,6 +82,7 @@ def test_a_vlan_that_is_missing_on_one_node_cuts_off_one_guest():
     assert (len(night.harm), night.end()) == (1, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ha", [True, False])
 @pytest.mark.parametrize("how", ["kill_guest", "reboot_guest"])
 def test_a_vm_that_dies_after_its_migration_is_counted_and_runs_at_home_again(ha, how):
@@ -91,6 +95,7 @@ def test_a_vm_that_dies_after_its_migration_is_counted_and_runs_at_home_again(ha
         night.stage.empty("pve1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ha", [True, False])
 def test_a_vm_that_dies_while_it_is_away_is_counted_and_started(ha):
     night = Night(guest(110, ha=ha))
@@ -100,6 +105,7 @@ def test_a_vm_that_dies_while_it_is_away_is_counted_and_started(ha):
     assert (night.end(), night.harm, night.where(110)) == ([], [("crashed-after-move", "vm:110")], HOME)
 
 
+@pytest.mark.slow
 def test_a_reboot_that_a_colleague_asks_for_is_no_crash():
     night = Night(guest(110))
     night.empty()
@@ -109,6 +115,7 @@ def test_a_reboot_that_a_colleague_asks_for_is_no_crash():
     assert (night.end(), night.harm, night.where(110)) == ([], [], HOME)
 
 
+@pytest.mark.slow
 def test_a_guest_that_stays_frozen_is_left_as_ours_and_never_reset():
     night = Night(guest(110))
     night.sim.every(1, lambda: night.told("guest_migrated") and freeze(night.world.guests[110]))
@@ -117,6 +124,7 @@ def test_a_guest_that_stays_frozen_is_left_as_ours_and_never_reset():
     assert (night.end(), night.where(110), night.told("guest_process_stop")) == (["silent vm:110"], HOME, [])
 
 
+@pytest.mark.slow
 def test_production_stays_off_a_node_that_came_back_deaf_until_it_is_repaired():
     night, deaf = Night(*FOUR), {HOME}
     night.prefer_home("vm:110")
@@ -133,6 +141,7 @@ def test_production_stays_off_a_node_that_came_back_deaf_until_it_is_repaired():
     assert "failback" not in night.resource("vm:110")
 
 
+@pytest.mark.slow
 def test_a_setting_that_a_node_has_restored_is_not_listed_as_left():
     night = Night(guest(110, ha=True), guest(111))
     night.prefer_home("vm:110")
@@ -143,6 +152,7 @@ def test_a_setting_that_a_node_has_restored_is_not_listed_as_left():
     assert night.end() == ["moved vm:111"]
 
 
+@pytest.mark.slow
 def test_a_failed_migration_brings_the_others_back_before_any_shutdown():
     night = Night(guest(110), guest(111, ha=True), local(112))
     night.sim.replace("migration_error", lambda _, one, node, target: "ERROR: no way" if one.vmid == 111 else "")
@@ -170,6 +180,7 @@ def test_nothing_moves_without_consent(narrower):
     assert night.told("guest_migrated") == []
 
 
+@pytest.mark.slow
 def test_no_guest_leaves_after_pveha_stop():
     night = Night(*FOUR, local(114))
     night.on_arrival(lambda one, node: one.vmid < TEST_GUEST and setattr(night, "stop", "anna asked"))
@@ -178,6 +189,7 @@ def test_no_guest_leaves_after_pveha_stop():
     assert (night.end(), len(night.told("guest_migrated")), night.told("guest_process_stop")) == ([], 2, [])
 
 
+@pytest.mark.slow
 def test_the_loss_of_another_node_ends_the_moves_and_is_a_finding():
     nodes = [{"name": f"pve{number}", "nodeid": number} for number in (1, 2, 3, 4)]
     night = Night(*FOUR, nodes=nodes)
@@ -188,6 +200,7 @@ def test_the_loss_of_another_node_ends_the_moves_and_is_a_finding():
     assert (len(night.told("guest_migrated")), night.harm) == (2, [("node-lost-during-moves", "pve4")])
 
 
+@pytest.mark.slow
 def test_a_guest_that_a_balancer_brings_back_leaves_again_once():
     night = Night(guest(110, ha=True))
     for _ in range(2):
@@ -198,6 +211,7 @@ def test_a_guest_that_a_balancer_brings_back_leaves_again_once():
     assert "balancer@pve" in refused(night).text
 
 
+@pytest.mark.slow
 def test_guests_stop_and_start_in_their_order():
     night = Night(local(110), local(111), config={110: {"startup": "order=1,up=60"}, 111: {"startup": "order=2"}})
     night.empty()
@@ -212,6 +226,7 @@ def test_guests_move_one_at_a_time_over_corosyncs_only_nic(links, count):
     assert planned_moves.at_once(Night(links=links).site, [HOME, "pve1"]) == count
 
 
+@pytest.mark.slow
 def test_no_two_migrations_overlap_on_corosyncs_only_nic():
     night, counts = Night(*(guest(vmid, ha=True) for vmid in range(110, 116)), links=1), set()
 
@@ -224,6 +239,7 @@ def test_no_two_migrations_overlap_on_corosyncs_only_nic():
     assert (night.end(), max(counts)) == ([], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ha", [True, False])
 @pytest.mark.parametrize("turn", [3, 4])
 def test_a_guest_in_single_file_is_still_watched_after_it_has_responded(turn, ha):
@@ -249,6 +265,7 @@ def test_a_guest_is_watched_by_whatever_responds():
     assert ways == [["its address 10.97.0.110"], ["its agent"], []]
 
 
+@pytest.mark.slow
 def test_a_migration_waits_for_the_guests_replication():
     job = {"guest": "vm:110", "target": "pve1", "seconds": 200, "minutes": 60}
     night, during = Night(guest(110, storage="tank"), storages=[ZFS], replication=[job]), []
@@ -276,6 +293,7 @@ def test_connections_are_handed_over_if_both_nodes_can(source, target, kept):
     assert posted.get("with-conntrack-state") == kept
 
 
+@pytest.mark.slow
 def test_a_fault_is_refused_while_production_runs_on_its_node():
     night = Night(guest(110))
     guard = Guard(night.inventory, night.observer, None, History())

@@ -34,6 +34,7 @@ def test_a_guest_that_freezes_after_its_return_stops_the_run_and_stays_open():
     assert silence["low"] <= frozen_at <= silence["high"] < frozen_at + 90 * SECOND
 
 
+@pytest.mark.slow
 def test_a_moved_vm_that_installs_updates_for_long_holds_the_run_up_but_is_not_harmed():
     night = back_home()
     vm = night.world.guests[201]
@@ -96,6 +97,7 @@ def test_what_others_do_to_a_moved_guest_is_no_harm(what):
     assert (night.harm, night.where(201)) == ([], {"migration": "pve3", "own reboot": HOME}.get(what))
 
 
+@pytest.mark.slow
 def test_a_container_that_ha_restarts_between_two_questions_has_crashed_but_its_own_reboot_is_no_harm():
     night = Night(guest(201, kind="ct", boot_seconds=5, ha=True))
     night.empty()
@@ -138,6 +140,7 @@ def test_a_containers_restart_while_the_others_still_move_is_judged_too(by_a_col
     assert (night.end(), night.harm) == ([], harm)
 
 
+@pytest.mark.slow
 def test_a_guest_that_cannot_be_asked_is_not_harmed_but_nothing_more_moves(monkeypatch):
     def silent(*_):
         raise Unreachable("no answer")
@@ -164,6 +167,7 @@ def test_a_snapshot_or_backup_that_has_ended_does_not_explain_a_crash(task):
     assert (night.end(), night.harm, night.where(201)) == ([], [("crashed-after-move", "vm:201")], HOME)
 
 
+@pytest.mark.slow
 def test_a_crash_during_a_backup_counts_when_the_backup_has_ended():
     night = back_home()
     night.world.guests[201].lock = "backup"

@@ -15,6 +15,7 @@ def replace_runner(night: Night) -> None:
     replace_guest(night.sim, night.world.guests[RUNNER], "new", "ci@pve")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [5, 25, 45, 65])
 def test_a_guest_that_is_replaced_during_the_evacuation_leaves_too(seconds: int) -> None:
     night = Night(guest(110), guest(RUNNER))
@@ -27,6 +28,7 @@ def test_a_guest_that_is_replaced_during_the_evacuation_leaves_too(seconds: int)
     assert set(night.harm) <= {("moved-unseen", f"vm:{RUNNER}")}, "only the warning about a guest that still boots"
 
 
+@pytest.mark.slow
 def test_a_guest_that_others_bring_back_twice_stays_unless_it_is_a_new_one() -> None:
     night = Night(guest(RUNNER))
 

@@ -12,6 +12,7 @@ def booting_for(seconds, slow):
     return night
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slow", [local(202), guest(202, kind="ct")])
 def test_a_slow_boot_is_awaited(slow):
     night = booting_for(390, slow)
@@ -19,6 +20,7 @@ def test_a_slow_boot_is_awaited(slow):
     assert night.world.guest_answering(202)
 
 
+@pytest.mark.slow
 def test_a_boot_that_never_ends_stays_open_and_proves_nothing():
     night = booting_for(9000, local(202))
     assert night.end() == ["silent vm:202"]

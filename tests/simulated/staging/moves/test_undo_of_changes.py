@@ -61,6 +61,7 @@ def test_the_journal_undoes_a_run_that_dies_right_after_a_request(change):
     assert ({night.where(vmid) for vmid in ALL}, settings(night)) == ({HOME}, AS_FOUND)
 
 
+@pytest.mark.slow
 def test_a_stage_line_of_version_0_2_is_still_undone():
     night = mixed()
     night.empty()
@@ -87,6 +88,7 @@ def test_the_nodes_keep_changes_and_timers_between_tests_and_act_only_when_the_r
     assert (night.where(112), night.where(113), settings(night)) == (HOME, HOME, AS_FOUND)
 
 
+@pytest.mark.slow
 def test_a_timer_waits_for_quorum_and_outlives_a_reboot():
     night = Night(local(112))
     night.empty()
@@ -115,6 +117,7 @@ def test_a_containers_move_ends_without_the_runner(starts_there):
     assert night.where(111) in (("pve1", "pve3") if starts_there else (HOME,))
 
 
+@pytest.mark.slow
 def test_a_dead_node_keeps_only_its_own_undos_open():
     night = mixed()
     night.empty()
@@ -140,6 +143,7 @@ def test_ha_does_not_get_a_guest_with_local_disks_back_while_its_node_is_dead():
     assert night.resource("vm:113")["state"] == "ignored"
 
 
+@pytest.mark.slow
 def test_guests_start_first_and_one_that_cannot_holds_up_no_other_undo():
     night = mixed()
     night.empty()
@@ -149,6 +153,7 @@ def test_guests_start_first_and_one_that_cannot_holds_up_no_other_undo():
     assert night.told("guest_process_start", "at")[0] < night.told("guest_migrated", "at")[0]
 
 
+@pytest.mark.slow
 def test_accept_leaves_guests_elsewhere_but_starts_those_that_are_down():
     night = Night(guest(110), local(112))
     night.empty()
@@ -156,6 +161,7 @@ def test_accept_leaves_guests_elsewhere_but_starts_those_that_are_down():
     assert (night.heal(accept=True), night.where(110), night.where(112)) == ([], there, HOME)
 
 
+@pytest.mark.slow
 def test_a_colleagues_changes_stay():
     night = Night(guest(110), guest(111, kind="ct"))
     options = night.world.pmxcfs.store.options
@@ -170,6 +176,7 @@ def test_a_colleagues_changes_stay():
     assert options["crs"] == BALANCED | {"ha": "dynamic"}
 
 
+@pytest.mark.slow
 def test_a_backup_keeps_no_guest_down_beyond_the_plan():
     night = Night(local(112), downtime=600)
     night.empty()
@@ -200,12 +207,14 @@ def test_a_test_guest_is_removed_whatever_its_storage_calls_its_disk(monkeypatch
     assert (night.end(), TEST_GUEST in night.world.guests) == ([], False)
 
 
+@pytest.mark.slow
 def test_a_test_guest_with_a_stuck_task_is_destroyed():
     night = Night()
     night.world.open_task(night.world.nodes[HOME], "qmigrate", str(TEST_GUEST), "root@pam")
     assert (night.end(), TEST_GUEST in night.world.guests) == ([], False)
 
 
+@pytest.mark.slow
 def test_a_living_runner_renews_the_timers_until_it_lets_go():
     night = Night(local(112))
     night.empty()

@@ -97,6 +97,7 @@ def test_failback_stays_off_if_the_node_comes_back_older(ending):
     assert (night.resource("vm:201")["failback"], downgrades(night)) == (0, [])
 
 
+@pytest.mark.slow
 def test_an_ordinary_run_uses_a_cluster_whose_versions_differ():
     night = Night(guest(201))
     with_versions(night, "9.1.12", OTHERS)

@@ -23,6 +23,7 @@ def _forgotten() -> Iterator[None]:
     redaction._hidden = before
 
 
+@pytest.mark.slow
 @given(st.text(st.characters(max_codepoint=127, categories=("L", "N", "P")), min_size=9), st.text(max_size=20))
 def test_a_hidden_secret_is_never_shown(secret: str, around: str) -> None:
     """Whatever stands around it, a hidden secret is gone, plain and as in an address."""

@@ -68,6 +68,7 @@ def folder(tmp_path: Path) -> Folder:
     return Folder(tmp_path)
 
 
+@pytest.mark.slow
 def test_the_verdict_names_who_approved(folder: Folder) -> None:
     """Who, with which key, under which plan: in verdict.json by its schema, in the report and in what verify says."""
     said = folder.verdict["approval"]

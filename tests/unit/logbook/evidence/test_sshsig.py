@@ -68,6 +68,7 @@ def test_openssh_accepts_what_we_sign(tmp_path: Path, kind: str) -> None:
     sshsig.verify(DATA, armored, allowed, WHO)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_we_accept_what_openssh_signs(tmp_path: Path, kind: str) -> None:
     """A signature made by ssh-keygen -Y sign passes our verifier, and fails for other data."""
@@ -207,6 +208,7 @@ def test_a_byte_order_mark_is_no_part_of_a_signers_name(key: Path) -> None:
     assert sshsig.signers(DATA, sshsig.sign(DATA, key), text) == [WHO]
 
 
+@pytest.mark.slow
 def test_the_command_that_signs_by_hand_leaves_a_folder_that_verifies(tmp_path: Path) -> None:
     key = make_key(tmp_path / "my id", "-t", "ed25519", "-N", "secret")
     with pytest.raises(EvidenceError) as refused:
@@ -219,6 +221,7 @@ def test_the_command_that_signs_by_hand_leaves_a_folder_that_verifies(tmp_path: 
     )
 
 
+@pytest.mark.slow
 def test_a_key_with_a_passphrase_is_refused(tmp_path: Path) -> None:
     """A key that needs a passphrase is refused, with the command that signs by hand."""
     key = make_key(tmp_path / "id", "-t", "ed25519", "-N", "secret")
@@ -248,6 +251,7 @@ def add_to_agent(key: Path, passphrase: str) -> None:
     subprocess.run(["ssh-add", "-q", key], env=forced, stdin=subprocess.DEVNULL, check=True)
 
 
+@pytest.mark.slow
 def test_an_agent_signs(tmp_path: Path, agent: Path) -> None:
     """With a public key, or a private one behind a passphrase, whose private half it holds; else it is told how."""
     key = make_key(tmp_path / "id", "-t", "ed25519", "-N", "secret")

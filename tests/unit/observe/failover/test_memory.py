@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import product
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -33,6 +34,7 @@ def test_guests_that_are_bound_to_one_node_share_its_room() -> None:
     assert [one.sid for one in never_placed({"a": 4, "b": 3}, {"n1": 5, "n2": 99}, bound)] == ["b"]
 
 
+@pytest.mark.slow
 @given(
     st.dictionaries(GUESTS, st.integers(0, 9)),
     st.fixed_dictionaries(dict.fromkeys(NODES, st.integers(0, 12))),

@@ -98,6 +98,7 @@ def test_counts_and_least_values() -> None:
 VALUES = st.lists(st.floats(1, 1000), min_size=1, max_size=6)
 
 
+@pytest.mark.slow
 @given(VALUES, VALUES, st.randoms(use_true_random=False))
 def test_the_order_of_samples_does_not_matter(before: list[float], after: list[float], chance: random.Random) -> None:
     """The same values give the same answer in any order."""
@@ -109,6 +110,7 @@ def test_the_order_of_samples_does_not_matter(before: list[float], after: list[f
     assert compare(earlier, now) == rows
 
 
+@pytest.mark.slow
 @given(VALUES, st.data())
 def test_values_within_the_earlier_range_are_no_change(before: list[float], data: st.DataObject) -> None:
     """However many there are."""
@@ -117,6 +119,7 @@ def test_values_within_the_earlier_range_are_no_change(before: list[float], data
     assert one(earlier, [sample(value, str(number)) for number, value in enumerate(now)]).state == "same"
 
 
+@pytest.mark.slow
 @given(VALUES, st.floats(1.0, 1.14), st.integers(2, 5))
 def test_noise_below_fifteen_percent_is_no_change(before: list[float], factor: float, events: int) -> None:
     """Neither slower nor faster."""
@@ -126,6 +129,7 @@ def test_noise_below_fifteen_percent_is_no_change(before: list[float], factor: f
         assert one(earlier, [sample(value, str(number)) for number in range(events)]).state == "same"
 
 
+@pytest.mark.slow
 @given(VALUES, VALUES)
 def test_more_earlier_runs_never_make_a_run_worse_by_their_range(before: list[float], after: list[float]) -> None:
     """A run that is compared with itself as well is the same."""

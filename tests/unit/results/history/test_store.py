@@ -53,6 +53,7 @@ def test_a_run_that_was_just_sealed_is_not_read_again(tmp_path: Path, opened: li
     assert opened == []
 
 
+@pytest.mark.slow
 def test_more_than_a_hundred_runs_count(tmp_path: Path) -> None:
     """Readiness runs don't take away a proof, however many there are."""
     site = sealed(tmp_path, FIRST, a_run()).parent
@@ -194,6 +195,7 @@ def test_a_verdict_that_was_changed_and_sealed_again_is_not_stored(tmp_path: Pat
     assert not (folder.parent / NAME).exists()
 
 
+@pytest.mark.slow
 def test_runs_can_store_at_the_same_time(tmp_path: Path, opened: list[str]) -> None:
     """No row is lost."""
     folders = [sealed(tmp_path, f"2026010{day}T080000Z-r{day}", a_run()) for day in range(1, 9)]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from itertools import chain
 
+import pytest
+
 from pytest_pveha.cli.commands.report import FRAMEWORKS
 from pytest_pveha.judge.statements import REQUIREMENTS
 from pytest_pveha.results.report.badges import badge
@@ -66,6 +68,7 @@ def test_results_are_ordered_by_requirement() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_the_page_shows_them() -> None:
     """By default no framework; a chosen one alone, with each result."""
     verdict, timelines, environment = samples.run()

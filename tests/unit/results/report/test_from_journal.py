@@ -123,6 +123,7 @@ def test_the_offline_timestamp_names_the_certificates(
     assert capsys.readouterr().out.endswith(f" --reply reply.tsr{end}\n")
 
 
+@pytest.mark.slow
 def test_a_run_folder_is_sealed_and_judged_again(tmp_path: Path) -> None:
     """Journal, verdict and page are sealed; verify judges the journal again; an edited verdict is found."""
     run = tmp_path / "run"

@@ -30,6 +30,7 @@ def real_tests():
     return StoredVerdict.read(judge(journals.journal("real/326ffc19")).to_json()).tests
 
 
+@pytest.mark.slow
 def test_a_guest_that_was_never_seen_down_gets_no_warning(real_tests):
     (way_home,) = (test for test in real_tests if test.id == "return[pve2]")
     assert (way_home.verdict, way_home.findings) == ("accepted", [])

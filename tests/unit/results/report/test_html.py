@@ -234,6 +234,7 @@ def test_a_verdict_of_a_later_version_is_never_green() -> None:
     assert (badge("splendid").text, of_run("splendid").text) == ("not proven yet", "Not proven yet")
 
 
+@pytest.mark.slow
 def test_how_the_site_was_left_is_told() -> None:
     """The page lists each difference from the site as found, and says so if the site wasn't compared."""
     assert "As found → as left: HA rule pin: nodes=pve1 → absent" in page().words()

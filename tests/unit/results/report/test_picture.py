@@ -2,6 +2,7 @@
 
 from itertools import combinations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -10,6 +11,7 @@ from pytest_pveha.results.report.picture import WIDTH, Bar, Lane, Mark, _extent,
 SECONDS = st.floats(1, 7200)
 
 
+@pytest.mark.slow
 @given(fenced=SECONDS, restart=st.floats(0, 600), boot=st.floats(0, 3600), rto=SECONDS)
 def test_no_mark_covers_another_or_leaves_the_picture(fenced, restart, boot, rto):
     marks = [

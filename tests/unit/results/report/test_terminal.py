@@ -58,6 +58,7 @@ def test_the_summary_says_what_colleagues_changed() -> None:
     assert "changed by others, and left so: x (eve)" in summary_lines(StoredRun.read(verdict, environment))
 
 
+@pytest.mark.slow
 def test_a_summary_never_fills_the_screen() -> None:
     """Hundreds of failures, warnings and gaps fit in 30 lines."""
     verdict, _, _ = samples.run(rejected=True)

@@ -51,6 +51,7 @@ def slow_phases(verdict: dict[str, Any]) -> set[str]:
     return {one["fields"].get("slow_phase") for test in verdict["tests"] for one in test["findings"]} - {None}
 
 
+@pytest.mark.slow
 def test_a_quick_run_leads_with_the_classic_tests_and_counts_no_combinations() -> None:
     verdict = stored(QUICK)
     short = summarise(StoredRun.read(verdict))
@@ -115,12 +116,14 @@ def test_a_statement_is_not_proven_if_its_warning_says_that_guests_did_not_move(
     assert statement(row, {test["id"]: JudgedTest.read(test | {"claims": []})}).word == results.PROVEN
 
 
+@pytest.mark.slow
 def test_the_end_of_an_update_is_no_cause_beside_its_reason() -> None:
     first, *others = summarise(StoredRun.read(stored("real/06d1df67"))).causes
     assert first.sentence.startswith("A test guest with the hardware of dns ")
     assert [cause.sentence for cause in others if "hardware" in cause.sentence] == []
 
 
+@pytest.mark.slow
 def test_a_restore_without_a_look_at_the_content_is_not_proven_yet() -> None:
     verdict = stored("real/057dd527")
     (statement,) = (row for row in statements(StoredVerdict.read(verdict)) if row.text.startswith("Backups restore"))
@@ -129,6 +132,7 @@ def test_a_restore_without_a_look_at_the_content_is_not_proven_yet() -> None:
     assert caveats.NO_CONTENT in statement.note
 
 
+@pytest.mark.slow
 def test_a_slow_boot_is_one_finding_and_rejects_one_statement(slow_boot: list[Line]) -> None:
     verdict = judge(slow_boot).to_json()
     (finding,) = (one for one in findings(StoredRun.read(verdict)) if one.severity == "high")
@@ -143,6 +147,7 @@ def test_a_late_guest_rejects_ceph_if_no_other_statement_tells_of_it(slow_boot: 
     assert rejected(judge(alone).to_json()["requirements"]) == ["ceph"]
 
 
+@pytest.mark.slow
 def test_a_late_guest_hides_no_failure_of_ceph(slow_boot: list[Line]) -> None:
     assert "ceph" in rejected(with_objective(slow_boot, "unserved", -1)["requirements"])
 

@@ -225,6 +225,7 @@ def test_refused_configuration_is_said_and_blames_no_guest() -> None:
     assert (fates(row(forecast, "node", "n2")), len(forecast.unknown)) == ({"a": "restarts"}, 1)
 
 
+@pytest.mark.slow
 def test_large_cluster_is_read_once_and_told_in_few_sentences() -> None:
     cluster = Cluster([Vm(f"g{number}", f"n{number % 16 + 1}", gib=1) for number in range(320)], count=16)
     lost = row(what_if(cluster.site()), "node", "n2")

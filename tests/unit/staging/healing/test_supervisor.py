@@ -31,6 +31,7 @@ SOON, LONG = 3.0, 60.0
 """Real seconds: a supervisor that waited for nothing would have ended in the first; no result depends on the second."""
 
 
+@pytest.mark.slow
 def test_a_run_that_still_lives_is_not_healed_behind_its_back(tmp_path: Path) -> None:
     """Its hold on the site may be the last thing it lets go: who came before was turned away, and healed nothing."""
     (tmp_path / "raw").mkdir()
@@ -56,6 +57,7 @@ def is_spared(process: Path) -> bool:
     return int((process / "oom_score_adj").read_text()) == -900
 
 
+@pytest.mark.slow
 def test_what_ends_the_run_leaves_the_supervisor_alone(tmp_path: Path) -> None:
     """Jenkins' abort ends every process that carries its cookie, a terminal's end its session; without memory the
     kernel takes others first."""
@@ -116,6 +118,7 @@ def test_the_supervisor_has_the_secrets_of_the_inventory(tmp_path: Path, monkeyp
     assert not {*COOKIE, "JENKINS_NODE_COOKIE"} & environment.keys()
 
 
+@pytest.mark.slow
 def test_the_supervisor_survives_an_aborted_build(tmp_path: Path) -> None:
     """Jenkins sends SIGTERM to all children of the run, also to one that is just starting. It still tries to heal."""
     (tmp_path / "raw").mkdir()
