@@ -361,7 +361,10 @@ class _Job:
         """
         disturbing_runs = [run for run in self.site.runs if run.has_disturbed]
         last_round = disturbing_runs[-len(self.site.inventory.model.nodes) :]
+        out_of_reach = self.site.inventory.model.nodes.keys() - set(self.reached)
         for step in self.site.fresh:
+            if not step.run.entry.targets and target_of(step.id) in out_of_reach:
+                continue  # the loss of another node wouldn't repeat it
             if step.is_step and not step.is_accepted and step.run in last_round:
                 failures = [run for run in self.site.tries if _has_not_passed(run, step.id)]
                 text = f"{step.id} was {step.outcome} in run {step.run.id}."

@@ -184,15 +184,11 @@ class Guard:
         """Return the journal's line about the test guests, with a forecast for production if that is never crashed."""
         inventory = self._inventory
         guests: dict[str, ForecastGuest] = {}
-        may_restart = None
         if never_crashes(inventory.production):
             for node in inventory.model.nodes:
                 with self._observer.tolerating(f"no forecast for {node}", SiteError):
                     guests |= self._forecaster.line("", [node], lives_on=0.0, gone=(), alone=True).guests
-            if (consent := inventory.model.consent) is not None:
-                granted = (*consent.clean_stops, *consent.stops_for_memory, *consent.restart_once)
-                may_restart = sorted({*inventory.own_ids, *granted})
-        return ProductionLine(inventory.production, sorted(inventory.own_ids), guests, may_restart)
+        return ProductionLine(inventory.production, sorted(inventory.own_ids), guests)
 
     def announce(self, fault: Fault) -> None:
         """Call the site's command before the loss of a node, once for each. If it fails, the run goes on."""

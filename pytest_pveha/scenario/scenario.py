@@ -62,9 +62,6 @@ HOLD_INTERVAL = 5.0
 FAULT_HOLD_INTERVAL = 2.0
 """Seconds between two polls while a test holds a fault, whose first seconds count."""
 
-PLANNED_WORK = frozenset({"guest-moved", "maintenance", "clean-reboot", "clean-power-off"})
-"""The kinds of fault after which a guest keeps responding while it migrates, or waits for its turn."""
-
 Thing = TypeVar("Thing")
 
 
@@ -129,7 +126,6 @@ class Scenario:
         self._claims = Claims(observer, begin=self.before_claims)
         self._time_limits = TimeLimits(observer, objectives.rto)
         self._open_faults = ExitStack()
-        self._fault_kinds: set[str] = set()
         self._without_ha = GuestsWithoutHa(observer, found)
 
     @property
@@ -347,7 +343,6 @@ class Scenario:
 
         ``finish`` ends a fault that is still active, because pytest closes a fixture's ``with`` only after ``finish``.
         """
-        self._fault_kinds.add(kind)
         request = FaultRequest(make, kind, victims, at_most, dies, grace, trial)
         with ExitStack() as active_fault:
             self._open_faults.callback(active_fault.close)
@@ -448,8 +443,6 @@ class Scenario:
         none: bool = False,
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""
-        if measure.measure == "recovery_time" and self._fault_kinds and self._fault_kinds <= PLANNED_WORK:
-            measure = replace(measure, measure="downtime")  # the time since the fault would include the migration
         why_unprovable = self._fence_paths.why_unprovable(measure.measure)
         if why_unprovable:  # the judge then reports the claim as not proven, with this reason
             measure = replace(measure, params={**measure.params, UNWATCHED: why_unprovable})

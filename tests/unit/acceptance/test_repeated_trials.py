@@ -65,3 +65,11 @@ def test_the_job_repeats_a_trial_that_stopped_a_run_before_its_fault_and_then_gi
         fail_trial(lab, trial)
         due = due_steps(lab.status(), [POWER, restore_test("vm:101")], [POWER], ["pve1", "pve2", "pve3"])
         assert (due.only, due.nodes, bool(due.given_up)) == (expected, [], not expected)
+
+
+@pytest.mark.parametrize("reached", [["pve1", "pve2"], ["pve2"]])
+def test_a_failed_evacuation_costs_no_other_node_its_power(lab, reached):
+    turns(lab)
+    fail_trial(lab, "evacuation[pve1]")
+    due = due_steps(lab.status(), [POWER], [POWER], reached)
+    assert (due.only, due.nodes) == ([], ["pve1"])

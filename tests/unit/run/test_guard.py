@@ -142,21 +142,12 @@ def test_only_the_sudden_loss_of_known_nodes_gets_a_forecast(fault: Fault, lives
     assert asked == lives_on
 
 
-@pytest.mark.parametrize(("mode", "may_restart"), [("spare", ["ct:1", "vm:2", "vm:3", "vm:9100"]), ("once", None)])
-def test_healing_of_spared_production_may_restart_only_test_guests_and_those_in_the_consent(mode, may_restart):
-    consent = SimpleNamespace(clean_stops=["ct:1"], stops_for_memory=["vm:2"], restart_once=["vm:3"])
-    guard = guard_of()
-    guard._inventory.production, guard._inventory.own_ids = mode, {"vm:9100"}
-    guard._inventory.model = SimpleNamespace(nodes=[], consent=consent)
-    assert guard.production().may_restart == may_restart
-
-
 def test_spared_production_gets_a_forecast_for_the_power_loss_of_each_node() -> None:
     def line(name: str, nodes: list[str], **how: object) -> SimpleNamespace:
         assert how == {"lives_on": 0, "gone": (), "alone": True}
         return SimpleNamespace(guests={f"guest of {node}": None for node in nodes})
 
     guard = guard_of()
-    guard._inventory.production, guard._inventory.model = "spare", SimpleNamespace(nodes=["n1", "n2"], consent=None)
+    guard._inventory.production, guard._inventory.model = "spare", SimpleNamespace(nodes=["n1", "n2"])
     guard._forecaster.line = line
     assert list(guard.production().forecast) == ["guest of n1", "guest of n2"]
