@@ -339,6 +339,11 @@ class Fault(ABC):
         """The nodes, guests, votes and OSDs that the fault takes away."""
 
     @property
+    def migrates_vms(self) -> bool:
+        """Whether it is planned work during which VMs keep running, until they migrate or are shut down."""
+        return self.family == "maintenance" and self.may_move_guests
+
+    @property
     def may_move_guests(self) -> bool:
         """Whether HA may migrate running guests because of this fault. Otherwise healing undoes no migration."""
         return bool(self.reach.nodes or self.reach.guests.emptied) or self.effect is Effect.MOVE

@@ -160,6 +160,10 @@ class GuestMoved(Fault):
     """The guest's ``failback`` before, or ``default`` if unset; empty if it needn't be off."""
 
     @property
+    def migrates_vms(self) -> bool:
+        return self.alive
+
+    @property
     def reach(self) -> Reach:
         return _reach_of_guest(self.sid)
 

@@ -16,6 +16,7 @@ from pytest_pveha.logbook.kinds import ClaimLine, Note
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.scenario.objectives import UNSET, Default, Objective, Unset
+from pytest_pveha.terms.guest_id import GuestId
 
 PER_SECOND = {"s": 1, "ms": 1000}
 
@@ -116,6 +117,17 @@ class Claims:
             provable = [name for name in audits if name not in need_proxmox]
             measure = replace(measure, params={**measure.params, "audits": provable})
         yield measure, op, objective
+
+
+def with_downtime_of_vms(measure: Measure) -> list[Measure]:
+    """Return the measure, but for VMs with ``downtime`` instead of ``recovery_time``, which would count a migration."""
+    vms = tuple(guest for guest in measure.guests if GuestId.of(guest.sid).is_vm)
+    if measure.measure != "recovery_time" or not vms:
+        return [measure]
+    parts = [replace(measure, measure="downtime", guests=vms)]
+    if containers := tuple(guest for guest in measure.guests if guest not in vms):
+        parts.append(replace(measure, guests=containers))
+    return parts
 
 
 def _is_written_in_test(measure: Measure, limit: object) -> bool:

@@ -44,7 +44,7 @@ from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.audits import CANARIES_CLEARED, FinishedScene
-from pytest_pveha.scenario.claims import Claims
+from pytest_pveha.scenario.claims import Claims, with_downtime_of_vms
 from pytest_pveha.scenario.fence_paths import FencePaths
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
 from pytest_pveha.scenario.objectives import Objective, Objectives
@@ -446,7 +446,8 @@ class Scenario:
         why_unprovable = self._fence_paths.why_unprovable(measure.measure)
         if why_unprovable:  # the judge then reports the claim as not proven, with this reason
             measure = replace(measure, params={**measure.params, UNWATCHED: why_unprovable})
-        self._claims.claim(measure, at_most=at_most, at_least=at_least, none=none)
+        for part in with_downtime_of_vms(measure) if self._session.only_migrates_vms else [measure]:
+            self._claims.claim(part, at_most=at_most, at_least=at_least, none=none)
 
     def before_claims(self) -> None:
         """Collect enough of the guests' response times for the claims, and end the measuring period."""

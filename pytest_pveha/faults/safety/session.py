@@ -105,6 +105,8 @@ class FaultSession:
         """Whether a fault of this session is on the register, so that the site must be compared and healed."""
         self.may_have_moved_guests = False
         """Whether any of these faults can make HA migrate a guest."""
+        self.only_migrates_vms = False
+        """Whether there is a fault, and each is planned work during which VMs keep running."""
 
     def close(self) -> None:
         """Stop monitoring the cluster, at the end of the test."""
@@ -157,6 +159,8 @@ class FaultSession:
         self._preflight(fault)
 
         # the undo is on disk before anything changes
+        is_first = not self.touched
+        self.only_migrates_vms = fault.migrates_vms and (is_first or self.only_migrates_vms)
         self.touched = True
         self.may_have_moved_guests |= fault.may_move_guests
         self._register.opened()

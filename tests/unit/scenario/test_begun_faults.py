@@ -1,5 +1,6 @@
 """A fault that only requests something is under way until the latest poll shows its effect."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -7,6 +8,8 @@ import pytest
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
+from pytest_pveha.judge import Measure
+from pytest_pveha.scenario.claims import with_downtime_of_vms
 
 MOVE = GuestMoved("vm:101", "pve1", "pve2", alive=True)
 
@@ -29,3 +32,15 @@ def test_what_is_under_way(fault, seen, is_under_way):
     site = SimpleNamespace(guests=SimpleNamespace(sids=["vm:101"]), nodes={"pve1": None})
     observer = SimpleNamespace(site=site, last=seen.get, boot_id=lambda node: "old")
     assert fault.is_under_way(observer) is is_under_way
+
+
+def test_only_planned_work_that_leaves_vms_running_migrates_them():
+    planned = [MOVE, Maintenance("pve1"), CleanReboot("pve1", "old"), CleanPowerOff("pve1", "old")]
+    assert all(fault.migrates_vms for fault in planned)
+    assert not replace(MOVE, alive=False).migrates_vms
+
+
+def test_a_container_keeps_its_recovery_time_because_it_restarts_on_each_move():
+    vm, container = SimpleNamespace(sid="vm:101"), SimpleNamespace(sid="ct:102")
+    parts = with_downtime_of_vms(Measure("recovery_time", "s", (vm, container)))
+    assert [(part.measure, part.guests) for part in parts] == [("downtime", (vm,)), ("recovery_time", (container,))]
