@@ -234,14 +234,15 @@ def check_due(record: Record, exit_code: int, within_days: float = 0) -> Iterato
         yield Violation("disagree", text)
 
 
-def check_job(record: Record, reality: Reality, *, is_idle: bool) -> Iterator[Violation]:
+def check_job(record: Record, reality: Reality, *, is_idle: bool, has_run: bool = False) -> Iterator[Violation]:
     """Judge an ``--if-due`` right after the record. It is idle if it has succeeded without a run."""
     if record.lacking and is_idle:
         yield Violation("disagree", f"The record {_summary(record)}, and --if-due succeeds without a run.")
-    if unchecked := record.stored.get("unchecked"):
-        if is_idle:
-            yield Violation("disagree", f"--if-due succeeds without a run, although the record says: {unchecked[0]}")
-    elif record.is_complete and record.days_left * DAY > _RENEWAL * reality.interval and not is_idle:
+    unchecked = record.stored.get("unchecked")
+    if unchecked and is_idle:
+        yield Violation("disagree", f"--if-due succeeds without a run, although the record says: {unchecked[0]}")
+    holds_for_long = record.is_complete and record.days_left * DAY > _RENEWAL * reality.interval
+    if holds_for_long and (has_run or not (is_idle or unchecked)):
         yield Violation("disagree", f"The record {_summary(record)}, and --if-due runs or fails.")
 
 

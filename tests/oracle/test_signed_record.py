@@ -132,6 +132,7 @@ def test_the_job_does_not_succeed_while_a_part_of_the_site_is_unchecked(past):
     written.stored["unchecked"] = ["A node is in maintenance."]
     assert any(signed_record.check_job(written, reality(past), is_idle=True))
     assert not any(signed_record.check_job(written, reality(past), is_idle=False))
+    assert any(signed_record.check_job(written, reality(past), is_idle=False, has_run=True))
 
 
 def test_a_migration_is_not_proven_while_migrations_fail(past):

@@ -265,7 +265,8 @@ class Owner:
                 signed_record.check_due(record, self.type("due", SITE, "--within", f"{days} d").returncode, days)
             )
         if self.is_thorough:
-            self._note(signed_record.check_job(record, reality, is_idle=self._is_job_idle()))
+            is_idle, has_run = self._try_job()
+            self._note(signed_record.check_job(record, reality, is_idle=is_idle, has_run=has_run))
         if self._defects and not record.is_complete and (self.is_thorough or not record.lacking):
             self._note(signed_record.check(self._accept_everything(), reality))
 
@@ -283,17 +284,17 @@ class Owner:
         names = [row["id"] for row in self.record.requirements if row["state"] != "proven"]
         return self._write_record(*(f"--accept={name}" for name in names))
 
-    def _is_job_idle(self) -> bool:
-        """Start the job in a branch, which ends as soon as the job changes the site."""
+    def _try_job(self) -> tuple[bool, bool]:
+        """Start the job in a branch that ends at its first change. Return whether it was idle, and whether it ran."""
         with self.site.branch():
             latest = self.site.latest
             self.site.call(_die_at_our_first_act)
             ended = warm_start.run("pytest_pveha", JOB, env=self.site.environment, cwd=self.site.folder)
-            is_idle = ended.returncode == 0 and self.site.latest == latest
+            has_run = ended.returncode == KILLED or self.site.latest != latest
         self._log(f"in a branch: pveha {shlex.join(JOB)}\n{ended.output}exit code {ended.returncode}")
         is_refused_rightly = ended.returncode == _NOT_HEALED and self.site.open_runs()
         assert is_refused_rightly or ended.returncode in (0, *_FAILED, DIRTY, KILLED), ended.output
-        return is_idle
+        return ended.returncode == 0 and not has_run, has_run
 
     def _note(self, violations: Iterable[Violation]) -> None:
         for violation in violations:
