@@ -172,6 +172,15 @@ class InventoryFile:
         return self.asked_for.restart.union(consent.restart_once if consent else ()) - self.must_keep_running
 
     @property
+    def granted_restarts(self) -> list[str] | None:
+        """Return the only guests that healing may restart to bring them home; None if it may restart any."""
+        consent = self.model.consent
+        if consent is None or not never_crashes(self.production):
+            return None
+        granted = {*consent.clean_stops, *consent.stops_for_memory, *consent.restart_once} - self.must_keep_running
+        return sorted(granted | self.own_ids)
+
+    @property
     def may_stop_for_memory(self) -> frozenset[str]:
         """Return the guests that may be shut down if their node's guests don't fit on the other nodes."""
         consent = self.model.consent

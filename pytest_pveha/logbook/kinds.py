@@ -1049,7 +1049,7 @@ class ProductionLine(LineData):
     test_guests: Sequence[str] = ()
     forecast: Mapping[str, ForecastGuest] = field(default_factory=dict)
     """With ``spare``: what would become of each of the site's HA guests if its node lost power."""
-    may_restart: Omitted[Sequence[str] | None] = None
+    granted_restarts: Omitted[Sequence[str] | None] = None
     """With ``spare`` and a consent: the only guests that healing may restart to bring them home."""
 
 

@@ -103,7 +103,7 @@ class Observer:
         """The run that this process heals; None in the run itself."""
         self.found_software: Mapping[str, Mapping[str, str]] = {}
         """Each node's packages as the run found them; empty in an update. See ``routes``."""
-        self.may_restart: Sequence[str] | None = None
+        self.granted_restarts: Sequence[str] | None = None
         """The only guests that healing may restart to bring them home; None if it may restart any."""
         self.warned_of: set[Change] = set()
         """Changed settings that a test has warned of. No later test repeats that."""

@@ -188,7 +188,7 @@ class Guard:
             for node in inventory.model.nodes:
                 with self._observer.tolerating(f"no forecast for {node}", SiteError):
                     guests |= self._forecaster.line("", [node], lives_on=0.0, gone=(), alone=True).guests
-        return ProductionLine(inventory.production, sorted(inventory.own_ids), guests)
+        return ProductionLine(inventory.production, sorted(inventory.own_ids), guests, inventory.granted_restarts)
 
     def announce(self, fault: Fault) -> None:
         """Call the site's command before the loss of a node, once for each. If it fails, the run goes on."""

@@ -73,7 +73,8 @@ class HealRegister:
             assert self._found is not None
             self._is_on_nodes = True
             about = {"site": self._inventory.name, "cluster": self._found.cluster, "host": socket.gethostname()}
-            self._dead_men.begin({**about, "pveha": __version__, "found": self._found.to_json()})
+            for_healing = {"found": self._found.to_json(), "granted_restarts": self._inventory.granted_restarts}
+            self._dead_men.begin({**about, "pveha": __version__, **for_healing})
 
     def keep_question(self, question: Question, said: OperatorAnswer | None) -> bool:
         """Write a question to the operator on the nodes, if they remember this run. Return whether a majority did."""

@@ -289,7 +289,7 @@ class Run:
         if plan.staging.guests:
             production = self.guard.production()
             production.write_to(self.journal.write)
-            self.observer.may_restart = production.may_restart
+            self.observer.granted_restarts = production.granted_restarts
         fails_over_by_ha = self.site.cluster.proxmox and self.site.standby is None
         if fails_over_by_ha and not self._only_watches_update:
             write_outlook(self.journal, self.observer, self.declared, plan, history)

@@ -37,7 +37,7 @@ from pytest_pveha.handles.storage import timed_reads
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.logbook.healer import take
 from pytest_pveha.logbook.journal import Journal, read
-from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
+from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, Note, ProductionLine, RunOpen, SnapshotLine, StageLine
 from pytest_pveha.logbook.later_heals import changes_of_heals
 from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.logbook.open_runs import OpenRuns, open_runs, state_home
@@ -429,6 +429,8 @@ def _rebuild_folder(declared: InventoryFile, site: Site, on_nodes: RunOnNodes, b
             requested = snapshot.get("wanted") if isinstance(snapshot, dict) else None
             text = "what this run asked of HA is not known here, so whatever is asked for counts as its doing"
             Note(text, requested=sorted(requested or ())).write_to(journal.write)
+        if (granted := on_nodes.about.get("granted_restarts")) is not None:
+            ProductionLine(granted_restarts=granted).write_to(journal.write)
         if "stage" in on_nodes.about:
             journal.write(StageLine.KIND, on_nodes.about["stage"])
         if on_nodes.changes:  # copies of the open changes, by the time of writing; the newest counts

@@ -22,7 +22,7 @@ def recall(observer: Observer, lines: Sequence[Line]) -> None:
         for _, opening in of_kind(lines, RunOpen):
             observer.found_software = software_at_opening(opening)
     for _, production in of_kind(lines, ProductionLine):
-        observer.may_restart = production.may_restart
+        observer.granted_restarts = production.granted_restarts
     for _, note in of_kind(lines, Note):
         keep_places(observer, note)
     for _, change in of_kind(lines, ChangeLine):

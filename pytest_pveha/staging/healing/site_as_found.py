@@ -334,10 +334,10 @@ class _Obstacles:
         self._cannot_start = cache(lambda node: cannot_start(observer, manager(), node))
         self._against_route = cache(partial(_against_route, observer))
         self._test_guests = {guest.sid for guest in observer.site.guests if guest.test_guest}
-        self._may_restart = observer.may_restart
+        self._granted_restarts = observer.granted_restarts
 
     def may_restart(self, sid: str) -> bool:
-        return self._may_restart is None or sid in self._may_restart
+        return self._granted_restarts is None or sid in self._granted_restarts
 
     def is_migrating(self, sid: str) -> bool:
         return any(task.type in MIGRATIONS and task.id == GuestId.of(sid).number for task in self._tasks())

@@ -44,6 +44,15 @@ def test_a_new_consent_withdraws_each_stop_of_a_guest_that_must_keep_running(tmp
     assert lacks_stops(inventory, document)
 
 
+def test_healing_may_restart_only_the_guests_that_the_consent_lets_us_stop(tmp_path: Path) -> None:
+    site = Moving(tmp_path)
+    assert site.inventory().granted_restarts is None
+    site.consent(clean_stops=["ct:110", "ct:113"], stops_for_memory=["vm:111"], restart_once=["vm:112"])
+    assert keeping(site, "ct:113").granted_restarts == ["ct:110", "vm:111", "vm:112"]
+    site.blocks["production"] = "all"
+    assert site.inventory().granted_restarts is None
+
+
 def test_the_plan_names_the_stops_that_a_new_consent_adds(tmp_path: Path) -> None:
     site = Moving(tmp_path)
     emptied = EmptiedNode("pve1", {}, dict.fromkeys(("ct:110", "ct:111", "ct:112"), "it restarts"))

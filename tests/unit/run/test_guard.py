@@ -33,7 +33,7 @@ def guard_of(running: dict[str, list[str]] | None = None, left: float | None = N
     observer = fake_observer(**site)
     observer.keep_looking = lambda: None
     observer.processes = lambda node: SimpleNamespace(ages=dict.fromkeys((running or {}).get(node.name, ()), 1))
-    inventory: Any = SimpleNamespace(production="once", own_ids=frozenset({TEST_GUEST}))
+    inventory: Any = SimpleNamespace(production="once", own_ids=frozenset({TEST_GUEST}), granted_restarts=None)
     permission: Any = SimpleNamespace(left=left, allow_reach=lambda reach: None)
     return Guard(inventory, observer, permission, History())
 

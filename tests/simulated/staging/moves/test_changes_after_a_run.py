@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from pytest_pveha.errors import HealFailed
 from pytest_pveha.faults.guest import GuestKilled, GuestMoved
 from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import FaultPlan, Note, ProductionLine
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.staging.healing.heal_all import _rebuild_folder
+from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest
 from tests.simulated.staging.moves.test_changes_before_a_fault import (
@@ -110,7 +115,7 @@ def test_no_guest_is_started_or_moved_until_the_tasks_can_be_read(monkeypatch):
 @pytest.mark.parametrize("may_restart", [[], ["ct:120"]], ids=["not granted", "granted"])
 def test_a_container_whose_node_has_failed_restarts_at_home_only_with_consent(monkeypatch, may_restart):
     night, found = night_with(guest(120, node="pve1", kind="ct", ha=True))
-    ProductionLine(may_restart=["vm:101", *may_restart]).write_to(night.observer.write)
+    ProductionLine(granted_restarts=["vm:101", *may_restart]).write_to(night.observer.write)
     lose_power(night, found, "pve1")
     if may_restart:
         heal_site(later(night, monkeypatch), found, 120)
@@ -118,3 +123,13 @@ def test_a_container_whose_node_has_failed_restarts_at_home_only_with_consent(mo
         with pytest.raises(HealFailed, match="we don't move ct:120 to pve1, because the consent doesn't allow"):
             heal_site(later(night, monkeypatch), found, 120)
     assert (night.where(120) == "pve1") == bool(may_restart)
+
+
+@pytest.mark.parametrize("granted", [None, [], ["ct:120"]])
+def test_a_heal_from_another_machine_learns_the_granted_restarts_from_the_nodes(monkeypatch, tmp_path, granted):
+    monkeypatch.setenv("PVEHA_STATE", str(tmp_path))
+    night, _ = night_with()
+    on_nodes = SimpleNamespace(run="0badcafe", about={"granted_restarts": granted}, changes={}, plans={})
+    folder = _rebuild_folder(SimpleNamespace(name="unit", simulated=True), night.site, on_nodes, "pveha heal")
+    recall(night.observer, read(folder / "journal.jsonl"))
+    assert night.observer.granted_restarts == granted
