@@ -277,7 +277,7 @@ class Stream(socket.socket):
     def makefile(self, mode: str) -> BytesIO:
         """Return the reply. The client reads it when it has sent its whole request."""
         page = self._calls.directory.pages.get(self._port)
-        return BytesIO(self._connection.exchange(page or self._converse))
+        return _Reply(lambda: self._connection.exchange(page or self._converse))
 
     def _converse(self) -> bytes:
         server_side, self._request = _Buffers(self._request), b""
@@ -286,6 +286,20 @@ class Stream(socket.socket):
         if not server_side.reply:
             raise Gone
         return server_side.reply
+
+
+class _Reply(BytesIO):
+    """A reply that is fetched at its first line, because a real socket fails there too, and not in ``makefile``."""
+
+    def __init__(self, fetch: Callable[[], bytes]) -> None:
+        super().__init__()
+        self._fetch = fetch
+
+    def readline(self, size: int | None = -1) -> bytes:
+        if self.tell() == 0:
+            self.write(self._fetch())
+            self.seek(0)
+        return super().readline(size)
 
 
 class _Buffers:
