@@ -59,6 +59,7 @@ test-programs: demo-programs
 	$(call need,git,git)
 	$(call need,curl,curl)
 	$(call need,openssl,openssl)
+	$(call need,setsid,util-linux)
 
 demo-night: demo-programs $(VENV)/run.stamp
 	$(BIN)/pveha demo --night
