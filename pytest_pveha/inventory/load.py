@@ -173,7 +173,7 @@ class InventoryFile:
 
     @property
     def granted_restarts(self) -> list[str] | None:
-        """Return the only guests that healing may restart to bring them home; None if it may restart any."""
+        """Return the guests that healing may restart when it moves them home, or None if there is no limit."""
         consent = self.model.consent
         if consent is None or not never_crashes(self.production):
             return None

@@ -1050,7 +1050,7 @@ class ProductionLine(LineData):
     forecast: Mapping[str, ForecastGuest] = field(default_factory=dict)
     """With ``spare``: what would become of each of the site's HA guests if its node lost power."""
     granted_restarts: Omitted[Sequence[str] | None] = None
-    """With ``spare`` and a consent: the only guests that healing may restart to bring them home."""
+    """The guests that healing may restart. Only a run that spares production and has a consent lists them."""
 
 
 @model

@@ -85,7 +85,7 @@ def restarted_as_set(victim: Node) -> Condition:
     """The node has restarted by itself after a kernel panic, if its kernel or its watchdog is set to do that."""
 
     def ask(observer: Observer) -> Answer:
-        """Say whether the node has done what it is set to do after a panic: restart, or stay dark."""
+        """Check that the node has restarted after the panic, or has stayed down if its settings say so."""
         panic, watchdog = observer.last(f"kernel.panic/{victim.name}"), observer.last(f"watchdog/{victim.name}")
         if panic is None or watchdog is None:
             return cant_tell(f"what restarts {victim.name} after a panic was not read before it died")

@@ -104,7 +104,7 @@ class Observer:
         self.found_software: Mapping[str, Mapping[str, str]] = {}
         """Each node's packages as the run found them; empty in an update. See ``routes``."""
         self.granted_restarts: Sequence[str] | None = None
-        """The only guests that healing may restart to bring them home; None if it may restart any."""
+        """The guests that healing may restart when it moves them home. None means that there is no limit."""
         self.warned_of: set[Change] = set()
         """Changed settings that a test has warned of. No later test repeats that."""
         self.boot_seconds: dict[str, float] = {}

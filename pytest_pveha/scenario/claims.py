@@ -120,7 +120,7 @@ class Claims:
 
 
 def with_downtime_of_vms(measure: Measure) -> list[Measure]:
-    """Return the measure, but for VMs with ``downtime`` instead of ``recovery_time``, which would count a migration."""
+    """Replace the VMs' ``recovery_time`` with their ``downtime``, because the former would include the migration."""
     vms = tuple(guest for guest in measure.guests if GuestId.of(guest.sid).is_vm)
     if measure.measure != "recovery_time" or not vms:
         return [measure]

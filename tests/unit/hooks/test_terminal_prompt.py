@@ -42,7 +42,7 @@ def said(person: int, until: str) -> str:
 
 
 def prompted(*words: str):
-    """Start the prompt at a terminal, and return its process and our end of that terminal."""
+    """Start the prompt in a pseudo-terminal. Return the process and the terminal's descriptor."""
     return at_a_terminal([sys.executable, "-c", PERSON, *words], env={**os.environ, "PYTHONPATH": str(ROOT)})
 
 

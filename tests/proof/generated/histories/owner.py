@@ -206,7 +206,7 @@ class Owner:
             self.type("heal", SITE, "--release")
 
     def _list_guests_that_left_ha(self) -> None:
-        """Say in the inventory that a guest's time under HA is over, if the record asks for that."""
+        """List each guest that has left HA with ``ha: false``, as the record asks."""
         inventory = self.inventory
         listed = {guest["id"] for guest in inventory["guests"]}
         for row in self.record.requirements:
