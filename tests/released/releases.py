@@ -24,6 +24,7 @@ SITES = {
     "58f7dd6e": ("office", "pveha-demo"),
     "cd5e6294": ("office", "pveha-demo"),
     "7ad88293": ("office", "pveha-demo"),
+    "2cbc4469": ("office", "pveha-demo"),
 }
 """The names of the site and of the cluster on which each release made its runs."""
 

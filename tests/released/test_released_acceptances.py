@@ -1,4 +1,4 @@
-"""What only users of 7ad88293 have: a run of the preset `acceptance`, and its complete record."""
+"""What users have since 7ad88293: a run of the preset `acceptance`, and its complete record."""
 
 from __future__ import annotations
 
@@ -15,18 +15,20 @@ from tests.simulated.cli.commands.cli_kit import Shell
 
 pytestmark = pytest.mark.slow
 
-RUN = "543a1be0"
-RECORD = "reports/office/acceptance/20270102T111722Z"
 
-
-@pytest.fixture
-def site(tmp_path: Path) -> Path:
+@pytest.fixture(params=["7ad88293", "2cbc4469"])
+def site(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     """The user's folder, with the inventory, allowed_signers and reports/."""
-    return unpack(Path(__file__).with_name("7ad88293") / "run.tar.xz", tmp_path)
+    return unpack(Path(__file__).with_name(request.param) / "run.tar.xz", tmp_path)
+
+
+def record_in(site: Path) -> Path:
+    (record,) = site.glob("reports/office/acceptance/2*")
+    return record
 
 
 def test_the_record_is_verified(shell: Shell, site: Path) -> None:
-    done = shell.pveha("verify", site / RECORD, "--allowed-signers", "allowed_signers")
+    done = shell.pveha("verify", record_in(site), "--allowed-signers", "allowed_signers")
     assert done.code == 0, done.out
     assert done.lines[-1].startswith("VERIFIED: ")
 
@@ -34,10 +36,10 @@ def test_the_record_is_verified(shell: Shell, site: Path) -> None:
 def test_the_run_still_completes_a_record_with_the_same_keys(shell: Shell, site: Path) -> None:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
     keep_proofs(site / "site.yml")
+    old, (run,) = record_in(site), site.glob("reports/office/2*")
     done = shell.pveha("acceptance", "site.yml")
-    old = site / RECORD
     (new,) = set(old.parent.glob("2*")) - {old}
-    assert RUN in (new / "SOURCES").read_text(encoding="utf-8")
+    assert run.name in (new / "SOURCES").read_text(encoding="utf-8")
     then, now = (json.loads((folder / "acceptance.json").read_bytes()) for folder in (old, new))
     assert (done.code, now["verdict"]) == (0, then["verdict"]), done.out
     assert shell.pveha("due", "site.yml").code == 0
