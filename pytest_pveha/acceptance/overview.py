@@ -108,7 +108,7 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
         else:
             continue
         names.setdefault(key, []).append(words.clean(requirement.name))
-    for waiver in in_force(site.inventory, site.now):
+    for waiver in in_force(site.inventory, site.today):
         end = datetime.combine(waiver.expires + timedelta(days=1), time()).astimezone(UTC)
         names.setdefault((end, "Its waiver expires."), []).append(words.clean(results.name(waiver.test)))
     by_date = sorted(names, key=lambda date_and_reason: date_and_reason[0])

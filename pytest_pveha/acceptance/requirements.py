@@ -1135,10 +1135,10 @@ def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> 
 
 def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | None:
     """Return the last whole day before the first proof or waiver expires."""
-    days = [waiver.expires for waiver in in_force(site.inventory, site.now)]
+    days = [waiver.expires for waiver in in_force(site.inventory, site.today)]
     for requirement in requirements:
         if requirement.since is not None:
-            days.append((site.expiry(requirement.since) - timedelta(days=1)).astimezone().date())
+            days.append((site.expiry(requirement.since) - timedelta(days=1)).astimezone(site.zone).date())
     return min(days, default=None)
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import cache, cached_property
 from typing import Final
 
@@ -210,10 +210,12 @@ class Evidence:
     now: datetime
     incidents: Sequence[Incident] = ()
     unusable_incidents: Sequence[MissingRun] = ()
+    zone: tzinfo | None = None
+    """The time zone in which days end; None for this machine's. A record seals it."""
 
     @property
     def today(self) -> date:
-        return self.now.astimezone().date()
+        return self.now.astimezone(self.zone).date()
 
     # --- 1 and 2: the newest result counts, and so does a rejection until the same test has answered it
 
@@ -243,7 +245,7 @@ class Evidence:
         tests.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
         for name in sorted({*history.results, *history.excused, *history.absent}):
             results = history.results.get(name, [])
-            if waiver := waiver_of(self.inventory, name, self.now):
+            if waiver := waiver_of(self.inventory, name, self.today):
                 tests.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason)
                 tests.end_rejections(results, f"waived until {waiver.expires}")
             elif self._is_retired(name):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from datetime import datetime
+from datetime import date
 from difflib import get_close_matches
 
 from pytest_pveha.clock import LiveClock
@@ -24,15 +24,15 @@ def waives(waiver: Waiver, test: str) -> bool:
     return name in (test, without_target(test))
 
 
-def in_force(inventory: InventoryFile, now: datetime | None = None) -> list[Waiver]:
+def in_force(inventory: InventoryFile, today: date | None = None) -> list[Waiver]:
     """Return the waivers that haven't expired. Each holds until its last day ends in this machine's time zone."""
-    today = (now or LiveClock().utc()).astimezone().date()
+    today = today or LiveClock().utc().astimezone().date()
     return [waiver for waiver in inventory.model.waivers if today <= waiver.expires]
 
 
-def waiver_of(inventory: InventoryFile, test: str, now: datetime | None = None) -> Waiver | None:
+def waiver_of(inventory: InventoryFile, test: str, today: date | None = None) -> Waiver | None:
     """Return the waiver in force that names that test."""
-    return next((waiver for waiver in in_force(inventory, now) if waives(waiver, test)), None)
+    return next((waiver for waiver in in_force(inventory, today) if waives(waiver, test)), None)
 
 
 def expired(inventory: InventoryFile) -> Iterator[str]:
