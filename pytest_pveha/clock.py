@@ -98,6 +98,9 @@ class Clock(Protocol):
     def now(self) -> Instant:
         """Return the present moment."""
 
+    def catch_up(self, seconds: float) -> None:
+        """Put UTC forward by the seconds for which the monotonic clock has stood still."""
+
     def sleep(self, seconds: float) -> None:
         """Wait; raise Interrupted if a signal asked the run to stop."""
 
@@ -141,6 +144,14 @@ def heed_interrupt(clock: Clock) -> None:
     clock.sleep(0)
 
 
+def suspended_seconds() -> float:
+    """Return for how long this machine was suspended since its boot. CLOCK_BOOTTIME counts that (clock_gettime(2)).
+
+    A delay between the two readings lowers their difference, so the greatest of three counts.
+    """
+    return max(time.clock_gettime(time.CLOCK_BOOTTIME) - time.clock_gettime(time.CLOCK_MONOTONIC) for _ in range(3))
+
+
 class _Thread(threading.Thread):
     def __init__(self, name: str, body: Callable[[], None]) -> None:
         super().__init__(name=name, daemon=True)
@@ -179,6 +190,9 @@ class LiveClock:
     def now(self) -> Instant:
         mono = time.monotonic_ns()
         return Instant(mono, self.began + mono)
+
+    def catch_up(self, seconds: float) -> None:
+        LiveClock.began += round(seconds * SECOND)
 
     def utc(self) -> datetime:
         """Return the present moment for consent windows and folder names.

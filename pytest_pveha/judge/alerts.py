@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from pytest_pveha.judge import standstills
 from pytest_pveha.judge.records import SECOND, AlertFacts, FaultRecord, RunFacts
 from pytest_pveha.logbook.kinds import NEVER, AlertLine, AlertTarget
 from pytest_pveha.terms.alerts import ONE_STORAGE, TOPICS, UPKEEP, WHOLE
@@ -171,6 +172,7 @@ class _AlertsOfFault:
         self._end = max(self._effect_high, min(self._possible_ends(facts)))
         allowed = round(within * SECOND)
         self._due = self._effect_high + allowed
+        self._seconds_lost = standstills.lost_within(facts, (self._begin, min(self._due, self._end))) / SECOND
 
         injections = [other.before for other in facts.faults if other.before is not None]
         self._first_fault = min(injections, default=self._begin)
@@ -215,6 +217,8 @@ class _AlertsOfFault:
             alert=first_alert,
             after=seconds_after,
         )
+        if self._seconds_lost and self._target.needed:
+            return replace(result, result="can't tell", after=None, finding=standstills.finding(self._seconds_lost))
         if not self._target.needed:
             words = f"{when_in_words}, none needed" if when_in_words else "needs no alert"
             return replace(result, verdict="not applicable", result=words)

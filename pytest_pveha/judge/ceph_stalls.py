@@ -46,7 +46,7 @@ def ceph_stalls(facts: RunFacts) -> list[dict[str, Any]]:
     stalls = []
     for name, test in broken_tests(facts).items():
         has_ceph = any(guest.stall is not None for guest in test.scene.guests.values())  # no other site sets that
-        if has_ceph:
+        if has_ceph and not test.stood_still:
             stalls += [(name, stall) for stall in _stalls_of(test, production.own(facts))]
 
     rows = []

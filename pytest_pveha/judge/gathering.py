@@ -56,6 +56,7 @@ _RUN_LINES = (
     kinds.NodeBefore,
     kinds.UpdateBaseline,
     kinds.UpdatedSoftware,
+    kinds.Standstill,
 )
 
 
@@ -154,6 +155,7 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
         forecasts=[*event.forecasts, *test.forecasts],
         closes=closes,
         spoilt=[*event.spoilt, *test.spoilt],
+        stood_still=max(event.stood_still, test.stood_still),
     )
 
 
@@ -188,6 +190,10 @@ def _add_run_line(facts: RunFacts, line: Line, data: LineData) -> None:
             facts.updated_software = data
         case kinds.StageLine():
             facts.stage = data
+        case kinds.Standstill():
+            facts.standstills.append(data)
+            for name in facts.tests.keys() & data.tests:
+                facts.tests[name].stood_still += max(data.seconds, 1.0)  # a damaged line spoils the test too
         case kinds.GateLine():
             facts.gates += data.checks or [GateCheck("?", "an empty gate", "?")]
             facts.other_checks += data.others

@@ -15,7 +15,7 @@ from itertools import chain, zip_longest
 from typing import Any
 
 from pytest_pveha.judge import guest_history as history
-from pytest_pveha.judge import production, scene
+from pytest_pveha.judge import production, scene, standstills
 from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import (
@@ -75,11 +75,12 @@ def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
 
 def _row(facts: RunFacts, test: TestFacts, sid: str, outage: Downtime) -> dict[str, Any]:
     """Return an outage's keys in verdict.json, except for its guest and its test."""
+    lost = standstills.lost_within(facts, outage.spell.possibly)
     row: dict[str, Any] = {
         "cause": _cause(test, sid, scene.running(test)[sid], outage.spell),
         "began": utc_of(facts.first, outage.began_by),
         "low": seconds_down(outage.low),
-        "high": None if outage.high is None else seconds_up(outage.high),
+        "high": None if outage.high is None else seconds_up(outage.high + lost),
         "observed": outage.observed,
     }
     if stopped_by_others(facts, test, sid, outage.spell.begin):

@@ -91,6 +91,8 @@ def _count_stops(
     """Count the ends of the guest's processes by their kind: all of them, and those that other people caused."""
     stops, by_others = Counter[str](), Counter[str]()
     for test, sids in running:
+        if test.stood_still:  # whole stops may hide in that time
+            stops[UNKNOWN] += 1
         if sid not in sids:  # somebody may start and stop a guest that was off when the test began
             stops[UNKNOWN] += len(history.ends(test, sid))
             continue

@@ -16,6 +16,7 @@ from pytest_pveha.judge import (
     rules,
     slow_phase,
     stand_ins,
+    standstills,
     trials,
     watched_update,
 )
@@ -144,6 +145,8 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     why_inapplicable = endings.out_of_scope(test)
     if why_inapplicable is not None:
         return _not_applicable(test, why_inapplicable)
+    if test.stood_still:
+        return _judge_after_standstill(test, levels)
     if test.is_trial:
         return _judge_trial(test, levels)
 
@@ -266,6 +269,18 @@ def _judge_trial(test: TestFacts, levels: Levels) -> TestVerdict:
     if verdict.verdict == "accepted" and not what_passed:
         return replace(verdict, verdict="not applicable", reason=warnings or "there was nothing to try")
     return verdict
+
+
+def _judge_after_standstill(test: TestFacts, levels: Levels) -> TestVerdict:
+    """Judge a test during which our clock stood still. It has no claims, phases or other times."""
+    test, audit_findings = _judge_audits(test, levels)
+    findings = standstills.instead_of(_without_duplicates(_collect_findings(test, (), (), audit_findings)), test)
+    return replace(
+        TestVerdict.of(test.id, test.title, findings),
+        repaired=tuple(dict.fromkeys(test.repairs)),
+        means=_means_of_power_loss(test),
+        without_fault=_is_dirty_without_fault(test, findings),
+    )
 
 
 def _journal_damage(test: TestFacts) -> list[Finding]:

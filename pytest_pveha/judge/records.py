@@ -266,6 +266,8 @@ class TestFacts:
     closes: list[TestClose] = field(default_factory=list)
     spoilt: list[str] = field(default_factory=list)
     """A description of each damaged or missing record."""
+    stood_still: float = 0.0
+    """The seconds for which our clock stood still meanwhile. None of the test's times counts then."""
     _indexed: _Index | None = field(default=None, repr=False, compare=False)
 
     @property
@@ -401,6 +403,7 @@ class RunFacts:
     """Guest → when the run began to move, stop or create it, and when it had undone that (mono ns)."""
     left: SnapshotLine | None = None
     """The comparison of the site at the end with the site at the beginning; None if there was none."""
+    standstills: list[kinds.Standstill] = field(default_factory=list)
     unhealed: list[str] = field(default_factory=list)
     """The message of each healing that has failed outside a test."""
 
@@ -414,7 +417,8 @@ class RunFacts:
         """The results of all trials, such as of a node's hardware with test guests, in order."""
         results = []
         for test in self.tests.values():
-            results.extend(test.trials)
+            if not test.stood_still:
+                results.extend(test.trials)
         return results
 
     @property

@@ -90,8 +90,8 @@ def updated(old: RecoveryTimes, new: RecoveryTimes) -> RecoveryTimes:
 
 
 def undamaged(facts: RunFacts) -> list[TestFacts]:
-    """Return the tests whose lines are intact, and that no crash has cut off. Those of one event count once."""
-    whole = [test for test in facts.tests.values() if not test.spoilt]
+    """Return the tests with intact lines and times that no crash has cut off. Those of one event count once."""
+    whole = [test for test in facts.tests.values() if not (test.spoilt or test.stood_still)]
     if facts.close is not None and facts.close.exit_reason == CRASHED:
         whole = [test for test in whole if test.closes]
     # several tests may judge one shared fault, their event

@@ -59,7 +59,7 @@ def _verdicts_by_guest(tests: Sequence[TestVerdict], facts: RunFacts) -> dict[st
 def _tiers(tests: Sequence[TestVerdict], facts: RunFacts) -> Iterator[dict[str, Any]]:
     """Yield a row for each tier whose guests were all restored and timed."""
     for test in tests:
-        if test.id not in facts.tests:
+        if test.id not in facts.tests or facts.tests[test.id].stood_still:
             continue
         for claim in facts.tests[test.id].claims:
             if claim.measure != tier_restore_time.__name__:

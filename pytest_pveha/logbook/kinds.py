@@ -342,6 +342,18 @@ class Note(LineData):
 
 
 @model
+class Standstill(LineData):
+    """Our clock stood still for at most so many seconds between two moments, and spoilt these tests and steps."""
+
+    KIND = "standstill"
+
+    low: int = 0
+    high: int = NEVER
+    seconds: float = 0.0
+    tests: Sequence[str] = ()
+
+
+@model
 class TestOpen(LineData):
     """A test or an event begins. It is written again when the roles are known."""
 

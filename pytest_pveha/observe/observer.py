@@ -23,6 +23,7 @@ from pytest_pveha.observe.fault_times import FaultTimes
 from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.observe.process_tables import ANEW, UnwatchedEnds, begun
 from pytest_pveha.observe.questions import Contact, Questions
+from pytest_pveha.observe.standstills import Standstills
 from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.passes import as_of, no_pass
 from pytest_pveha.terms.changes import Change, ChangeAuthor
@@ -113,6 +114,7 @@ class Observer:
         """Guest → where HA would restart it, by the run's forecast. Our test guests may change HA's choice."""
         self.questions = Questions(site.clock, self.write, tell, contact)
         self.incident = FaultTimes(site.clock)
+        self.standstills = Standstills(site, self.write)
         self.guest_answers = GuestAnswers()
         self.ceph_memory = CephMemory()
         self.unwatched_ends = UnwatchedEnds(site)

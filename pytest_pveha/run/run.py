@@ -302,6 +302,11 @@ class Run:
         return self.asked.scope == WATCH
 
     @property
+    def _times_the_site(self) -> bool:
+        """Whether the present test does more than look. Only then are the nodes asked whether our clock stood still."""
+        return self._shared_pass is None or self._only_watches_update
+
+    @property
     def found(self) -> Snapshot:
         """The state in which the run must leave the site."""
         return self._states.found
@@ -400,6 +405,7 @@ class Run:
         if not self._is_listed:  # at once, so that a killed run is known too
             self._list_on_cluster()
         self._refuse_if_ended()
+        self.observer.standstills.check()
         self._permission.refuse_late(takes + self.stage.return_seconds)
         self.stage.enforce_downtime(takes)
         self.await_backups(takes)
@@ -507,6 +513,8 @@ class Run:
         self.journal.test = test
         self.expected = expected
         TestOpen(test, title, roles or {}, expected).write_to(self.journal.write)
+        if self._only_watches_update:  # its test has no scenario
+            self.observer.standstills.begin(test)
 
     def declare(self, declared: Declared | None) -> None:
         """Allow only the faults that the current test's marker names. None allows no fault.
@@ -534,6 +542,8 @@ class Run:
         Args:
             keep_going: go on after an expectation that is not met.
         """
+        if self.journal.test is not None:
+            self.observer.standstills.begin(self.journal.test, ask_nodes=self._times_the_site)
         simulator = self.declared.model.simulator
         self._scenario = Scenario(
             self.observer,
@@ -611,6 +621,7 @@ class Run:
 
     def end(self, test: str, outcome: str, error: str | None, reason: str, findings: Sequence[Finding] = ()) -> None:
         """Close the test in the journal, and note whether its error ends the run."""
+        self.observer.standstills.end(test, ask_nodes=self._times_the_site)
         if self.journal.test == test:
             with contextlib.suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 TestClose(outcome, error, reason, findings).write_to(self.journal.write)
@@ -665,6 +676,7 @@ class Run:
     def _restore_and_compare(self, exit_reason: str) -> None:
         """Undo the run's changes, and record how the site then differs from the state as found."""
         try:
+            self.observer.standstills.check(ask_nodes=self._times_the_site)
             self._heal_after_teardown()
             ended_normally = exit_reason == "finished" and not self.over
             checks = closing.final_checks(self._states.baseline, ended_normally=ended_normally)

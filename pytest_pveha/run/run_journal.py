@@ -14,10 +14,10 @@ from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import Unrecorded, UsageError
 from pytest_pveha.judge.verdict import Verdict, judge, judge_one_test
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
-from pytest_pveha.logbook.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen
+from pytest_pveha.logbook.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen, Standstill
 from pytest_pveha.terms.sealed import sealed_around
 
-_OF_THE_RUN = (RunOpen.KIND, ProductionLine.KIND, ChangeLine.KIND)
+_OF_THE_RUN = (RunOpen.KIND, ProductionLine.KIND, ChangeLine.KIND, Standstill.KIND)
 """The kinds of lines that the verdict on any test depends on."""
 
 

@@ -264,6 +264,10 @@ class SiteClock:
             instant = self._last_instant = Instant(mono, self._epoch + mono)
         return instant
 
+    def catch_up(self, seconds: float) -> None:
+        self._epoch += round(seconds * SECOND)
+        self._last_instant = Instant(0, self._epoch)
+
     def sleep(self, seconds: float) -> None:
         self.sleep_until(self._me().now + round(seconds * SECOND))
 

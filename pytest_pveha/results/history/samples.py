@@ -82,6 +82,8 @@ def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str,
     all_samples = list(_measures(facts, tests))
     seen_events: set[str] = set()
     for test in facts.tests.values():
+        if test.stood_still:
+            continue
         all_samples += _reboots(test)
         event = test.event or test.id  # tests that share a fault have one event, which is sampled once
         if event in seen_events or not test.faults or _PRACTICE in test.id:

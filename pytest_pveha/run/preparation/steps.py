@@ -47,6 +47,7 @@ class Steps:
         """Record the block as a test of its own. An exception becomes the test's outcome, and is raised again."""
         error = None
         with writing_for(self._journal, opening.id):
+            self._observer.standstills.begin(opening.id)
             opening.write_to(self._observer.write)
             try:
                 yield
@@ -54,6 +55,7 @@ class Steps:
                 error = caught
                 raise
             finally:
+                self._observer.standstills.end(opening.id)
                 ending = Ending.of(error)
                 closing = TestClose(ending.outcome, ending.error, ending.reason, ending.findings)
                 with suppress(PvehaError):  # a full disk ends the run

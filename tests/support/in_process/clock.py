@@ -35,6 +35,10 @@ class Clock:
             self._now = Instant(mono, self._epoch + mono)
         return self._now
 
+    def catch_up(self, seconds: float) -> None:
+        self._epoch += round(seconds * SECOND)
+        self._now = Instant(-1, 0)
+
     def sleep(self, seconds: float) -> None:
         self.sleep_until(self._timeline.now + round(seconds * SECOND))
 
