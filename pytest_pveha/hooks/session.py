@@ -47,7 +47,7 @@ from pytest_pveha.run.planning.coming_guests import scene_with
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.documents import ask_signature, must_sign
 from pytest_pveha.run.planning.estimate import estimate
-from pytest_pveha.run.planning.live_facts import with_ceph
+from pytest_pveha.run.planning.live_facts import with_storage_facts
 from pytest_pveha.run.planning.next_steps import NextSteps
 from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.run.planning.pace import read_pace
@@ -370,7 +370,7 @@ class RunSession:
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
 
         scene = scene_with(found_scene(inventory, run.found), asked.staging.guests)
-        scene = with_ceph(scene, run.observer, tests)
+        scene = with_storage_facts(scene, run.observer, tests)
         run_folder.plan = planned = planner.document(asked, tests, scene)
         if asked.destructive:
             self._outcomes.pace = read_pace(run.site, asked.staging.guests, asked.staging.trial_seconds)

@@ -19,6 +19,7 @@ from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, NOTHING_UNDER_HA, QUESTION, WOULD_MISS_RTO
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.updates import UNPROVEN
@@ -63,8 +64,9 @@ class GuestRecovery:
 
     @property
     def _waits(self) -> float:
-        """The seconds that start tasks add: by the nodes' lists of tasks, or by its copy if that was slower."""
-        return max(self.guest.waits, self.boot.slow_start if self.boot else 0.0)
+        """The seconds that start tasks and mounts add: by the nodes' lists, or by its copy if that was slower."""
+        as_its_copy = self.boot.slow_start if self.boot else 0.0
+        return max(self.guest.waits, as_its_copy + self.guest.late_mounts * LONGEST_MOUNT)
 
     @property
     def _at_least(self) -> float:
@@ -156,6 +158,8 @@ class GuestRecovery:
         if guest.settings:
             row["settings"] = dict(guest.settings)
             row["waits"] = self._waits
+        if guest.late_mounts:
+            row["late_mounts"] = guest.late_mounts
         if guest.start_unseen:
             row["start_unseen"] = True
         if guest.lacks_memory:  # the key says whether a failover has brought it back all the same

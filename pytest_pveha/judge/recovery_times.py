@@ -8,7 +8,7 @@ guest that was restored from its backup.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -20,8 +20,9 @@ from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import OBSERVES, asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
-from pytest_pveha.logbook.kinds import NEVER, RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import NEVER, GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.ha_timers import QUICK_START
@@ -51,9 +52,7 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
     A timing ``shows_system`` if we saw more than an agent's or a ping's first response.
     """
     guests = facts.outlook.guests if facts.outlook else {}
-    # the outlook records the probes only of HA guests
-    serving_guests = {sid for sid, guest in guests.items() if guest.ha and guest.serves}
-    restarts_by_guest = _timings(facts, lambda test: _boots(test, serving_guests))
+    restarts_by_guest = _timings(facts, lambda test: _boots(test, guests))
 
     boots = {sid: _range_of(timings) for sid, timings in restarts_by_guest.items()}
     for sid, timings in _timings(facts, _boots_of_copies).items():
@@ -183,18 +182,31 @@ def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
         yield role, _between(effect, min(starts))
 
 
-def _boots(test: TestFacts, serving: Collection[str]) -> Iterator[tuple[str, Timed]]:
-    """Yield the guest and its boot time for each cold start in the test, unless a fault may have hindered the boot.
-
-    Args:
-        serving: the guests with a probe of a port or an application. A move watches them by that probe.
-    """
+def _boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tuple[str, Timed]]:
+    """Yield the guest and its boot time for each cold start in the test, unless a fault may have hindered the boot."""
     if any(fault.proves not in _RESTARTS for fault in test.faults):
         return
     for sid in test.scene.guests:
+        guest = guests.get(sid, GuestOutlook())
+        # the outlook records the probes only of HA guests, and a move watches a guest by its probe
+        is_serving = guest.ha and guest.serves
+        failover = reassigned(test, sid) if guest.late_mounts else None
+        former_node = None
         for node, stay in stays_of(test, sid):
-            if _is_cold_start(test, sid, stay) and (boot := _boot(test, sid, stay, is_serving=sid in serving)):
+            if _is_cold_start(test, sid, stay) and (boot := _boot(test, sid, stay, is_serving=is_serving)):
+                if failover and former_node == failover.lost_node:
+                    boot = _without_mounts(boot, guest.late_mounts)
                 yield sid, replace(boot, by=Timed.RESTART, nodes=[node])
+            former_node = node
+
+
+def _without_mounts(boot: Timed, disks: int) -> Timed:
+    """Return a crashed container's boot without the wait for its disks, which every forecast adds by itself.
+
+    Its process begins before it mounts them.
+    """
+    low = max(0.0, boot.low - disks * LONGEST_MOUNT)
+    return replace(boot, low=round(low, 3), high=round(without_mounts(boot.high, disks), 3))
 
 
 def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> Timed | None:

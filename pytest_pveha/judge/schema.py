@@ -119,11 +119,21 @@ def _answer() -> dict[str, Any]:
             "settings": {"type": "object"},
             "hosts": _TEXTS,
             "waits": _NUMBER,
+            "late_mounts": _NUMBER,
             "start_unseen": {"type": "boolean"},
             "lacks_memory": _NUMBER,
             "came_back_lacking": _NUMBER,
         },
-        optional=("uses", "settings", "hosts", "waits", "start_unseen", "lacks_memory", "came_back_lacking"),
+        optional=(
+            "uses",
+            "settings",
+            "hosts",
+            "waits",
+            "late_mounts",
+            "start_unseen",
+            "lacks_memory",
+            "came_back_lacking",
+        ),
     )
 
 

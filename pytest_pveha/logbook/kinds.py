@@ -1120,6 +1120,8 @@ class GuestOutlook(Shape):
     nodes: Sequence[str] = ()
     waits: float = 0.0
     """The most seconds by which it starts later than a first guest with a quick start task."""
+    late_mounts: Omitted[int] = 0
+    """How many of its disks wait after a crash before they mount."""
     has_nic: bool = True
     serves: bool = True
     """Whether its RTO is about a port or an application, which may respond later than its agent."""

@@ -16,6 +16,7 @@ from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import MIGRATIONS, task_type
 
@@ -69,8 +70,12 @@ def _marks(observer: Observer, task: RecentTask) -> Iterator[Hashable]:
                 return
     rows = observer.site.cluster.guests().values()
     memory = sum(row.memory for row in rows if GuestId.of(row.sid).number == task.id)
+    longest = ha_timers.start_or_stop(memory)
+    if task.type == "vzstart":
+        with suppress(SiteError):
+            longest += observer.site.cluster.hardware(f"ct:{task.id}", task.node).late_mounts * LONGEST_MOUNT
     age = observer.site.clock.now().utc / SECOND - task.began
-    yield max(0, min(age, ha_timers.start_or_stop(memory))) // 60
+    yield max(0, min(age, longest)) // 60
 
 
 def _sent(log: Iterable[str]) -> tuple[int, str] | None:

@@ -20,6 +20,7 @@ _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide)\d+|rootfs")
 _VOLUME_NUMBER = re.compile(r"-(?P<number>\d+-disk-\d+)(?:\.\w+)?$")
 """Owner and index tell a storage's volumes apart, whatever their format (pve-storage, get_next_vm_diskname)."""
+_SUBVOLUME = re.compile(r"[:/]subvol-[^/]*$")
 _DEVICE = re.compile(r"hostpci\d+|usb\d+")
 _PORT = re.compile(r"(?:serial|parallel)\d+")
 """Ports of the node, or ``socket``, which any node can make (qemu-server 9.2.6, check_local_resources)."""
@@ -110,6 +111,8 @@ class Drive:
     included (pve-container, LXC/Config.pm; qemu-server, QemuConfig.pm)."""
     unsafe: bool = False
     """Whether data that the guest considers written may exist only in the node's memory (qm.conf(5), cache)."""
+    mounts_late: bool = False
+    """Whether it is a container's disk that waits after a crash: see ``terms.crashed_disks``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +166,11 @@ class Hardware:
     """The settings that this was read from."""
 
     @property
+    def late_mounts(self) -> int:
+        """How many of its disks wait after a crash before they mount."""
+        return sum(drive.mounts_late for drive in self.drives)
+
+    @property
     def used_networks(self) -> set[str]:
         """Its ``networks``, the VLANs of its trunks, and each of them again if the guest sets a larger MTU there."""
         jumbo = [f"{link} with MTU {mtu}" for link, mtu in self.links.items() if mtu > _ETHERNET_MTU]
@@ -209,6 +217,7 @@ def _drive(key: str, value: str) -> Drive | None:
         backed_up = bool(storage) and options.get("backup", "0") not in _OFF
     else:
         backed_up = options.get("backup", "1") not in _OFF
+    is_container_image = key.startswith(("rootfs", "mp")) and bool(storage) and not _SUBVOLUME.search(volume)
     return Drive(
         key,
         storage,
@@ -220,6 +229,8 @@ def _drive(key: str, value: str) -> Drive | None:
         made_anew=is_medium and _CLOUD_INIT.fullmatch(volume) is not None,
         backed_up=backed_up,
         unsafe=options.get("cache") == "unsafe",
+        # the kernel doesn't wait for a disk that it mounts read-only
+        mounts_late=is_container_image and options.get("ro", "0") in _OFF,
     )
 
 

@@ -25,7 +25,7 @@ from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.property_strings import options_of
-from pytest_pveha.terms.tasks import REMOVALS, STARTS
+from pytest_pveha.terms.tasks import MIGRATIONS, REMOVALS, STARTS
 
 T = TypeVar("T")
 
@@ -173,14 +173,33 @@ class ClusterState:
         return took
 
     @cached_property
-    def past_starts(self) -> dict[str, list[RecentTask]]:
-        """VMID → its finished start tasks in the nodes' own lists, oldest first. A live migration has one too."""
+    def _past_tasks(self) -> list[RecentTask]:
+        """The tasks in the nodes' own lists, oldest first."""
         tasks: list[RecentTask] = []
         for node in self.online:
             read = partial(self.site.cluster.node_tasks, node, 0)
             tasks += self.optional(read, f"The tasks of {node} couldn't be read.") or ()
+        return sorted(tasks, key=lambda task: task.began)
+
+    @cached_property
+    def recoveries(self) -> set[RecentTask]:
+        """The starts of containers that had last started on another node, and didn't migrate in between."""
+        started_on: dict[str, str] = {}
+        recoveries = set()
+        for task in self._past_tasks:
+            if task.type in MIGRATIONS or task.type in REMOVALS:
+                started_on.pop(task.id, None)
+            elif task.type == "vzstart":
+                if started_on.get(task.id, task.node) != task.node:
+                    recoveries.add(task)
+                started_on[task.id] = task.node
+        return recoveries
+
+    @cached_property
+    def past_starts(self) -> dict[str, list[RecentTask]]:
+        """VMID → its finished start tasks in the nodes' own lists, oldest first. A live migration has one too."""
         starts: dict[str, list[RecentTask]] = {}
-        for task in sorted(tasks, key=lambda task: task.began):
+        for task in self._past_tasks:
             if task.type in REMOVALS and not task.error:  # earlier starts were of a former guest with this VMID
                 starts.pop(task.id, None)
             elif task.type in STARTS and task.took is not None:

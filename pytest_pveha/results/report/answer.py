@@ -14,6 +14,7 @@ from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.values import Claim, Forecast, InTime
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.lists import listed
 
@@ -141,9 +142,13 @@ def _basis(site: KnownSite, proven: Sequence[_Proven]) -> str:
     boot = "each guest's boot"
     if any(guest.boot.by != Timed.RESTART for guest in proven):
         boot = "the boot of each guest or of its restored copy"
+    waits = "HA's longest waits"
+    if any(forecast.late_mounts for forecast in site.forecasts):
+        waits += f", and {length(LONGEST_MOUNT)} to mount each disk of a crashed container"
     return (
         f"We measured {_failover(site)} and {boot} (up to {longest}). "
-        "The total is calculated from these, with HA's longest waits."
+        f"The total is calculated from these, with {waits}. "
+        "It doesn't include a file system's or database's own recovery after a crash."
     )
 
 

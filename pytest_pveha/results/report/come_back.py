@@ -12,6 +12,7 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit, span
 from pytest_pveha.terms.lists import listed
 
@@ -122,6 +123,8 @@ def _row(guest: Forecast, result_word: str) -> ComeBackRow:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
     expected = span(*guest.expected) if guest.boot else f"{span(*guest.expected)}, plus its boot"
     seen = "\n".join([*_shown(guest), *_boot(guest.boot)])
+    if guest.late_mounts:
+        seen += f"\nAfter a crash, mounting its disks adds {length(guest.late_mounts * LONGEST_MOUNT)}."
     return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen=seen)
 
 

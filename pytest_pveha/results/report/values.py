@@ -197,6 +197,7 @@ class Forecast:
     since: str | None = None
     """In a record: the oldest run that it rests on."""
     start_unseen: bool = False
+    late_mounts: int = 0
     lacks_memory: int = 0
     """The bytes that its recovery node lacks, unless the guest was seen to come back there."""
     came_back_lacking: int = 0
@@ -226,6 +227,7 @@ class Forecast:
             hosts=tuple(row.get("hosts", ())),
             settings=row.get("settings", {}),
             waits=row.get("waits"),
+            late_mounts=row.get("late_mounts", 0),
             start_unseen=row.get("start_unseen", False),
             lacks_memory=row.get("lacks_memory", 0),
             came_back_lacking=row.get("came_back_lacking", 0),

@@ -12,6 +12,7 @@ from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast import timing
 from pytest_pveha.run.forecast.timing import MeasuredTimes, Span
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.guest_id import GuestId
 
 Fate = model.Fate | Literal["may-stay-down", "stops"]
@@ -34,6 +35,8 @@ class TimedOutcome:
     starts: Span | None = None
     queued: float = 0.0
     """The part of ``starts`` for which it may wait for a worker."""
+    late_mounts: int = 0
+    """How many of its disks wait before they mount. ``starts`` allows for that."""
     responds: Span | None = None
     """None until a run has measured its boot."""
     overfills: str = ""
@@ -113,6 +116,9 @@ class _Restarts:
         # an LRM without guests may become idle at any time
         idle = any(not manager.at_work(node) for node in nodes)
         task = timing.start_task(GuestId.of(outcome.sid).number, {**state.start_tasks, **self._measured.tasks})
+        hardware = state.hardware(outcome.sid) if GuestId.of(outcome.sid).is_container else None
+        late_mounts = hardware.late_mounts if hardware else 0
+        task += late_mounts * LONGEST_MOUNT
         queues = [self._ahead.setdefault(node, []) for node in nodes]
         starts = max(
             timing.started(fence, idle=idle, task=task, ahead=queue, workers=state.workers, measured=self._measured)
@@ -122,7 +128,7 @@ class _Restarts:
         for queue in queues:
             queue.append(task)
         responds = timing.responding(starts, self._measured.boots.get(outcome.sid))
-        return replace(outcome, starts=starts, queued=queued, responds=responds)
+        return replace(outcome, starts=starts, queued=queued, late_mounts=late_mounts, responds=responds)
 
 
 def with_data_loss(state: ClusterState, outcome: TimedOutcome) -> TimedOutcome:

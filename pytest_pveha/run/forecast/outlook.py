@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import Hardware, boot_settings
 from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT, without_mounts
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.ha_timers import QUICK_START
 
@@ -51,6 +53,7 @@ def outlook(
                 why=guest.why,
                 nodes=guest.nodes,
                 waits=waits.get(guest.sid, 0.0),
+                late_mounts=guest.late_mounts,
                 has_nic=hardware is None or bool(hardware.networks),
                 serves=guest.sid in with_service_probe,
                 rto=rtos.get(guest.sid),
@@ -79,9 +82,15 @@ def _start_tasks(state: ClusterState) -> dict[str, int]:
     """Return VMID → the seconds of the longest of its newest successful start tasks."""
     took = dict(state.start_tasks)
     for vmid, tasks in state.past_starts.items():
-        if seconds := [task.took or 0 for task in tasks if not task.error]:
+        if seconds := [_own_seconds(state, task) for task in tasks if not task.error]:
             took[vmid] = max(seconds[-_NEWEST:])
     return took
+
+
+def _own_seconds(state: ClusterState, start: RecentTask) -> int:
+    """Return the seconds of a start task without the mounts after a crash, which the forecast adds by itself."""
+    hardware = state.hardware(f"ct:{start.id}") if start in state.recoveries else None
+    return int(without_mounts(start.took or 0, hardware.late_mounts if hardware else 0))
 
 
 def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, float]:
@@ -95,7 +104,7 @@ def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, f
         if guest.starts:
             _, latest_starts[guest.sid] = guest.starts
             own_task = took.get(GuestId.of(guest.sid).number, 0)
-            for_tasks[guest.sid] = guest.queued + max(0.0, own_task - QUICK_START)
+            for_tasks[guest.sid] = guest.queued + max(0.0, own_task - QUICK_START) + guest.late_mounts * LONGEST_MOUNT
     first = min(latest_starts.values(), default=0.0)
     return {sid: max(start - first, for_tasks[sid]) for sid, start in latest_starts.items()}
 

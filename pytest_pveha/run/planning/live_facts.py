@@ -15,7 +15,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph, has_one_network
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import one_pass
+from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History
 from pytest_pveha.run.gate import Gate, shared_checks, site_terms
@@ -33,16 +33,21 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.ceph import osds_on, outlook, read_osd_map
 from pytest_pveha.scenario.target_needs import TargetSurvey
 from pytest_pveha.staging.provision.layout import OwnGuest
+from pytest_pveha.terms.guest_id import GuestId
 
 
-def with_ceph(scene: PlanScene, observer: Observer, tests: Iterable[SuiteTest]) -> PlanScene:
-    """Return the scene with Ceph's facts: its guests, its networks, and whether it survives the loss of two hosts."""
+def with_storage_facts(scene: PlanScene, observer: Observer, tests: Iterable[SuiteTest]) -> PlanScene:
+    """Return the scene with the containers' disks, Ceph's guests and networks, and whether Ceph can spare two hosts."""
     site = observer.site
     destructive = [test for test in tests if test.declared is not None]
-    if not site.has_ceph or not destructive:
+    if not destructive:
         return scene
+    homes = {guest.id: guest.node for guest in scene.guests if guest.node}
     with one_pass(site.clock), suppress(SiteError):  # the readiness checks say why Ceph doesn't respond
-        homes = {guest.id: guest.node for guest in scene.guests if guest.node}
+        containers = [sid for sid in homes if GuestId.of(sid).is_container]
+        scene = replace(scene, late_mounts=in_parallel(containers, lambda sid: _late_mounts(site, sid, homes[sid])))
+        if not site.has_ceph:
+            return scene
         scene = replace(scene, on_ceph=guests_on_ceph(site, homes))
         scene = replace(scene, one_ceph_network=has_one_network(read_osd_map(observer)))
         if any(test.footprint.losses > 1 for test in destructive):
@@ -50,6 +55,13 @@ def with_ceph(scene: PlanScene, observer: Observer, tests: Iterable[SuiteTest]) 
             prediction = outlook(observer, *any_two_nodes).told
             scene = replace(scene, spares_two=prediction.serves is not False)
     return scene
+
+
+def _late_mounts(site: Site, container: str, node: str) -> int:
+    try:
+        return site.cluster.hardware(container, node).late_mounts
+    except SiteError:  # most containers have one such disk
+        return 1
 
 
 def live_facts(
@@ -135,7 +147,7 @@ def foresee(
     # a node that an earlier update has left in maintenance gets its test guests only after its reboot
     coming_guests = [guest for guest in run.asked.staging.guests if guest.node == run.site.kept_out]
     scene = scene_with(live_scene(run.site), coming_guests)
-    scene = with_ceph(scene, observer, tests)
+    scene = with_storage_facts(scene, observer, tests)
     facts = live_facts(run.declared, history, observer, scene, run.guard.gate, coming_guests=coming_guests)
     facts = replace(facts, keep_going=keep_going)
     with run.deciding.open():

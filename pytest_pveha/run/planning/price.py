@@ -14,6 +14,7 @@ from pytest_pveha.observe.site_facts.boots import USUAL
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.strikes import Strike
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.run_plan import Cost, GuestPrice, Price, Stalls
 from pytest_pveha.terms.shutdown_policies import Handling, handlings
@@ -53,7 +54,7 @@ class Rates:
         else:
             cost += self._worst_shutdown(guest, effects)
         if Effect.CRASH in effects:
-            cost += Cost(crashes=1) + self._without_node(guest, FAILOVER)
+            cost += Cost(crashes=1) + self._without_node(guest, FAILOVER + self._mounts(guest))
         return cost
 
     def of_guest_fault(self, guest: PlacedGuest, strike: Strike) -> Cost:
@@ -99,7 +100,7 @@ class Rates:
 
     def of_site_reset(self, guest: PlacedGuest) -> Cost:
         """Return the cost if all nodes reset, so that HA can't act until they have booted."""
-        waits = self._down(guest, FAILOVER + self._node_boot(guest))
+        waits = self._down(guest, FAILOVER + self._node_boot(guest) + self._mounts(guest))
         return Cost(crashes=1) + waits + (self._move(guest) if self._can_fail_over(guest) else Cost())
 
     def of_evacuation(self, guest: PlacedGuest, evacuation: Evacuation, seconds: float) -> Cost:
@@ -125,6 +126,10 @@ class Rates:
 
     def _down(self, guest: PlacedGuest, until_start: float) -> Cost:
         return Cost(downtime=round(until_start + self.guest_boots.get(guest.id, GUEST_BOOT)))
+
+    def _mounts(self, guest: PlacedGuest) -> float:
+        """Return the seconds for which the guest's disks wait after its node has crashed."""
+        return self.scene.late_mounts.get(guest.id, 0) * LONGEST_MOUNT
 
     def _node_boot(self, guest: PlacedGuest) -> float:
         return self.node_boots.get(guest.node or "", USUAL)

@@ -21,7 +21,7 @@ from pytest_pveha.run.planning.coming_guests import armed_watchdogs, scene_with
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.gaps import foreseen_gaps
 from pytest_pveha.run.planning.handover import Offer
-from pytest_pveha.run.planning.live_facts import live_facts, with_ceph
+from pytest_pveha.run.planning.live_facts import live_facts, with_storage_facts
 from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.new_kernels import KernelChange, kernel_change
 from pytest_pveha.run.planning.notices import avoided_nodes, next_backup, replication_mails
@@ -192,7 +192,7 @@ class PlanSurvey:
     def _add_tests(self, findings: PlanFindings, observer: Observer, gate: Gate) -> None:
         """Add the priced document, and a decision about each test."""
         tests = self._tests
-        scene = with_ceph(findings.scene, observer, tests)
+        scene = with_storage_facts(findings.scene, observer, tests)
         facts = live_facts(
             self._inventory, self._asked.history, observer, scene, gate, coming_guests=self._staging.guests
         )

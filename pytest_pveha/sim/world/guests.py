@@ -40,6 +40,8 @@ _REPORTS = 10.0
 """Seconds between two lines of a migration's log."""
 _SURVIVES = 20.0
 """Seconds until a VM executes an instruction that its new CPU lacks. The figure is arbitrary."""
+_MOUNT = 45.0
+"""Seconds that ext4's multi-mount protection delays a disk that wasn't unmounted (measured on PVE 9.2.11)."""
 _AGENT = 0.6
 """The part of the boot time after which the agent answers."""
 
@@ -84,12 +86,33 @@ class GuestActs:
 
     def _started(self, guest: Guest, node: Node, task: PveTask, ended: Ended, by: By) -> None:
         refusal = self._why_not(guest, node)
-        if refusal is None:
-            process = self.run(guest, node)
-            if guest.kind == "vm":
-                self._say(node, (by[0], task.pid), f"VM {guest.vmid} started with PID {process.pid}.")
-        self._end(node, task, refusal or "OK", by)
-        ended(refusal is None)
+
+        def end() -> None:
+            self._end(node, task, refusal or "OK", by)
+            ended(refusal is None)
+
+        if refusal is not None:
+            end()
+            return
+        mounting = self._mount_seconds(guest)
+        process = self.run(guest, node, mounting)
+        if guest.kind == "vm":
+            self._say(node, (by[0], task.pid), f"VM {guest.vmid} started with PID {process.pid}.")
+        if mounting:
+            self._world.on(node, mounting, end, f"{guest.sid} has mounted its disks")
+        else:
+            end()
+
+    def _mount_seconds(self, guest: Guest) -> float:
+        """Return how long a crashed container waits for its disks. Its lxc-start runs meanwhile."""
+        if not guest.left_mounted:
+            return 0.0
+        images = int(self._storages.of(guest).kind != "zfs" and guest.spec.disk_bytes > 0)
+        for key, value in config_of(self._world, guest).items():
+            is_image = not value.startswith("/") and "subvol-" not in value
+            if key.startswith("mp") and is_image and "ro=1" not in value.split(","):
+                images += 1
+        return images * _MOUNT
 
     def _why_not(self, guest: Guest, node: Node) -> str | None:
         if guest.config_node != node.name:
@@ -120,12 +143,12 @@ class GuestActs:
         total: int = self._world.points.ask("node_memory", node.spec.memory_bytes, node)
         return max(used + guest.spec.uses, guest.spec.memory_bytes) <= total
 
-    def run(self, guest: Guest, node: Node) -> GuestProcess:
-        """Start the guest's process on the node without any check."""
+    def run(self, guest: Guest, node: Node, mounting: float = 0.0) -> GuestProcess:
+        """Start the guest's process on the node without any check. Its boot begins after ``mounting`` seconds."""
         process = GuestProcess(self._world.new_pid(node), self._world.timeline.now, recovered=guest.recovered)
         guest.processes[node.name] = process
         self._storages.starts(guest, node)
-        guest.recovered = False
+        guest.recovered = guest.left_mounted = False
         self._world.truth("guest_process_start", {"vmid": guest.vmid, "node": node.name, "pid": process.pid})
         if guest.content:
             self._world.truth("copy_plugged", {"vmid": guest.vmid, "nics": bridges.plugs(self._world, guest, node)})
@@ -133,11 +156,11 @@ class GuestActs:
             return process
         boot = guest.spec.boot_seconds * self._rng.uniform(0.95, 1.05)
         boot = self._world.points.ask("boot_seconds", boot, guest, process)
-        process.boot_seconds = boot
+        process.boot_seconds = mounting + boot
         after = self._world.timeline.after
-        after(boot * _AGENT, lambda: self._agent(guest, process), f"{guest.sid}: the agent answers")
-        after(boot, lambda: self.answer(guest, process), f"{guest.sid}: the application answers")
-        self._world.points.tell("guest_started", guest, node, boot)
+        after(mounting + boot * _AGENT, lambda: self._agent(guest, process), f"{guest.sid}: the agent answers")
+        after(process.boot_seconds, lambda: self.answer(guest, process), f"{guest.sid}: the application answers")
+        self._world.points.tell("guest_started", guest, node, process.boot_seconds)
         return process
 
     def _agent(self, guest: Guest, process: GuestProcess) -> None:
@@ -418,6 +441,7 @@ class GuestActs:
         self._canaries.ended(guest, process, clean=why in ("stopped", "shutdown"))
         self._storages.left(guest)
         logged = not why.startswith("node dead")
+        guest.left_mounted = guest.kind == "ct" and not logged
         if guest.kind == "ct" and logged:
             text = f"pve-container@{guest.vmid}.service: {_UNIT_ENDS.get(why, _UNIT_ENDS['killed'])}"
             self._world.log(self._world.nodes[node], "systemd", text, 1)

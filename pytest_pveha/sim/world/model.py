@@ -112,6 +112,8 @@ class Guest:
     """Whether it runs when the simulation begins."""
     recovered: bool = False
     """Whether its next start follows a recovery."""
+    left_mounted: bool = field(default=False, kw_only=True)
+    """Whether it is a container whose node died under it."""
     disk_node: str = ""
     """The node that has its disk, if the storage is local."""
     identity: str = field(default="", kw_only=True)

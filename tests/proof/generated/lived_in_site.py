@@ -66,6 +66,7 @@ def draw(seed: int) -> LivedInSite:
         _windows(guest, chance)
         if not guest["ha"] and guest["id"].startswith("vm:") and chance.random() < 0.15:
             guest["settings"] |= chance.choice(_DEVICES)
+    _mount_points(site, Random(f"mount points {seed}"))
     disks = {}
     for guest in site.guests:
         sizes = (250, 500, 1000, 2000) if guest["name"] == DATABASE else (8, 16, 16, 32, 32, 64, 100)
@@ -184,6 +185,16 @@ def _spread(site: Site) -> None:
         guest["node"] = min(loads, key=loads.__getitem__)
         if guest["state"] == "started":
             loads[guest["node"]] += _used([guest])
+
+
+def _mount_points(site: Site, chance: Random) -> None:
+    """Some containers on Ceph keep their data on a second disk, which also waits after a crash."""
+    on_ceph = [name for name, storage in site.simulator["storages"].items() if storage.get("type") == "rbd"]
+    for guest in site.guests:
+        kind, _, number = guest["id"].partition(":")
+        if kind == "ct" and guest["storage"] in on_ceph and chance.random() < 0.3:
+            mount_point = f"{guest['storage']}:vm-{number}-disk-1,mp=/srv,backup=1,size=8G"
+            guest["settings"] = {**guest.get("settings", {}), "mp0": mount_point}
 
 
 def _windows(guest: Block, chance: Random) -> None:

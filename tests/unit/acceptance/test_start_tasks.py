@@ -11,6 +11,7 @@ import pytest
 
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.handles.cluster.tasks import RecentTask
+from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.run.forecast.outlook import _start_tasks, _waits
@@ -29,6 +30,41 @@ def test_the_first_guest_of_a_node_waits_for_its_own_start_task() -> None:
     queued = TimedOutcome("vm:2", "b", "restarts", starts=(120, 350), queued=70)
     assert _waits([first, queued], {"1": 70, "2": 70}) == {"vm:1": 67, "vm:2": 137}
     assert _waits([first], {"1": 3}) == _waits([first], {"2": 70}) == {"vm:1": 0}
+
+
+def test_each_disk_of_a_crashed_container_waits() -> None:
+    container = TimedOutcome("ct:1", "a", "restarts", starts=(120, 300), late_mounts=2)
+    assert _waits([container], {"1": 3}) == {"ct:1": 92}
+
+
+@pytest.mark.parametrize(
+    ("config", "disks"),
+    [
+        ({"rootfs": "shared:106/vm-106-disk-0.raw,size=512M", "mp0": "shared:106/vm-106-disk-1.raw,mp=/a"}, 2),
+        ({"rootfs": "rbd:base-9-disk-0/vm-106-disk-0", "mp0": "rbd:vm-106-disk-1,mp=/a,ro=1"}, 1),
+        ({"rootfs": "tank:basevol-9-disk-0/subvol-106-disk-0", "mp0": "/srv/files,mp=/a"}, 0),
+        ({"rootfs": "nas:106/subvol-106-disk-0.subvol", "unused0": "rbd:vm-106-disk-1"}, 0),
+        ({"scsi0": "rbd:vm-106-disk-0"}, 0),
+    ],
+)
+def test_only_the_writable_images_of_a_container_mount_late(config: dict[str, str], disks: int) -> None:
+    assert hardware(config).late_mounts == disks
+
+
+@pytest.mark.parametrize(
+    ("between", "node", "took", "counted"),
+    [("vzdump", "pve2", 48, 6), ("vzdump", "pve2", 30, 30), ("vzmigrate", "pve2", 48, 48), ("vzdump", "pve1", 48, 48)],
+)
+def test_only_a_start_after_a_crash_contains_the_mounts(between: str, node: str, took: int, counted: int) -> None:
+    tasks = [
+        RecentTask("vzstart", "1", "root@pam", 3, "pve1", began=1),
+        RecentTask(between, "1", "root@pam", 9, "pve1", began=2),
+        RecentTask("vzstart", "1", "root@pam", took, node, began=3),
+    ]
+    cluster = SimpleNamespace(node_tasks=lambda node, since: tasks, recent_tasks=lambda since: ())
+    state = ClusterState(SimpleNamespace(cluster=cluster))
+    state.online, state.hardware = ["pve1"], lambda sid: hardware({"rootfs": "rbd:vm-1-disk-0"})
+    assert _start_tasks(state) == {"1": counted}
 
 
 def test_the_newest_good_starts_in_the_nodes_lists_count() -> None:

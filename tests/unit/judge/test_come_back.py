@@ -20,7 +20,19 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.values import InTime, Outcome, forecasts_of
 from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state, system_state
-from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, claim, fault, ns, seen, task
+from tests.support.journal_builder import (
+    TEST,
+    Entry,
+    accepted_run,
+    chained,
+    changed,
+    claim,
+    fault,
+    ns,
+    samples,
+    seen,
+    task,
+)
 from tests.support.verdict_schema import validate_verdict
 
 DB = "vm:200"
@@ -269,6 +281,28 @@ def test_a_copys_slow_start_task_counts(seconds: int, added: int) -> None:
 
     tasks = Entry("tasks", {"tasks": [], "took": [["qmstart", "9000", seconds], ["qmstart", "7", 200]]}, TEST)
     assert latest(tasks) == latest() + added
+
+
+def test_the_mounts_after_a_crash_come_on_top_of_a_copys_slow_start() -> None:
+    earlier = RecoveryTimes(boots={DB: Timed(0, 20, "r0", Timed.COPY, ended=True, slow_start=10)})
+    (row,) = verdict(journal(earlier, late_mounts=2, waits=92))["come_back"]["guests"]
+    assert (row["late_mounts"], row["expected"][1]) == (2, 205 + 10 + 92 + 20)
+
+
+@pytest.mark.parametrize(("disks", "bounds"), [(0, (108, 110)), (2, (16, 26)), (3, (0, 110))])
+def test_a_boot_after_a_crash_is_kept_without_its_mounts(disks: int, bounds: tuple[int, int]) -> None:
+    """Otherwise they would count twice. A boot of 110 s can't contain three of them."""
+    first, *rest = accepted_run()
+    guests = {"vm:101": replace(GUEST, late_mounts=disks)}
+    slow = [entry for entry in rest if entry.kind != "samples"]
+    slow[-3:-3] = [
+        samples("tcp:vm:101", "good", -30, -0.1),
+        samples("tcp:vm:101", "bad", 0, 235),
+        samples("tcp:vm:101", "good", 237, 500),
+    ]
+    entries = [first, Entry("outlook", OutlookLine(guests).to_json()), *slow]
+    boot = measured(gather(chained(entries))).boots["vm:101"]
+    assert (round(boot.low), round(boot.high)) == bounds
 
 
 def test_a_lack_of_memory_neither_proves_a_guest_nor_rejects_the_run() -> None:

@@ -171,3 +171,12 @@ def test_each_loss_of_osds_stalls_every_guest_on_ceph(priced: Any, emptied: bool
 def test_a_guest_that_is_cut_off_from_ceph_is_down_for_the_whole_test(priced: Any) -> None:
     cost = priced(breaking("ceph-network-cut", node="pve1", expected=180), scene=ON_CEPH)
     assert [guest.downtime for guest in cost.guests] == [180, 0, 0]
+
+
+@pytest.mark.parametrize(("fault", "added"), [("power-cut", 92), ("clean-reboot", 0)])
+def test_only_a_crash_makes_a_containers_disks_wait(priced: Any, fault: str, added: int) -> None:
+    def downtimes(scene: PlanScene) -> list[int]:
+        return [guest.downtime for guest in priced(breaking(fault, node="pve1"), scene=scene).guests]
+
+    shop, wiki, build = downtimes(SCENE)
+    assert downtimes(replace(SCENE, late_mounts={"ct:102": 2})) == [shop, wiki + added, build]
