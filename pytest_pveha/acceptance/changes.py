@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from pytest_pveha.judge.records import mapping
-from pytest_pveha.observe.state.configuration import Configured, changes, in_words
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history.software import PACKAGE, software_of
+from pytest_pveha.terms.configuration import Configured, changes, in_words
 from pytest_pveha.terms.ha_defaults import same_setting
 from pytest_pveha.terms.requests import GROUP, POOL, RESOURCE, RULE
 from pytest_pveha.terms.versions import version_numbers

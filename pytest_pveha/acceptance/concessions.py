@@ -8,13 +8,13 @@ from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.acceptance.rows import Lowered, Relaxed, stamp
-from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.objectives import as_json, tier_of_test_guest
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import ChangedLevel, StoredVerdict
 from pytest_pveha.results.report.values import Claim, Outcome
-from pytest_pveha.scenario.objectives import as_json, tier_of_test_guest
 from pytest_pveha.terms.pytest_ids import without_target
 
 _FLOORS: Final = ("fence_margin", "migrate_before_reboot")

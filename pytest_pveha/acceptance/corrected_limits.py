@@ -8,8 +8,9 @@ from dataclasses import replace
 from math import inf
 from typing import Any, Final
 
-from pytest_pveha.acceptance.sources import SourceRun
+from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.inventory.objectives import tier_of_test_guest
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import extended_by_heal
 from pytest_pveha.logbook.journal import Line, read
@@ -17,7 +18,6 @@ from pytest_pveha.logbook.kinds import ClaimLine, OutlookLine
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report.values import Claim, InTime, Outcome
-from pytest_pveha.scenario.objectives import tier_of_test_guest
 from pytest_pveha.terms.pytest_ids import function_of
 
 _OF_A_TIER: Final = {

@@ -13,20 +13,21 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
+from pytest_pveha.acceptance.advice import advised_record
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.pdf import pdf
-from pytest_pveha.acceptance.record import combine
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, RECORD, RECORDS, SIGNATURE, SOURCES, digest
+from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.report.html import STYLE, style, templates
-from pytest_pveha.run.present import PresentSite, look
+from pytest_pveha.run.present import look
 from pytest_pveha.run.result_files import ResultFiles
 from pytest_pveha.whole_files import write_whole
 
@@ -102,7 +103,7 @@ def write_record(
     try:
         now = LiveClock().utc()
         status = read_status(reports, inventory, present, now, accepted=accepted, every_run=True, tell=tell)
-        record = replace(combine(reports, status, signing_key), key=key, signer=signer)
+        record = replace(advised_record(reports, status, signing_key), key=key, signer=signer)
         with _written(site, record, name or record_name(now)) as folder:
             lines = files.seal_folder(folder)
             if key and not (folder / SIGNATURE).is_file():  # page one says that it is signed

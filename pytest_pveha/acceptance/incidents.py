@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha.acceptance.rows import Incident
-from pytest_pveha.acceptance.sources import MissingRun, SourceRun
+from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS
 from pytest_pveha.logbook.evidence.verify import verify_run

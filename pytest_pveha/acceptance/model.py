@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from datetime import date
 from typing import Final
 
-from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Claim

@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.completeness import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
-from pytest_pveha.acceptance.sources import SourceRun
+from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance import rows, standby
@@ -13,18 +12,12 @@ from pytest_pveha.acceptance.changes import SiteState, differences
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
 from pytest_pveha.acceptance.model import Requirement, Status
-from pytest_pveha.acceptance.next_runs import NextCommands
 from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import Record, stamp
-from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
-from pytest_pveha.build import build
-from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.classic import ClassicOutcome
-from pytest_pveha.logbook.evidence import sshsig
-from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, digest
-from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.results import caveat
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.values import ClassicTest, InTime, Outcome
@@ -32,22 +25,15 @@ from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.verdicts import GATE
 
 
-def combine(reports: Path, status: Status, signing_key: Path | None = None) -> Record:
-    """Return the unsigned record. Raises EvidenceError if the site has no intact run.
-
-    Args:
-        signing_key: the one on the command line, which the next commands get too.
-    """
+def combine(status: Status) -> Record:
+    """Return the record of a site that has a run. It lacks what ``advice.advised_record`` and the seal add."""
     site = status.evidence
     inventory, model, runs, tests = site.inventory, site.inventory.model, site.runs, site.tests
-    commands = NextCommands(inventory, reports, signing_key)
-    if not runs:
-        raise _no_runs(site, commands)
     used = _used_runs(site)
     return Record(
         at=site.now.isoformat(),
         pveha=__version__,
-        build=build(),
+        build="",
         site=inventory.name,
         cluster=model.cluster.name,
         simulated=inventory.simulated,
@@ -67,7 +53,7 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
         timestamp_url=model.evidence.timestamp.url if model.evidence.timestamp else None,
         revalidate_every=site.interval.total_seconds(),
         verdict=status.verdict,
-        completeness=completeness(status, commands),
+        completeness=completeness(status),
         answer=owners_answer(status),
         rtos={} if model.standby else site.rtos,
         test_guests=any(result.on_test_guests for result in site.fresh),
@@ -121,17 +107,6 @@ def _waivers(site: Evidence) -> Iterator[rows.WaiverRow]:
         yield rows.WaiverRow(waiver.test, waiver.reason, waiver.owner, str(waiver.expires), in_force)
 
 
-def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:
-    """Return the error for a site without a usable run. It names the unusable ones, and the commands for a first."""
-    unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in site.gaps)
-    preset = ("--preset", "acceptance")
-    return EvidenceError(
-        f"{commands.reports / site.inventory.name} has no sealed and intact run of this cluster.{unusable}\n"
-        "Name the folder of the runs with --reports. Or get the consent that the first command prints, and make "
-        f"the first run:\n  {commands.plan(*preset, '--consent')}\n  {commands.run(*preset)}"
-    )
-
-
 def _used_runs(site: Evidence) -> list[SourceRun]:
     """Return the runs that have a result which counts, oldest first."""
     used = {result.run for result in (*site.tests.counted, *site.passes)}
@@ -178,7 +153,7 @@ def _titles(site: Evidence) -> dict[str, str]:
 
 
 def _tickets(runs: list[SourceRun]) -> list[str]:
-    tickets = [environment_of(run.path, ()).get("ticket") for run in reversed(runs)]
+    tickets = [run.environment.get("ticket") for run in reversed(runs)]
     return [ticket for ticket in dict.fromkeys(tickets) if ticket]
 
 
@@ -316,15 +291,14 @@ def _reconfigured(site: Evidence) -> list[rows.ChangeRow]:
 
 def _run(run: SourceRun) -> rows.RunRow:
     """Return a run's row in acceptance.json, with its manifest's digest and the key that signed it, if any."""
-    signature = run.path / SIGNATURE
     return rows.RunRow(
         folder=run.folder,
         verdict=run.entry.past.verdict,
         watched=run.watched,
         pveha=run.opened.get("pveha"),
         build=run.opened.get("build"),
-        manifest_sha256=digest(run.path / MANIFEST),
+        manifest_sha256=run.manifest_sha256,
         lines_after_seal=run.entry.appended,
-        key=sshsig.parse(signature.read_text(encoding="utf-8")).fingerprint if signature.is_file() else None,
+        key=run.key,
         **stamp(run),
     )

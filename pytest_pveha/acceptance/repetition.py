@@ -9,10 +9,11 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.boots import had_boot, has_boot
 from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
+from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED
 from pytest_pveha.acceptance.requirements import evaluate, repetition, restore_test
-from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import same_id
-from pytest_pveha.acceptance.what_counts import CANNOT_BE_EMPTIED, TRIES, Evidence
+from pytest_pveha.acceptance.what_counts import TRIES, Evidence
 from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report.values import Outcome

@@ -15,19 +15,17 @@ from pytest_pveha import __version__
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.boots import had_boot, timed_in
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, Proof, ProvingRun, Requirement, Status, as_sentence
-from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, TOO_COSTLY, rules_out_a_node
+from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import Setting, Topic
 from pytest_pveha.acceptance.what_counts import (
-    CANNOT_BE_EMPTIED,
     OF_A_FAILOVER,
     OF_A_FORECAST,
-    TOO_COSTLY,
     ClassicResult,
     Evidence,
     GuestAnswer,
     Objection,
     is_loss,
-    rules_out_a_node,
 )
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.power import controls, means_of
@@ -35,19 +33,15 @@ from pytest_pveha.judge import caveats
 from pytest_pveha.judge.classic import CLASSICS, RESTORE, Classic
 from pytest_pveha.judge.come_back import least_recovery
 from pytest_pveha.judge.statements import is_named
-from pytest_pveha.readiness.backups import NO_BACKUP
-from pytest_pveha.readiness.defaults import shutdown_policy
-from pytest_pveha.readiness.responding import PROCESS_ONLY
+from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.answer import stayed_down
 from pytest_pveha.results.report.come_back import ONLY_AGENT
 from pytest_pveha.results.report.results import with_target
 from pytest_pveha.results.report.stored_verdict import ComeBack
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
-from pytest_pveha.run.present import HaGuest
-from pytest_pveha.run.selection.waivers import in_force
 from pytest_pveha.terms import left_out, refusals, verdicts
-from pytest_pveha.terms.come_back import WOULD_MISS_RTO
+from pytest_pveha.terms.come_back import PROCESS_ONLY, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.expectations import NO_PROGRAMS
@@ -57,10 +51,12 @@ from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
+from pytest_pveha.terms.shutdown_policies import set_to_migrate
 
 ACCEPT: Final = "--accept"
 ANYTHING: Final = "classic"
 """The id of the requirement that at least one other is proven."""
+_NO_BACKUP: Final = "no-backup"
 BACKUP_TRIAL: Final = "backup_trial[all]"
 
 
@@ -286,8 +282,8 @@ def _limited_by_design(site: Evidence, test: Requirement, nodes: _Nodes) -> Requ
     # a policy that wasn't read rules nothing out, and an empty one is Proxmox's default
     policy = site.settings.get(Setting(Topic.SHUTDOWN_POLICY), "migrate") or "conditional"
     if test.id == "reboot" and policy != "migrate":
-        findings = site.findings(shutdown_policy.name)
-        advice = findings[0].remedy if findings else shutdown_policy.advice
+        findings = site.findings("shutdown-policy")
+        advice = findings[0].remedy if findings else set_to_migrate({})
         why = f"HA stops guests for a reboot instead of migrating them (shutdown policy: {policy})."
         return test.unprovable(why, as_sentence(advice))
     if test.id == "osd-failure" and site.findings("ceph-one-osd"):
@@ -313,7 +309,7 @@ def _switched_nodes(site: Evidence) -> list[str]:
 
 def _restorable(site: Evidence) -> list[str]:
     """Return the HA guests whose restore could prove the classic test: with backup, agent and permission."""
-    unfit = {finding.subject for finding in site.findings(NO_BACKUP.name)} | site.inventory.never_touch
+    unfit = {finding.subject for finding in site.findings(_NO_BACKUP)} | site.inventory.never_touch
     unfit |= {sid for sid, guest in (site.present.guests or {}).items() if not guest.has_agent}
     backup = site.inventory.model.backup
     sids = []
@@ -487,7 +483,7 @@ def _obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
     if obstacle.code == "needs-restore-objective":  # versions before 0.6 restored nothing without a limit
         return None
     if obstacle.code == refusals.NO_BACKUP.name and any(check.has_listed_backups for check in site.present.checks):
-        return next((finding for finding in site.findings(NO_BACKUP.name) if finding.subject == sid), None)
+        return next((finding for finding in site.findings(_NO_BACKUP) if finding.subject == sid), None)
     return obstacle
 
 
@@ -888,7 +884,7 @@ class _Guest:
         excused = self.site.tests.left_out.get(restore_test(self.sid))
         if excused and excused.outcome is Outcome.WAIVED:
             return unprovable("The inventory waives its restore.", "Remove that entry from `waivers`.")
-        for finding in self.site.findings(NO_BACKUP.name):
+        for finding in self.site.findings(_NO_BACKUP):
             if finding.subject == self.sid:
                 return self._guest.ruled_out(finding)
         obstacle = _obstacle_of_restore(self.site, self.sid)
@@ -1135,7 +1131,7 @@ def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> 
 
 def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | None:
     """Return the last whole day before the first proof or waiver expires."""
-    days = [waiver.expires for waiver in in_force(site.inventory, site.today)]
+    days = [waiver.expires for waiver in site.waivers]
     for requirement in requirements:
         if requirement.since is not None:
             days.append((site.expiry(requirement.since) - timedelta(days=1)).astimezone(site.zone).date())

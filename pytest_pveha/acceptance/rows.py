@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass
 from typing import Any, Final, TypedDict
 
-from pytest_pveha.acceptance.sources import SourceRun
+from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.logbook.evidence import timestamp
 from pytest_pveha.results.report.answer import Answer

@@ -2,498 +2,49 @@
 
 from __future__ import annotations
 
-import builtins
 import json
-import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from datetime import datetime
-from functools import cached_property
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
-from pytest_pveha.acceptance.changes import SiteState
-from pytest_pveha.acceptance.stored import Json, ListedTest, Setting, same_id, settings_of
+from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.judge.caveats import caveat
-from pytest_pveha.judge.classic import lacks_its_fault, named_like
-from pytest_pveha.judge.coverage import Cell
-from pytest_pveha.judge.endings import DIRTY, ERROR
-from pytest_pveha.judge.one_test import TestVerdict
-from pytest_pveha.judge.outages import OUTAGE_MEASURES
-from pytest_pveha.judge.records import dicts, mapping, strings, text
-from pytest_pveha.judge.stand_ins import is_own
-from pytest_pveha.judge.tested_nodes import NO_TURN
-from pytest_pveha.logbook.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
+from pytest_pveha.judge.records import dicts, mapping, text
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, digest, extended_by_heal, is_plain_file
 from pytest_pveha.logbook.journal import read
-from pytest_pveha.logbook.kinds import GateCheck, RecoveryTimes, TakeoverTurn
 from pytest_pveha.logbook.later_heals import was_healed
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history import History, history
 from pytest_pveha.results.history.entry import HistoryEntry
+from pytest_pveha.results.history.present_site import ListedRun
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.history.store import HistoryStore
 from pytest_pveha.results.overview.site import DeclaredSite
-from pytest_pveha.results.report.values import Claim, Forecast, Outcome, forecasts_of
+from pytest_pveha.results.report.files import environment_of
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.results.report.words import word
-from pytest_pveha.run.present import CheckAnswer
-from pytest_pveha.run.run_list import ListedRun
-from pytest_pveha.terms.finding import Code, Finding
-from pytest_pveha.terms.left_out import NOT_DUE, OTHER_NODE, OUTSIDE_PRESET
-from pytest_pveha.terms.production import never_crashes
-from pytest_pveha.terms.pytest_ids import file_of, target_of, without_target
-from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
-from pytest_pveha.terms.updates import FINISHED, WATCH
-from pytest_pveha.terms.verdicts import END, GATE
-
-_STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
-
-
-@dataclass(frozen=True, eq=False)
-class SourceRun:
-    """A sealed and verified run. Its properties parse the stored JSON once, and read no file."""
-
-    path: Path
-    entry: HistoryEntry
-    verdict: Json
-    opened: Json
-    """The journal's first line, with the site's snapshot. After ``pveha update``, with the new versions."""
-    as_sealed: SourceRun | None = None
-    """The same run with its sealed verdict, if this one was judged by corrected limits."""
-    is_healed: bool = False
-    """Whether it left the site dirty, and a heal has repaired that since."""
-
-    @classmethod
-    def read(cls, site: Path, entry: HistoryEntry) -> SourceRun:
-        path = site / entry.folder
-        verdict = mapping(json.loads((path / "verdict.json").read_bytes())) if entry.sealed else {}
-        run = cls(path, entry, verdict, {**opening(path), **mapping(verdict.get("updated_software"))})
-        return replace(run, is_healed=was_healed(path)) if run.outcome is Outcome.DIRTY else run
-
-    @property
-    def id(self) -> str:
-        return self.entry.past.run
-
-    @property
-    def folder(self) -> str:
-        """The name of its folder. Names sort by age."""
-        return self.entry.folder
-
-    @cached_property
-    def began(self) -> datetime:
-        """When the run began, from its folder's name, because a simulated site's journal has virtual times."""
-        stamp = _STAMP.match(self.folder)
-        return datetime.fromisoformat(stamp[0] if stamp else self.entry.past.at)
-
-    @cached_property
-    def finished(self) -> datetime:
-        """When the run ended, by the clock that the site's tasks and logs follow."""
-        return datetime.fromisoformat(self.verdict.get("finished") or self.entry.past.at)
-
-    @property
-    def outcome(self) -> Outcome:
-        """The run's verdict; dirty if it was accepted although it left a difference that no result reports."""
-        outcome = Outcome.of(self.entry.past.verdict)
-        if outcome is Outcome.ACCEPTED and self.entry.targets and mapping(self.verdict.get("left")).get("differences"):
-            # Earlier versions accepted a run without a word about a difference that appeared after its last test.
-            return outcome if any(result.id == END for result in self.results) else Outcome.DIRTY
-        return outcome
-
-    @property
-    def scope(self) -> str:
-        return text(self.verdict.get("scope"))
-
-    @property
-    def watched(self) -> bool:
-        return self.scope == WATCH
-
-    @property
-    def mode(self) -> str:
-        """How it treated production; empty if it had no test guests."""
-        return text(mapping(self.verdict.get("production")).get("mode"))
-
-    @property
-    def spared(self) -> bool:
-        """Whether test guests were measured instead of production."""
-        return never_crashes(self.mode)
-
-    @property
-    def version(self) -> str:
-        """The version of pytest-pveha that made it."""
-        return text(self.opened.get("pveha"))
-
-    @property
-    def had_proxmox(self) -> bool:
-        return self.opened.get("proxmox") is not False
-
-    # --- the site as the run found it
-
-    def _found(self, key: str) -> Json:
-        """Return a part of the site's snapshot."""
-        return mapping(mapping(self.opened.get("site")).get(key))
-
-    @cached_property
-    def nodes(self) -> frozenset[str]:
-        return frozenset(self._found("nodes"))
-
-    @cached_property
-    def test_guests(self) -> frozenset[str]:
-        return frozenset(strings(mapping(self.verdict.get("production")).get("test_guests")))
-
-    @cached_property
-    def production(self) -> frozenset[str]:
-        """The site's own guests."""
-        return frozenset(self._found("guests")) - self.test_guests
-
-    def node_of(self, sid: str) -> str:
-        """Return the node on which the run found that guest; empty if it didn't."""
-        return text(self._found("guests").get(sid)).partition("@")[2]
-
-    @cached_property
-    def state(self) -> SiteState:
-        ours = {f"HA resource {guest}" for guest in self.test_guests}
-        settings = {name: value for name, value in self._found("settings").items() if name not in ours}
-        return SiteState(self._found("configuration"), settings)
-
-    @cached_property
-    def settings(self) -> dict[Setting, str]:
-        return settings_of(self.state.settings, self.state.configuration)
-
-    @property
-    def objectives(self) -> Json:
-        return mapping(self.opened.get("objectives"))
-
-    @cached_property
-    def checks(self) -> tuple[CheckAnswer, ...]:
-        """The readiness checks before its first fault; none if it only read."""
-        rows = dicts(mapping(self.verdict.get("gate")).get("checks"))
-        return tuple(CheckAnswer.of(GateCheck.from_json(row)) for row in rows)
-
-    # --- its selection
-
-    def _listed(self, *keys: str) -> list[ListedTest]:
-        tests: list[ListedTest] = []
-        for key in keys:
-            tests += map(ListedTest.from_json, dicts(self.opened.get(key)))
-        return tests
-
-    @cached_property
-    def selected(self) -> frozenset[str]:
-        return frozenset(test.id for test in self._listed("selected"))
-
-    @cached_property
-    def not_selected(self) -> list[ListedTest]:
-        return self._listed("not_selected")
-
-    @cached_property
-    def not_asked(self) -> list[ListedTest]:
-        """The tests whose absence makes no run partial."""
-        return self._listed("not_asked")
-
-    @cached_property
-    def not_applicable(self) -> list[ListedTest]:
-        return self._listed("not_applicable")
-
-    @cached_property
-    def applicable(self) -> list[ListedTest]:
-        return [*self._listed("selected"), *self.not_selected, *self.not_asked, *self._listed("waived", "unprovable")]
-
-    @cached_property
-    def titles(self) -> dict[str, str]:
-        """Id without its target → title of every test that existed for this run, selected or not."""
-        return {without_target(test.id): test.title for test in (*self.applicable, *self.not_applicable)}
-
-    def has_test(self, test: str) -> bool:
-        """Return whether the test may still have existed. A file is listed if it couldn't be collected."""
-        return without_target(test) in self.titles or file_of(test) in self.titles
-
-    @property
-    def is_preset(self) -> bool:
-        return any(test.code == OUTSIDE_PRESET.name for test in self.not_selected)
-
-    @property
-    def is_for_one_node(self) -> bool:
-        return any(test.code == OTHER_NODE.name for test in self.not_selected)
-
-    def could_choose(self, node: str) -> bool:
-        """Return whether it took a node down, and neither its options nor its consent kept it from this one."""
-        for test in self.not_selected:
-            if test.code in (OTHER_NODE.name, NOT_DUE.name) or test.id == f"consent: node {node}":
-                return False
-        return bool(self.tested_nodes)
-
-    # --- what it did
-
-    @cached_property
-    def results(self) -> list[Result]:
-        return [Result.from_json(self, test) for test in dicts(self.verdict.get("tests"))]
-
-    @cached_property
-    def forecasts(self) -> dict[str, Forecast]:
-        return {forecast.sid: forecast for forecast in forecasts_of(self.verdict)}
-
-    @cached_property
-    def obstacles(self) -> dict[str, Finding]:
-        """Node → why the run found that it can't be emptied, or that its loss can't be tested."""
-        found = list(self.entry.unfit_nodes)
-        for result in self.results:
-            if result.has_found(NOT_SHUT_DOWN):
-                found += [why for why in result.findings if why.code == NOT_SHUT_DOWN.name]
-        for row in dicts(self.verdict.get("not_proven")):
-            if row.get("id") == NO_TURN:
-                found.append(Finding.from_json(mapping(row.get("finding"))))
-        return {why.subject: why for why in found}
-
-    @property
-    def provable(self) -> set[tuple[str, str]]:
-        """Each fault of its coverage map with each target."""
-        return {(cell["fault"], cell["subject"]) for cell in dicts(mapping(self.verdict.get("coverage")).get("cells"))}
-
-    @property
-    def has_compared_site(self) -> bool:
-        return bool(mapping(self.verdict.get("left")).get("compared"))
-
-    @property
-    def has_seen_an_alert(self) -> bool:
-        return any(fault["verdict"] == "accepted" for fault in dicts(mapping(self.verdict.get("alerts")).get("faults")))
-
-    def loss_of(self, node: str) -> Outcome:
-        """Return the verdict about that node's sudden loss.
-
-        If it is inconclusive only by mistakes in the code of the site's own tests, the other tests decide.
-        """
-        outcome = Outcome.of(self.entry.nodes.get(node, Outcome.NOT_PROVEN))
-        if outcome is not Outcome.INCONCLUSIVE:
-            return outcome
-        hitting = [result for result in self.results if node in result.targets]
-        unclear = [result for result in hitting if result.outcome is Outcome.INCONCLUSIVE]
-        if not unclear or not all(result.has_a_slip for result in unclear):
-            return outcome
-        # only a passed power cut proves the loss
-        was_cut = any(result.is_accepted and "power-cut" in result.faults for result in hitting)
-        return Outcome.ACCEPTED if was_cut else Outcome.NOT_PROVEN
-
-    @cached_property
-    def tested_nodes(self) -> frozenset[str]:
-        return frozenset(node for node in self.entry.nodes if self.loss_of(node) is not Outcome.NOT_PROVEN)
-
-    @cached_property
-    def has_disturbed(self) -> bool:
-        """Whether it injected a fault, began to empty a node, or made a trial."""
-        steps = [result for result in self.results if result.is_step and result.outcome is not Outcome.NOT_PROVEN]
-        return bool(self.entry.targets or self._emptied or steps)
-
-    def has_tried(self, node: str) -> bool:
-        """Return whether it hit that node, or began to empty it."""
-        return node in self._emptied or any(node in hit for hit in self.entry.targets.values())
-
-    @cached_property
-    def _emptied(self) -> set[str]:
-        evacuated = [target_of(result.id) for result in self.results if without_target(result.id) == "evacuation"]
-        return {*self.entry.not_emptied, *evacuated}
-
-    @cached_property
-    def updated_nodes(self) -> dict[str, bool]:
-        """Node → whether its update was done when the run ended; empty unless the run steered an update."""
-        return {text(row.get("node")): row.get("state") in FINISHED for row in dicts(self.verdict.get("updated_nodes"))}
-
-
-@dataclass(frozen=True, eq=False)
-class Result:
-    """A test, a step or a check of the whole run, in one run."""
-
-    run: SourceRun
-    id: str
-    outcome: Outcome
-    stored: Json
-    """Its object in verdict.json."""
-
-    @classmethod
-    def from_json(cls, run: SourceRun, test: Json) -> Result:
-        defaults = {"title": "", "reason": "", "findings": [], "claims": []}
-        return cls(run, same_id(test["id"]), Outcome.of(test["verdict"]), {**defaults, **test})
-
-    @classmethod
-    def implied(cls, run: SourceRun, test: str, outcome: Outcome, reason: str = "") -> Result:
-        """Return a result that verdict.json doesn't list."""
-        return cls.from_json(run, {"id": test, "verdict": outcome.value, "reason": reason})
-
-    @property
-    def title(self) -> str:
-        return str(self.stored["title"])
-
-    @property
-    def is_accepted(self) -> bool:
-        return self.outcome is Outcome.ACCEPTED
-
-    @property
-    def is_pass(self) -> bool:
-        """Whether it was accepted, and had the fault of the classic test whose name it has."""
-        return self.is_accepted and not (named_like(self.id) and lacks_its_fault(self.id, self.faults))
-
-    @property
-    def has_a_slip(self) -> bool:
-        """Whether it is a site's own test that is unclear only because Python has found a mistake in its code."""
-        if self.outcome is not Outcome.INCONCLUSIVE or "::" not in self.id or not is_own(self.id):
-            return False
-        causes = [finding for finding in self.findings if finding.counts and finding.verdict == self.outcome]
-        return bool(causes) and all(map(_is_mistake_in_code, causes))
-
-    @property
-    def content_checks(self) -> list[str]:
-        """Sentences about what it checked in a restored copy."""
-        return strings(self.stored.get("content_checks"))
-
-    @property
-    def is_step(self) -> bool:
-        """Whether it is a trial or a move, such as ``return[pve1]``."""
-        return "::" not in self.id and self.id.endswith("]")
-
-    @property
-    def had_its_turn(self) -> bool:
-        return self.stored["id"] in self.run.entry.tried
-
-    @cached_property
-    def findings(self) -> tuple[Finding, ...]:
-        return tuple(map(Finding.from_json, self.stored["findings"]))
-
-    def has_found(self, code: Code) -> bool:
-        return any(finding["code"] == code.name for finding in self.stored["findings"])
-
-    @cached_property
-    def takeovers(self) -> tuple[TakeoverTurn, ...]:
-        """The guests' turns, if it is a standby's drill that came to its end."""
-        return tuple(map(TakeoverTurn.from_json, self.stored.get("takeovers", ())))
-
-    @cached_property
-    def claims(self) -> tuple[Claim, ...]:
-        return tuple(map(Claim.from_json, self.stored["claims"]))
-
-    @property
-    def cause(self) -> Finding | None:
-        """The finding that gives it its verdict."""
-        return next((finding for finding in self.findings if finding.counts and finding.verdict == self.outcome), None)
-
-    @property
-    def explanation(self) -> str:
-        """The judge's sentence, with all causes and their details."""
-        return str(self.stored["reason"])
-
-    @property
-    def reason(self) -> str:
-        """Why it wasn't accepted, in short; empty if it was."""
-        if self.is_accepted:
-            return ""
-        return self.cause.headline if self.cause else self.explanation
-
-    @cached_property
-    def caveat(self) -> str:
-        return caveat(self.stored)
-
-    @cached_property
-    def targets(self) -> frozenset[str]:
-        """The nodes and guests that its faults hit."""
-        return frozenset(self.run.entry.targets.get(self.stored["id"], ()))
-
-    @cached_property
-    def _proven_cells(self) -> list[Cell]:
-        test, proofs = without_target(self.stored["id"]), self.run.entry.proofs
-        return [proof.cell for proof in proofs if proof.test == test and proof.cell.subject in self.targets]
-
-    @cached_property
-    def faults(self) -> frozenset[str]:
-        """The kinds of fault that took effect, if it was accepted."""
-        return frozenset(cell.fault for cell in self._proven_cells)
-
-    @cached_property
-    def hit_master(self) -> bool:
-        """Whether its fault hit the node that was the CRM master at that moment."""
-        roles = {cell.role for cell in self._proven_cells}
-        if len(roles) > 1:  # the run hit this node in both roles
-            return target_of(self.id).startswith(RecoveryTimes.MASTER)
-        return roles == {RecoveryTimes.MASTER}
-
-    @property
-    def is_stand_in(self) -> bool:
-        """Whether it is a site's own test that measured something else than an application's recovery."""
-        return bool(self.stored.get("stand_in") or self.stored.get("notes"))
-
-    @property
-    def on_test_guests(self) -> bool:
-        """Whether test guests stood in for production. The restore of a production guest needs none."""
-        return self.run.spared and bool(self.targets) and self.targets.isdisjoint(self.run.production)
-
-    def once_healed(self) -> Result | None:
-        """Return a dirty result as it counts after the site's repair; None if nothing of it counts.
-
-        A step keeps its other findings. A test is rejected if it had injected its fault, and inconclusive otherwise.
-        A built-in test changes nothing before its fault, so without one it merely hasn't run.
-        """
-        if self.stored.get("without_fault") and not is_own(self.id):
-            return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, "the site needed a repair before its fault")
-        findings = [finding for finding in self.findings if finding.verdict != Outcome.DIRTY]
-        # a test, and not a step such as ``return[pve1]``
-        if "::" in self.id:
-            headline = "the site needed a repair after this test"
-            finding = replace(DIRTY(message=headline), remedy="Read its run's report, and repeat the test")
-            if self.targets:  # its fault has hit something
-                findings.append(replace(finding, verdict=Outcome.REJECTED.value))
-            else:
-                findings.append(replace(finding, level="unknown", verdict=Outcome.INCONCLUSIVE.value))
-        if not any(finding.counts for finding in findings):
-            return None
-        verdict = TestVerdict.of(self.id, self.title, findings)
-        restated = {
-            "verdict": verdict.verdict,
-            "reason": verdict.reason,
-            "findings": list(map(Finding.to_json, findings)),
-        }
-        return Result.from_json(self.run, {**self.stored, **restated})
-
-    def timed(self, *outcomes: Outcome) -> set[str]:
-        """Return the guests whose downtime has one of these verdicts."""
-        return {
-            claim.subject for claim in self.claims if claim.measure in OUTAGE_MEASURES and claim.outcome in outcomes
-        }
-
-    def longest(self, measures: Sequence[str]) -> Claim | None:
-        """Return the greatest figure of the first of these measures that it has measured."""
-        for measure in measures:
-            claims = [claim for claim in self.claims if claim.measure == measure and claim.low is not None]
-            if claims:
-                return max(claims, key=lambda claim: claim.at_worst)
+from pytest_pveha.terms.verdicts import GATE
+
+
+def read_run(site: Path, entry: HistoryEntry) -> SourceRun:
+    """Return the run of that entry, from its folder in ``site``."""
+    path = site / entry.folder
+    verdict = mapping(json.loads((path / "verdict.json").read_bytes())) if entry.sealed else {}
+    opened = {**opening(path), **mapping(verdict.get("updated_software"))}
+    run = SourceRun(path, entry, verdict, opened, environment=environment_of(path, ()))
+    if is_plain_file(path / MANIFEST):
+        run = replace(run, manifest_sha256=digest(path / MANIFEST), key=_signing_key(path))
+    return replace(run, is_healed=was_healed(path)) if run.outcome is Outcome.DIRTY else run
+
+
+def _signing_key(folder: Path) -> str | None:
+    """Return the fingerprint in the run's signature; None if it has none that can be read."""
+    try:
+        return sshsig.parse((folder / SIGNATURE).read_text(encoding="utf-8")).fingerprint
+    except (EvidenceError, OSError, ValueError):
         return None
-
-    @property
-    def failed_subjects(self) -> set[str]:
-        """The subjects of the findings that fail the test."""
-        return {finding.subject for finding in self.findings if finding.level == "fail"}
-
-    @property
-    def harmed(self) -> set[str]:
-        """The production guests that its failures name."""
-        rejected = {claim.subject for claim in self.claims if claim.outcome is Outcome.REJECTED}
-        return (rejected | self.failed_subjects) & self.run.production
-
-
-def _is_mistake_in_code(finding: Finding) -> bool:
-    """Return whether the test raised one of Python's own errors. Ours and an OSError may come from the site."""
-    error = getattr(builtins, str(finding.fields.get("error")), None)
-    return finding.code == ERROR.name and isinstance(error, type) and not issubclass(error, OSError)
-
-
-@dataclass(frozen=True, slots=True)
-class MissingRun:
-    """A run that is missing or can't be used."""
-
-    name: str
-    why: str
-    verdict: str = ""
-    """Its verdict, as far as it is remembered."""
-    doubts: str = ""
-    """It may have rejected the tests of the folders that sort before this name."""
-    killed: SourceRun | None = None
-    """What its journal tells, if it was killed. That proves nothing, but it may have disturbed the site."""
 
 
 def read_sources(
@@ -511,7 +62,7 @@ def read_sources(
     listed_digests = {line.run: line.journal_sha256 for line in listed if line.journal_sha256}
     runs, unusable = [], list(site_history.uncounted)
     for entry in entries:
-        run = SourceRun.read(folder, entry)
+        run = read_run(folder, entry)
         if run.id in listed_digests and listed_digests[run.id] != _sealed_digest(run):
             unusable.append((run.folder, "the list of runs has another digest for it"))
         else:
@@ -537,7 +88,7 @@ def _gaps(
     stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
     stored_of_site = {name: entry for name, entry in stored.items() if _is_of_site(entry, site)}
     remembered = _remembered_runs(folder, site_history.entries, stored_of_site, listed)
-    gaps = [_gap_of_killed(SourceRun.read(folder, entry)) for entry in site_history.killed]
+    gaps = [_gap_of_killed(read_run(folder, entry)) for entry in site_history.killed]
     for name, why in unusable:
         if name in stored and name not in stored_of_site:  # another site's run says nothing about this one
             gaps.append(MissingRun(name, why))

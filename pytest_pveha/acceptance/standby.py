@@ -9,7 +9,7 @@ from typing import Final
 from pytest_pveha.acceptance.attestation import closing, cluster_of
 from pytest_pveha.acceptance.model import QUICK, Proof, Requirement, Status, as_sentence
 from pytest_pveha.acceptance.rows import Record, StandbyGuest, Takeovers, stamp
-from pytest_pveha.acceptance.sources import Result
+from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill, present_limit, why_time_is_stale
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO

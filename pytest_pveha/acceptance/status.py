@@ -15,16 +15,17 @@ from pytest_pveha.acceptance.corrected_limits import with_present_limits
 from pytest_pveha.acceptance.incidents import read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
-from pytest_pveha.acceptance.sources import MissingRun, SourceRun, read_sources
+from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
+from pytest_pveha.acceptance.sources import read_run, read_sources
 from pytest_pveha.acceptance.what_counts import Evidence, lasting_answer
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.results.history.entry import entry
+from pytest_pveha.results.history.present_site import CheckAnswer, PresentSite
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.run import run_list
-from pytest_pveha.run.present import CheckAnswer, PresentSite
-from pytest_pveha.scenario.objectives import as_json
 from pytest_pveha.terms.found_guests import found_from_json
 from pytest_pveha.whole_files import write_whole
 
@@ -71,7 +72,7 @@ def read_status(
 def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
     """Return what ``read_status`` will return once the run in that folder is sealed. That needs its verdict."""
     reports, verdict = folder.parents[1], json.loads((folder / "verdict.json").read_bytes())
-    this_run = SourceRun.read(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
+    this_run = read_run(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
     present = _or_last_look(reports, inventory, present)
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)
     runs = [*(run for run in runs if run.folder != this_run.folder), this_run]

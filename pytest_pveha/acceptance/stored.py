@@ -8,11 +8,11 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge.records import mapping, text
-from pytest_pveha.observe.state.settings import UNKNOWN
 from pytest_pveha.results.history import plain
-from pytest_pveha.run.selection.waivers import PACKAGE
+from pytest_pveha.terms.configuration import UNKNOWN
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.ha_defaults import without_defaults
+from pytest_pveha.terms.pytest_ids import PACKAGE
 from pytest_pveha.terms.requests import NODE, OPTION, POOL
 
 Json = Mapping[str, Any]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.acceptance.sources import Result
+from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.clock import SECOND
 from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.results.report.values import Claim, Outcome

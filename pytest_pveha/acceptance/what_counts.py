@@ -13,37 +13,31 @@ from typing import Final
 
 from pytest_pveha.acceptance.changes import Versions, is_older
 from pytest_pveha.acceptance.concessions import other_drills, tightened
+from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, is_caused_by_cluster, is_obstacle
 from pytest_pveha.acceptance.rows import Incident
-from pytest_pveha.acceptance.sources import MissingRun, Result, SourceRun
+from pytest_pveha.acceptance.sealed_runs import MissingRun, Result, SourceRun
 from pytest_pveha.acceptance.stored import Json, Setting, Topic, settings_of
-from pytest_pveha.faults.safety.objections import backups, data, guests, ourselves, votes
-from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.inventory.standby import ALL_TIERS
-from pytest_pveha.judge import caveats, classic, shown_on_nodes
+from pytest_pveha.inventory.waivers import waivers_on, waives
+from pytest_pveha.inventory.workload import Waiver
+from pytest_pveha.judge import caveats, classic, old_lines, shown_on_nodes
 from pytest_pveha.judge.recovery_times import SUDDEN_LOSSES
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.logbook.kinds import GuestOutlook
-from pytest_pveha.readiness.ceph import ONLY_REBALANCES
-from pytest_pveha.readiness.check import REGISTERED
 from pytest_pveha.results.comparison.changes import digests_differ
+from pytest_pveha.results.history.present_site import CheckAnswer, PresentSite
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.results.report.words import is_readiness_check
-from pytest_pveha.run import evacuations
-from pytest_pveha.run.interlock_check import INTERLOCK
-from pytest_pveha.run.present import CheckAnswer, PresentSite
-from pytest_pveha.run.selection.needs import outdated_reasons
-from pytest_pveha.run.selection.waivers import waiver_of
-from pytest_pveha.scenario import objectives
-from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import may_lack_memory
-from pytest_pveha.terms.finding import Code, Finding
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
 from pytest_pveha.terms.replaced_guests import is_replaced
-from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, INTERLOCK, ONLY_REBALANCES
 from pytest_pveha.terms.watched_packages import Proofs
 
 EARLY: Final = 0.9
@@ -80,31 +74,6 @@ TRIES: Final = 2
 """How many runs a job spends on something in vain, as long as the inventory and the cluster stay the same."""
 
 
-def _names(*codes: Code) -> frozenset[str]:
-    return frozenset(code.name for code in codes)
-
-
-_NO_ROOM_FOR_A_COPY: Final = _names(backups.NO_SPACE, backups.NO_MEMORY)
-_PRECAUTIONS: Final = _NO_ROOM_FOR_A_COPY | _names(
-    guests.NO_MEMORY, ourselves.BLIND, data.NEEDED, data.TOO_FULL, votes.SPLIT_BRAIN
-)
-"""The interlock's objections that protect a test, and show no defect of the site."""
-_BROKEN_PARTS: Final = _names(
-    refusals.SITE_UNREADABLE,
-    refusals.ALREADY_DOWN,
-    refusals.WATCHDOG_UNARMED,
-    refusals.POWER_CONTROL_UNUSABLE,
-    refusals.NO_BACKUP,
-)
-"""The refusals of a fault itself that the cluster causes."""
-_OBSTACLES: Final = _NO_ROOM_FOR_A_COPY | _names(
-    *(left_out.UNPROVABLE, left_out.SPARES_PRODUCTION, left_out.NOT_APPLICABLE, left_out.RULED_OUT),
-    *(refusals.NO_BACKUP, refusals.RESTORE_DENIED, refusals.COPY_NOT_ISOLATED, data.TOO_FULL, votes.SPLIT_BRAIN),
-)
-"""Why a test can't run until somebody changes the site. Neither can one that lacks a need of its target."""
-TOO_COSTLY: Final = evacuations.NOT_GRANTED | _names(evacuations.DOWNTIME_NOT_GRANTED)
-CANNOT_BE_EMPTIED: Final = TOO_COSTLY | _names(evacuations.NO_ROOM, evacuations.MUST_NOT_STOP, refusals.NOT_SHUT_DOWN)
-"""Why a node can't be emptied until somebody changes the site; or the consent, for those that are too costly."""
 _FAIL_WHILE_GUESTS_MOVE: Final = ("lrms", "services", "answering", "capacity", "services-respond", "services-apart")
 _SHOWN_ONCE: Final = (caveats.NO_POWER_CUT, caveats.NO_CONTENT, caveats.NO_FAILBACK)
 """What a classic test needs to show for only one of its targets."""
@@ -217,6 +186,11 @@ class Evidence:
     def today(self) -> date:
         return self.now.astimezone(self.zone).date()
 
+    @cached_property
+    def waivers(self) -> list[Waiver]:
+        """The waivers that hold today."""
+        return waivers_on(self.today, self.inventory)
+
     # --- 1 and 2: the newest result counts, and so does a rejection until the same test has answered it
 
     @cached_property
@@ -228,8 +202,15 @@ class Evidence:
         for run in self.runs:
             if not run.watched:
                 history.add(run, is_healed=run.is_healed or run.folder < last_fault)
-        history.finish(outdated_reasons(self.inventory))
+        history.finish(self._described_parts)
         return history
+
+    @property
+    def _described_parts(self) -> set[str]:
+        """Which of the blocks that a classic test needs the inventory has now."""
+        model = self.inventory.model
+        blocks = {"ceph": model.ceph, "backup.restore": model.backup.restore if model.backup else None}
+        return {name for name, block in blocks.items() if block is not None}
 
     @cached_property
     def tests(self) -> SiteResults:
@@ -245,7 +226,7 @@ class Evidence:
         tests.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
         for name in sorted({*history.results, *history.excused, *history.absent}):
             results = history.results.get(name, [])
-            if waiver := waiver_of(self.inventory, name, self.today):
+            if waiver := next((waiver for waiver in self.waivers if waives(waiver, name)), None):
                 tests.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason)
                 tests.end_rejections(results, f"waived until {waiver.expires}")
             elif self._is_retired(name):
@@ -535,7 +516,7 @@ class Evidence:
                 is_unclear = finding.level == "unknown" and check.blocks
                 if finding.level == "fail" or is_unclear:
                     objections.append(Objection(finding, check.blocks))
-                elif _is_caused_by_cluster(finding):
+                elif is_caused_by_cluster(finding):
                     objections.append(Objection(finding, blocks=True))
         for refused in self._history.refused.values():
             objections += self._objections_of(refused)
@@ -576,7 +557,7 @@ class Evidence:
         """Return the causes for which a test was refused, as far as they still speak against the site."""
         if refused.id in self.tests.left_out or self._is_retired(refused.id):
             return []
-        causes = [finding for finding in refused.findings if _is_caused_by_cluster(finding)]
+        causes = [finding for finding in refused.findings if is_caused_by_cluster(finding)]
         if "suites/backup/" in refused.id:  # a refused restore says nothing against failovers
             lasting = [cause for cause in causes if self._still_refuses(refused, cause)]
             return [Objection(cause, blocks=False, restore=refused) for cause in lasting]
@@ -614,14 +595,14 @@ class Evidence:
         for run in reversed(self.fresh_runs):
             obstacle = None
             for result in _considered_results(run, is_meant):
-                if result.cause is not None and _is_obstacle(result.cause):
+                if result.cause is not None and is_obstacle(result.cause):
                     obstacle = result.cause
                 elif result.outcome is not Outcome.NOT_PROVEN:  # the test could run
                     return None
             if obstacle is not None:
                 return obstacle
             for test in run.not_asked:
-                if is_meant(test.id) and _is_obstacle(test.finding):
+                if is_meant(test.id) and is_obstacle(test.finding):
                     return test.finding
         return None
 
@@ -655,7 +636,7 @@ class Evidence:
 
     def _has_got_guests(self, node: str, run: SourceRun, obstacle: Finding) -> bool:
         """Return whether the run had nothing to measure on the node, and guests with an RTO run there now."""
-        if run.test_guests or ha_guests.unproven is None or obstacle.code != ha_guests.unproven.name:
+        if run.test_guests or obstacle.code != "needs-ha-guest":
             return False
         return any(guest.node == node and sid in self.rtos for sid, guest in (self.present.guests or {}).items())
 
@@ -747,13 +728,14 @@ class Evidence:
 
     @cached_property
     def _objectives(self) -> Json:
-        return objectives.as_json(self.inventory)
+        return as_json(self.inventory)
 
     @cached_property
     def rtos(self) -> dict[str, float]:
         """Each HA guest's RTO for the loss of its node."""
-        rto = objectives.Objectives(self.inventory, "power_loss_of_one_node").rto
-        return {guest.id: rto.by_tier[guest.tier] for guest in self.inventory.model.ha_guests}
+        model = self.inventory.model
+        rtos = {tier: model.objectives.tier(tier, "power_loss_of_one_node").rto for tier in model.objectives.tiers}
+        return {guest.id: rtos[guest.tier] for guest in model.ha_guests}
 
     def findings(self, code: str) -> list[Finding]:
         """Return what the readiness checks have observed under that code, also as a warning."""
@@ -963,7 +945,7 @@ class _TestHistory:
             self._add_result(result)
         elif result.outcome is not Outcome.NOT_APPLICABLE:  # it was refused, skipped or waived
             self.absent[name] = result.explanation
-            if any(map(_is_caused_by_cluster, result.findings)):
+            if any(map(is_caused_by_cluster, result.findings)):
                 self.refused[name] = result
         elif name not in self.results and (applies or result.has_found(left_out.RULED_OUT)):
             # it found only during the run that it doesn't apply, which excuses no earlier result
@@ -979,12 +961,12 @@ class _TestHistory:
             else:
                 self.healed.append(result)
 
-    def finish(self, outdated: set[str]) -> None:
-        """Settle which tests don't apply. If the reason is among the ``outdated`` ones, the test is absent instead."""
+    def finish(self, blocks: set[str]) -> None:
+        """Settle which tests don't apply. One that only lacked one of the inventory's ``blocks`` is absent."""
         excused = self._ruled_out | self.excused
         self.excused = {}
         for name, why in excused.items():
-            if why in outdated:
+            if old_lines.missing_block(why) in blocks:
                 self.absent[name] = f"at the last run, {why}"
             else:
                 self.excused[name] = why
@@ -1121,17 +1103,13 @@ def lasting_answer(answer: CheckAnswer) -> CheckAnswer:
     """
     if _is_only_rebalancing(answer.findings):
         return CheckAnswer(answer.id, saw=answer.saw)
-    if not answer.during_work or not any(finding.counts for finding in answer.findings):
+    if answer.doubt_during_work is None or not any(finding.counts for finding in answer.findings):
         return answer
-    check = next((checks[answer.id] for checks in REGISTERED.values() if answer.id in checks), None)
-    if check is None or not check.needs_every_node:
-        return answer
-    if check.name in _FAIL_WHILE_GUESTS_MOVE:
+    if answer.id in _FAIL_WHILE_GUESTS_MOVE:
         return CheckAnswer(answer.id, is_answered=False)
     if not answer.is_answered:
         return answer
-    doubt = check.code.unknown(f"the check “{check.title}” doesn't pass during the present work", "", answer.saw)
-    return replace(answer, findings=(doubt,), is_answered=False, blocks=True)
+    return replace(answer, findings=(answer.doubt_during_work,), is_answered=False, blocks=True)
 
 
 def _is_only_rebalancing(findings: Iterable[Finding]) -> bool:
@@ -1145,25 +1123,9 @@ def _only_met_rebalancing(result: Result) -> bool:
     return is_check and _is_only_rebalancing(result.findings)
 
 
-def _is_caused_by_cluster(finding: Finding) -> bool:
-    """Return whether the finding is a refusal for a lasting defect. A missing consent or a running backup is none."""
-    if finding.level != "unsafe" or finding.code in _PRECAUTIONS:
-        return False
-    return finding.code in _BROKEN_PARTS or CAUSES.get(finding.code) is ObjectionKind.SITE
-
-
 def _is_repeated_by_a_look(test: str) -> bool:
     """Return whether each look at the site repeats the checks of that test."""
     return test == GATE or without_target(test) == "suites/readiness/test_readiness.py::test_standby_is_ready"
-
-
-def _is_obstacle(finding: Finding) -> bool:
-    return finding.code in _OBSTACLES or finding.code.startswith("needs-")
-
-
-def rules_out_a_node(finding: Finding) -> bool:
-    """Return whether that reason against the test of a node lasts until somebody changes the site or the consent."""
-    return finding.code in CANNOT_BE_EMPTIED or finding.code in _PRECAUTIONS or _is_obstacle(finding)
 
 
 def _has_answer(checks: Iterable[CheckAnswer], name: str) -> bool:

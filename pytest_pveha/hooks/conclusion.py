@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.completeness import after_run
+from pytest_pveha.acceptance.advice import after_run
 from pytest_pveha.acceptance.folder import ComingRecord, link_from_run
 from pytest_pveha.errors import PvehaError, printable
 from pytest_pveha.faults import update_command

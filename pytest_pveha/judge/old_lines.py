@@ -1,6 +1,6 @@
-"""The findings in lines that versions before rules 5 wrote, and in no others.
+"""What the lines of released versions mean, where they have only sentences or lack a key.
 
-Those lines have only sentences. This is the only module that reads sentences, and they no longer change.
+Lines before rules 5 have no findings. This is the only module that reads sentences, and they no longer change.
 """
 
 from __future__ import annotations
@@ -26,6 +26,14 @@ _LEFT_OUT: Final = {
     "other tests take the power from the other nodes": left_out.COVERED,
 }
 """The beginning of a reason → its code."""
+
+BLOCKING_CHECKS: Final = frozenset({
+    "answering", "armed", "boot", "boot-cards", "boot-pools", "boot-units", "ceph-copies", "ceph-flags", "ceph-whole",
+    "clocks", "daemons", "disks", "lifelines", "links", "lrms", "master", "migration", "needs", "nodes-named",
+    "one-process", "one-way-migration", "own-names", "pages-and-mtu", "quorate", "replicas", "room", "rules",
+    "services", "services-apart", "services-respond", "themselves", "times", "unmoved", "warnings", "way-home",
+})  # fmt: skip
+"""The readiness checks that refused faults before rules 11, whose rows don't say so."""
 
 
 def why_left_out(listed: str, row: ListedTest) -> Finding:
@@ -69,3 +77,9 @@ def is_whole_quorum(expectation: ExpectLine) -> bool:
 def by_others(left: SnapshotLine) -> list[str]:
     """Return what other people changed during the run."""
     return [row.removeprefix(_BY_OTHERS) for row in left.surroundings or () if row.startswith(_BY_OTHERS)]
+
+
+def missing_block(reason: str) -> str | None:
+    """Return the block of the inventory whose absence this sentence gives as the reason to leave a test out."""
+    match = re.fullmatch(r"the inventory has no (\S+) block", reason)
+    return match[1] if match else None

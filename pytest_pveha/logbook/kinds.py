@@ -251,6 +251,8 @@ class GateCheck(Shape):
     advice: str = ""
     short: Omitted[str] = ""
     findings: Omitted[Sequence[Finding]] = ()
+    blocks: Omitted[bool] = False
+    """Whether its answer refuses faults. An answer of yes never does."""
 
 
 @model

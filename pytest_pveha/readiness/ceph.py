@@ -25,10 +25,9 @@ from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction,
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, check
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.verdicts import ONLY_REBALANCES
 
 WHOLE = "ceph-whole"
-ONLY_REBALANCES = "only_rebalances"
-"""The field of that check's finding which says that Ceph lacks nothing."""
 _REBALANCES = "Ceph has all its copies, but tests must wait until it has moved its data and every OSD is in"
 
 STOPPING = frozenset(

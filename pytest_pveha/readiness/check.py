@@ -206,7 +206,8 @@ class CheckResult:
     def row(self) -> GateCheck:
         """Its row in the journal's gate line."""
         check, answer = self.check, self.answer
-        return GateCheck(check.name, check.title, answer.verdict, answer.saw, check.advice, check.short, self.findings)
+        row = GateCheck(check.name, check.title, answer.verdict, answer.saw, check.advice, check.short, self.findings)
+        return replace(row, blocks=check.blocks and answer.verdict != "yes")
 
     def to_json(self) -> dict[str, Any]:
         return self.row.to_json()

@@ -8,6 +8,7 @@ from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
+from pytest_pveha.terms.shutdown_policies import set_to_migrate
 
 _INSTEAD = {
     "conditional": "they stay down during a reboot, and are restarted elsewhere minutes after a power-off",
@@ -17,16 +18,10 @@ _INSTEAD = {
 """What happens to the guests under each other policy (PVE Administration Guide, "Shutdown Policy")."""
 
 
-def _set_to_migrate(others: dict[str, str]) -> str:
-    """Return the remedy. The command replaces the whole option ``ha``, so it repeats the other parts."""
-    parts = ",".join(f"{key}={value}" for key, value in {**others, "shutdown_policy": "migrate"}.items())
-    return f"Run `pvesh set /cluster/options --ha {parts}` on any node"
-
-
 @check(
     "shutdown-policy",
     "HA migrates guests before their node reboots or shuts down",
-    _set_to_migrate({}),
+    set_to_migrate({}),
     short="Shutdown policy",
     headline="HA guests are stopped instead of migrated when their node reboots (shutdown policy: {policy})",
     level="warning",
@@ -39,7 +34,7 @@ def shutdown_policy(observer: Observer) -> Answer:
         return yes("the shutdown policy is migrate")
     if policy not in _INSTEAD:
         return cant_tell(f"the shutdown policy is {policy!r}, which this version of pveha doesn't know")
-    return wrong(replace(shutdown_policy.code("", _INSTEAD[policy], policy=policy), remedy=_set_to_migrate(options)))
+    return wrong(replace(shutdown_policy.code("", _INSTEAD[policy], policy=policy), remedy=set_to_migrate(options)))
 
 
 @check(

@@ -13,20 +13,14 @@ from pytest_pveha.observe.watchers.sampler import PROBE_TIMEOUT, PortTarget, ask
 from pytest_pveha.observe.watchers.slow_probes import slow_probes
 from pytest_pveha.observe.watchers.streaks import PLAINLY
 from pytest_pveha.readiness.check import by_subject
-from pytest_pveha.terms.finding import Code, Finding, define
+from pytest_pveha.terms.come_back import PROCESS_ONLY
+from pytest_pveha.terms.finding import Code, Finding
 
 ANSWERS = 3.0
 """Seconds that a guest may take to accept a connection. TCP resends a lost packet after one (RFC 6298)."""
 
 TRIES = 3
 """A port that misses the sampler's timeout so often in a row is too slow for it, and hasn't just lost a packet."""
-
-PROCESS_ONLY = define(
-    "process-only",
-    "only the process of {subject} is observed, so nobody measures when it responds again",
-    "Install the QEMU guest agent and add the probe `agent: true`, or add a probe of a port that this machine reaches",
-    "warning",
-)
 
 
 def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> list[Finding]:

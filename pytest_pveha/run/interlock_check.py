@@ -16,8 +16,8 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.gate import site_terms
 from pytest_pveha.terms.finding import Finding, carrying, define, in_words
+from pytest_pveha.terms.verdicts import INTERLOCK
 
-INTERLOCK = "interlock"
 TITLE = "The safety checks allow faults"
 
 WILL_REFUSE = define(

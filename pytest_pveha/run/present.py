@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.errors import CantTell, NotMet, PvehaError, SiteError
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge import recorded
-from pytest_pveha.logbook.kinds import GateCheck, GuestOutlook, RecoveryTimes, TakeoverTurn
+from pytest_pveha.logbook.kinds import RecoveryTimes, TakeoverTurn
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
@@ -22,135 +21,22 @@ from pytest_pveha.observe.state import configuration, settings, software
 from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.readiness import organisation
-from pytest_pveha.readiness.check import REGISTERED, CheckResult
+from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.results.history.present_site import CheckAnswer, HaGuest
+from pytest_pveha.results.history.present_site import PresentSite as PresentSite
 from pytest_pveha.run import run_list
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests
 from pytest_pveha.run.gate import shared_checks
-from pytest_pveha.run.interlock_check import INTERLOCK
 from pytest_pveha.run.read_only import one_connection, unrecorded_observer, visited
 from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
 from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
-from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.found_guests import Found, found_from_json, found_to_json
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.left_out import WAIVED
+from pytest_pveha.terms.verdicts import INTERLOCK
 
 _ARRIVES: Final = 60.0
 """Seconds to wait for guests that HA is moving."""
-_LIST_BACKUPS: Final = ("backups-recent", "standby-backup-old")
-
-
-@dataclass(frozen=True, slots=True)
-class CheckAnswer:
-    """What a readiness check has found."""
-
-    id: str
-    findings: tuple[Finding, ...] = ()
-    is_answered: bool = True
-    """False if it couldn't tell, or wasn't asked."""
-    blocks: bool = False
-    saw: str = ""
-    during_work: bool = False
-    """Whether a node was in maintenance, or a guest migrated."""
-
-    @classmethod
-    def of(cls, row: GateCheck) -> CheckAnswer:
-        if row.answer == recorded.NOT_THERE or any(finding.code == WAIVED.name for finding in row.findings):
-            return cls(row.id)
-        blocks = any(checks[row.id].blocks for checks in REGISTERED.values() if row.id in checks)
-        return cls(row.id, tuple(recorded.of_check(row)), row.answer in ("yes", "no"), blocks, row.saw)
-
-    @property
-    def has_listed_backups(self) -> bool:
-        return self.is_answered and self.id in _LIST_BACKUPS
-
-
-@dataclass(frozen=True, slots=True)
-class HaGuest:
-    """A production guest that HA keeps running."""
-
-    name: str
-    node: str
-    has_agent: bool = True
-    """False only for a VM that is known to have none."""
-    identity: str = ""
-    outlook: GuestOutlook | None = None
-    """What would become of it now; None if that is unknown."""
-    failed_starts: Mapping[str, int] = field(default_factory=dict)
-    """Each other node on which its last start failed → when (epoch s)."""
-
-
-@dataclass(frozen=True, slots=True)
-class PresentSite:
-    """One look at the site. What couldn't be read is empty."""
-
-    nodes: frozenset[str] = frozenset()
-    pve: Mapping[str, str] = field(default_factory=dict)
-    """Node → its version of Proxmox VE."""
-    software: Mapping[str, Any] = field(default_factory=dict)
-    """Node → what it runs, as in a journal's first line."""
-    runs: Sequence[run_list.ListedRun] = ()
-    unchecked: Sequence[str] = ()
-    """A sentence for each thing that couldn't be read."""
-    renewals: Sequence[str] = ()
-    """A warning for each token, consent or certificate that somebody must renew."""
-    guests: Mapping[str, HaGuest] | None = None
-    """By their ids; None if they weren't read."""
-    found: Found | None = None
-    """All guests, if the inventory selects them by rules."""
-    checks: Sequence[CheckAnswer] = ()
-    settings: Mapping[str, str] = field(default_factory=dict)
-    configuration: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """These two are as in a snapshot."""
-    after: str | None = None
-    """For a look that was kept: the folder of the site's newest run at that time."""
-    takeovers: Sequence[TakeoverTurn] = ()
-    """The steps of a standby's runbook that a drill could take now."""
-
-    @property
-    def is_live(self) -> bool:
-        """Whether the site was read just now."""
-        return bool(self.nodes or self.pve) and self.after is None
-
-    def is_newer_than(self, folder: str) -> bool:
-        """Return whether this look was taken after the run with that folder. One that wasn't stored always is."""
-        return self.after is None or self.after >= folder
-
-    def to_json(self) -> dict[str, Any]:
-        """Return this look at the site for storing. ``unchecked`` and ``renewals`` aren't kept."""
-        return {
-            "nodes": sorted(self.nodes),
-            "runs": [asdict(run) for run in self.runs],
-            "guests": self.guests and {sid: asdict(guest) for sid, guest in self.guests.items()},
-            "found": found_to_json(self.found),
-            "checks": [asdict(check) for check in self.checks],
-            "takeovers": [turn.to_json() for turn in self.takeovers],
-            **{key: getattr(self, key) for key in ("pve", "software", "settings", "configuration", "after")},
-        }
-
-    @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> PresentSite:
-        """Return what ``to_json`` described. Raises LookupError, TypeError or AttributeError for anything else."""
-        guests, checks = {}, []
-        for sid, row in (data["guests"] or {}).items():
-            guests[sid] = HaGuest(**{**row, "outlook": row["outlook"] and GuestOutlook.from_json(row["outlook"])})
-        for row in data["checks"]:
-            checks.append(CheckAnswer(**{**row, "findings": tuple(map(Finding.from_json, row["findings"]))}))
-        return cls(
-            nodes=frozenset(data["nodes"]),
-            pve={**data["pve"]},
-            software={**data["software"]},
-            runs=[run_list.ListedRun(**row) for row in data["runs"]],
-            guests=None if data["guests"] is None else guests,
-            found=found_from_json(data["found"]),
-            checks=checks,
-            settings={**data["settings"]},
-            configuration={**data["configuration"]},
-            after=str(data["after"]),
-            takeovers=tuple(map(TakeoverTurn.from_json, data.get("takeovers", ()))),
-        )
 
 
 def look(inventory: InventoryFile) -> PresentSite:
@@ -245,7 +131,7 @@ def _checks(
 ) -> Iterator[CheckAnswer]:
     """Yield the answer of each readiness check. The interlock is asked only if no maintenance or move is under way."""
     for result in (*shared_checks(observer), *other_checks(inventory, observer, interlock=False)):
-        yield replace(CheckAnswer.of(result.row), during_work=not is_at_rest)
+        yield CheckAnswer.of(result.row) if is_at_rest else answer_during_work(result)
     for result in standby_checks(inventory, observer, [turn.guest for turn in takeovers]):
         yield replace(CheckAnswer.of(result.row), blocks=True)
     objections = interlock_objections(inventory, observer) if is_at_rest else None
@@ -253,6 +139,15 @@ def _checks(
     for check in (organisation.fence_network(inventory), organisation.runbook(inventory)):
         if not isinstance(check, str):
             yield CheckAnswer.of(CheckResult(check, ask(check.ask, observer)).row)
+
+
+def answer_during_work(result: CheckResult) -> CheckAnswer:
+    """Return the answer of a check that was asked while a node was in maintenance, or a guest migrated."""
+    answer, check = CheckAnswer.of(result.row), result.check
+    if not check.needs_every_node:
+        return answer
+    doubt = check.code.unknown(f"the check “{check.title}” doesn't pass during the present work", "", answer.saw)
+    return replace(answer, doubt_during_work=doubt)
 
 
 def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> dict[str, HaGuest]:

@@ -10,7 +10,7 @@ import json
 import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, fields
 from pathlib import Path
 from typing import Final, TypeVar
 from urllib.parse import quote
@@ -22,6 +22,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.logbook.private import private_directory
+from pytest_pveha.results.history.present_site import ListedRun as ListedRun
 from pytest_pveha.whole_files import write_whole
 
 NAME: Final = "pveha-runs"
@@ -29,17 +30,6 @@ MOST: Final = 50
 """How many runs a list keeps. That is about 10 KB."""
 
 T = TypeVar("T")
-
-
-@dataclass(frozen=True, slots=True)
-class ListedRun:
-    """A line of the list. Verdict and digest are empty until the run has ended."""
-
-    run: str
-    folder: str
-    """The name of its folder, which begins with the run's start."""
-    verdict: str = ""
-    journal_sha256: str = ""
 
 
 def merged(runs: Iterable[ListedRun]) -> list[ListedRun]:

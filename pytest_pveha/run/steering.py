@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pytest_pveha.observe.state.settings import IN_MAINTENANCE, NOTHING, UNKNOWN
+from pytest_pveha.observe.state.settings import IN_MAINTENANCE, NOTHING
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.assignment import TakenOver
 from pytest_pveha.staging.moves.changes import Maintained, Moved
 from pytest_pveha.staging.moves.held_settings import Held
+from pytest_pveha.terms.configuration import UNKNOWN
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.requests import GROUP, OPTION, RESOURCE, RESOURCES
 

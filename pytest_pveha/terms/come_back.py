@@ -30,6 +30,12 @@ MAY_LACK_MEMORY: Final = define(
     "Add memory there, shrink or stop guests, or give it an HA rule that prefers a node with room",
     "unknown",
 )
+PROCESS_ONLY: Final = define(
+    "process-only",
+    "only the process of {subject} is observed, so nobody measures when it responds again",
+    "Install the QEMU guest agent and add the probe `agent: true`, or add a probe of a port that this machine reaches",
+    "warning",
+)
 NOTHING_UNDER_HA: Final = define(
     "nothing-under-ha",
     "no production guest is under HA, so none would restart on another node",

@@ -3,6 +3,9 @@
 A target may contain ``::`` and brackets, as an IPv6 address does.
 """
 
+PACKAGE = "pytest_pveha/"
+"""The ids of installed suites begin with it, and those of a clone don't."""
+
 
 def file_of(test_id: str) -> str:
     """Return ``nodes/test_crash.py``. A path without a test is returned whole."""

@@ -42,3 +42,9 @@ def handlings(policy: str, *, reboot: bool) -> set[Handling]:
     if policy not in POLICIES:
         return set(Handling)
     return {POLICIES[policy].on_reboot if reboot else POLICIES[policy].on_power_off}
+
+
+def set_to_migrate(others: dict[str, str]) -> str:
+    """Return the remedy. The command replaces the whole option ``ha``, so it repeats the other parts."""
+    parts = ",".join(f"{key}={value}" for key, value in {**others, "shutdown_policy": "migrate"}.items())
+    return f"Run `pvesh set /cluster/options --ha {parts}` on any node"

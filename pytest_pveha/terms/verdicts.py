@@ -22,6 +22,11 @@ COME_BACK: Final = "come-back"
 RUN: Final = "run"
 """The id in verdict.json of reasons why the run as a whole is not proven."""
 
+INTERLOCK: Final = "interlock"
+"""The id of the readiness check that asks the safety checks."""
+ONLY_REBALANCES: Final = "only_rebalances"
+"""The field of a readiness check's finding which says that Ceph lacks no copy."""
+
 
 def worst(verdicts: Iterable[str], default: str = "accepted") -> str:
     """Return the worst of the verdicts."""

@@ -213,6 +213,40 @@ def test_imports_go_one_way() -> None:
     assert broken(PACKAGE) == []
 
 
+CORE = ("acceptance/requirements.py", "acceptance/record.py")
+"""The files that decide what is proven, and that list it as the record."""
+ACTING = {"handles", "observe", "faults", "readiness", "staging", "scenario", "run", "hooks", "cli", "sim"}
+"""The packages that read or change a site."""
+IMPURE = {"open", "read_text", "read_bytes", "is_file", "exists", "glob", "cwd", "environ", "getenv", "LiveClock"}
+"""Names through which code reads a file, the environment or a clock."""
+
+
+def core_files() -> set[Path]:
+    """The files of the core, and all that they import."""
+    imports = {path: {file for _, file in imported_files(path, PACKAGE)} for path in PACKAGE.rglob("*.py")}
+    starts = {PACKAGE / name for name in CORE}
+    return starts.union(*(reached_from(start, imports) for start in starts))
+
+
+def test_what_is_proven_imports_nothing_that_touches_a_site() -> None:
+    """An auditor can compute the record again without a cluster, and has a limited amount of code to trust."""
+    files = core_files()
+    assert [file for file in files if top(file, PACKAGE) in ACTING] == []
+    assert sum(file.read_text(encoding="utf-8").count("\n") for file in files) < 40_000
+
+
+def test_what_is_proven_reads_no_file_environment_or_clock() -> None:
+    """The record follows from the evidence alone."""
+    found = []
+    for file in core_files():
+        if top(file, PACKAGE) == "acceptance":
+            for node in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):
+                used = node.func if isinstance(node, ast.Call) else getattr(node, "value", None)
+                if getattr(used, "attr", getattr(used, "id", None)) in IMPURE:
+                    found.append(f"{file.name}:{used.lineno}")
+    assert found == []
+
+
 def test_suites_import_only_the_api() -> None:
     """Users copy the suites, so these use nothing but the documented interface."""
     imported = set()

@@ -15,20 +15,16 @@ from datetime import datetime
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, SiteError
-from pytest_pveha.handles.digests import digested
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.handles.nodes.leftovers import TAG
 from pytest_pveha.handles.shell import piped, quote
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed, whatever_printed
 from pytest_pveha.handles.storage.storages import MOUNTED_AT, Mount, mounts
+from pytest_pveha.terms.configuration import ENABLED, MOUNTED, OTHER, READ_ONLY, RUNS, SAME, USUAL
+from pytest_pveha.terms.digests import digested
 from pytest_pveha.terms.identity import without_identity
 from pytest_pveha.terms.requests import DISK, NODE_FILES, OPTIONS, ChangeRequest
-
-ENABLED, RUNS, MOUNTED, READ_ONLY = "enabled", "enabled and running", "mounted", "mounted read-only"
-USUAL = "usual"
-SAME, OTHER = "the cluster's", "not the cluster's"
-"""States of a node's items. ``SAME`` and ``OTHER`` are about its own corosync.conf."""
 
 COROSYNC = "/etc/corosync/corosync.conf"
 _ROOT = "/etc/pve"

@@ -15,27 +15,27 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import configuration
-from pytest_pveha.handles.cluster.configuration import ENABLED, MOUNTED, READ_ONLY, RUNS, SAME, USUAL
-from pytest_pveha.handles.digests import difference, showing
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_requests, read_tasks
 from pytest_pveha.terms.changes import SLACK, Change, ChangeClues, who_did
+from pytest_pveha.terms.configuration import (
+    CRUSH_RULE,
+    FILES,
+    MOUNTED,
+    RATIOS,
+    READ_ONLY,
+)
+from pytest_pveha.terms.configuration import Configured as Configured
+from pytest_pveha.terms.configuration import changes as changes
+from pytest_pveha.terms.configuration import in_words as in_words
+from pytest_pveha.terms.configuration import is_loss as is_loss
+from pytest_pveha.terms.configuration import is_of_file as is_of_file
+from pytest_pveha.terms.digests import showing
 from pytest_pveha.terms.finding import Code, Finding, define
-from pytest_pveha.terms.ha_defaults import same_resource
-from pytest_pveha.terms.requests import GUESTS, NODE, NODE_FILES, OPTIONS, POOL, RESOURCES
-from pytest_pveha.terms.tasks import ChangeKind
-
-Configured = Mapping[str, Mapping[str, str]]
-"""Part → its items and their states. A part is ``node pve1``, ``pool rbd``, ``vm:101``, ``HA resources`` or a
-file such as ``storage.cfg``."""
-
-_RATIOS = "Ceph's full ratios"
-_RULE = "crush_rule"
-_FILES = "files"
-"""The part that says that the cluster's files were read."""
+from pytest_pveha.terms.requests import GUESTS, NODE, POOL, RESOURCES
 
 READING = 20.0
 """Seconds for one node's state, with the cluster's files."""
@@ -79,47 +79,6 @@ OUT_OF_HA = define(
 )
 
 
-def is_of_file(change: Change) -> bool:
-    """Return whether it is a change in a file, of which only digests are known."""
-    return not change.subject.startswith((NODE, POOL)) or change.item in NODE_FILES
-
-
-def is_loss(change: Change) -> bool:
-    """Return whether a node or a Ceph pool is worse off for the change, whoever made it.
-
-    False for a change in a file, because we know only its digests.
-    """
-    before, after = change.before, change.after
-    if is_of_file(change):
-        return False
-    # a disk or mount has got a risky option; if it is gone instead, the snapshot's list of active storages shows that
-    if change.subject.startswith(NODE) and change.item.endswith(OPTIONS):
-        return before == USUAL and after is not None
-    # any change of a node's existing item is a loss, unless corosync.conf is now the cluster's, or a unit has started
-    if change.subject.startswith(NODE):
-        return before is not None and after != SAME and (before, after) != (ENABLED, RUNS)
-    if before is None or after is None:
-        return after is None
-    # on a pool, another CRUSH rule or a lower size or min_size is a loss
-    return change.item == _RULE or int(after) < int(before)
-
-
-def in_words(change: Change) -> str:
-    """Return what has changed, with the values that may be shown."""
-    part, item, before, after = change.subject, change.item, change.before, change.after
-    if before in (ENABLED, RUNS) and is_loss(change):
-        return f"{part}: {item} is no longer {'enabled' if after is None else 'running'}"
-    if not is_of_file(change) or part == _RATIOS:
-        return f"{part}: {item}: {before or 'none'} → {after or 'none'}"
-    how = "differs"
-    if before is None:
-        how = "is new"
-    elif after is None:
-        how = "is gone"
-    values = difference(before, after)
-    return f"{part}: {item or 'the file'} {how}" + (f" ({values})" if values else "")
-
-
 def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
     """Return the configuration of these nodes, of the cluster's files, of HA and of Ceph's pools, by part.
 
@@ -134,9 +93,9 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
     if site.has_ceph:
         with suppress(SiteError):
             osd_map = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
-            parts[_RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
+            parts[RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
             for pool in osd_map.pools.values():
-                values = {"size": pool.size, "min_size": pool.min_size, _RULE: pool.rule}
+                values = {"size": pool.size, "min_size": pool.min_size, CRUSH_RULE: pool.rule}
                 parts[f"{POOL}{pool.name}"] = {key: str(value) for key, value in values.items()}
     return parts
 
@@ -153,12 +112,12 @@ def _of_nodes(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, s
     answers = nodes.each(lambda node: ask(node, files=proxmox and node.name == nodes.names[0]))
     for node in nodes:
         state, files = answers[node.name]
-        if proxmox and _FILES not in parts and node.name != nodes.names[0]:  # the first node didn't give them
+        if proxmox and FILES not in parts and node.name != nodes.names[0]:  # the first node didn't give them
             state, files = ask(node, files=True)
         if state is not None:
             parts[f"{NODE}{node.name}"] = state
         if files is not None:
-            parts |= files | {_FILES: {}}  # the empty part only marks that the files were read
+            parts |= files | {FILES: {}}  # the empty part only marks that the files were read
     return parts
 
 
@@ -170,40 +129,6 @@ def _resource(row: Mapping[str, str]) -> str:
 def _is_kept_running(resource: str | None) -> bool:
     """Return whether a text of ``_resource`` has the state ``started``, or ``enabled``, its old name."""
     return any(str(("state", state)) in (resource or "") for state in ("started", "enabled"))
-
-
-def changes(found: Configured, now: Configured) -> list[Change]:
-    """Return the items that differ. Parts that weren't read both times aren't compared (see ``unread``).
-
-    A part is a node, a pool, a guest or a file. New guests and HA resources are left to ``snapshot.by_others``.
-    """
-    parts = found.keys() & now.keys()
-    differing = []
-    if _FILES in parts:
-        # the files were read both times, so a file that only one side has is new or gone
-        non_file_prefixes = (NODE, POOL, RESOURCES, _RATIOS, *GUESTS)
-        parts |= {part for part in found.keys() ^ now.keys() if not part.startswith(non_file_prefixes)}
-        for part in sorted(found.keys() - now.keys()):
-            if part.startswith(GUESTS):
-                differing.append(Change(ChangeKind.CONFIGURED, part, "", "there", None))
-    # the pools could be read, so a missing one is gone
-    if any(part.startswith(POOL) for part in now):
-        parts |= {part for part in found if part.startswith(POOL)}
-    for part in sorted(parts):
-        differing += _changed_items(part, found.get(part, {}), now.get(part, {}))
-    return differing
-
-
-def _changed_items(part: str, before: Mapping[str, str], after: Mapping[str, str]) -> list[Change]:
-    """Return the items of one part that differ, except new HA resources and a node's new files."""
-    changed = []
-    for item in sorted({*before, *after}):
-        old, new = before.get(item), after.get(item)
-        if item not in before and (part == RESOURCES or item in NODE_FILES):
-            continue
-        if old != new and not (part == RESOURCES and same_resource(old, new)):
-            changed.append(Change(ChangeKind.CONFIGURED, part, item, old, new))
-    return changed
 
 
 def for_next_test(found: Configured, now: Configured) -> dict[str, dict[str, str]]:
@@ -225,7 +150,7 @@ def for_next_test(found: Configured, now: Configured) -> dict[str, dict[str, str
 def unread(found: Configured, now: Configured) -> list[str]:
     """Return what was read before and can't be read now."""
     lost = [part for part in found if part.startswith((NODE, RESOURCES)) and part not in now]
-    if _FILES in found and _FILES not in now:
+    if FILES in found and FILES not in now:
         lost.append("the cluster's files")
     if any(part.startswith(POOL) for part in found) and not any(part.startswith(POOL) for part in now):
         lost.append("pools")
@@ -315,7 +240,7 @@ def _code(change: Change, hit: Collection[str], on_others: Collection[str]) -> C
             return LOST
         return WENT_READ_ONLY if (change.before, change.after) == (MOUNTED, READ_ONLY) else UNEXPLAINED
     if change.subject.startswith(POOL):
-        return UNEXPLAINED if change.after is None or change.item == _RULE else POOL_WEAKENED
+        return UNEXPLAINED if change.after is None or change.item == CRUSH_RULE else POOL_WEAKENED
     if change.subject == RESOURCES:
         return OUT_OF_HA if _is_kept_running(change.before) and not _is_kept_running(change.after) else UNEXPLAINED
     return GUEST_GONE if change.subject.startswith(GUESTS) and not change.item else UNEXPLAINED

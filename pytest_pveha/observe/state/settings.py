@@ -12,12 +12,10 @@ from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node, settled
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.changes import PEOPLE, Change, ChangeClues, done_by, who_did
+from pytest_pveha.terms.configuration import UNKNOWN as UNKNOWN
 from pytest_pveha.terms.ha_defaults import NOT_SET, same_setting, without_defaults
 from pytest_pveha.terms.requests import CEPH_FLAGS, GROUP, OPTION, RESOURCE, RULE
 from pytest_pveha.terms.tasks import ChangeKind
-
-UNKNOWN = "unknown"
-"""The value of a setting that could not be read."""
 
 NOTHING = "nothing"
 """The value of a setting that was read, and is empty."""

@@ -15,7 +15,6 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import in_parallel
-from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.unseen_needs import foreseen_needs
@@ -27,6 +26,7 @@ from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.boot_settings import changed_settings
+from pytest_pveha.terms.come_back import PROCESS_ONLY
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed

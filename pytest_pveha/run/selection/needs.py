@@ -48,13 +48,6 @@ def _out_of_scope(item: pytest.Item, inventory: InventoryFile) -> str | None:
     return None
 
 
-def outdated_reasons(inventory: InventoryFile) -> set[str]:
-    """Return the reasons for leaving out a classic test that may have held once, and don't for this inventory."""
-    model = inventory.model
-    blocks = {"ceph": model.ceph, "backup.restore": model.backup.restore if model.backup else None}
-    return {no_block(name) for name, block in blocks.items() if block is not None}
-
-
 def of_target(test: pytest.Item, ours: Set[str]) -> tuple[Need, ...]:
     """Return what the test needs of its target, by its marker and its fixtures.
 

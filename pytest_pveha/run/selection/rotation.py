@@ -11,8 +11,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.results.history.agenda import Agenda
-from pytest_pveha.run.selection.waivers import PACKAGE
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.pytest_ids import PACKAGE
 from pytest_pveha.terms.system import System
 
 Suits = Callable[[str], bool]

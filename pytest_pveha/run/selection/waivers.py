@@ -9,30 +9,21 @@ from difflib import get_close_matches
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.waivers import waivers_on, waives
 from pytest_pveha.inventory.workload import Waiver
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.results.history import History
 from pytest_pveha.terms.pytest_ids import function_of, without_target
 
-PACKAGE = "pytest_pveha/"
-"""The ids of installed suites begin with it, and those of a clone don't."""
-
-
-def waives(waiver: Waiver, test: str) -> bool:
-    """Return whether the waiver names that test, with or without the target in brackets."""
-    test, name = test.removeprefix(PACKAGE), waiver.test.removeprefix(PACKAGE)
-    return name in (test, without_target(test))
-
 
 def in_force(inventory: InventoryFile, today: date | None = None) -> list[Waiver]:
     """Return the waivers that haven't expired. Each holds until its last day ends in this machine's time zone."""
-    today = today or LiveClock().utc().astimezone().date()
-    return [waiver for waiver in inventory.model.waivers if today <= waiver.expires]
+    return waivers_on(today or LiveClock().utc().astimezone().date(), inventory)
 
 
-def waiver_of(inventory: InventoryFile, test: str, today: date | None = None) -> Waiver | None:
+def waiver_of(inventory: InventoryFile, test: str) -> Waiver | None:
     """Return the waiver in force that names that test."""
-    return next((waiver for waiver in in_force(inventory, today) if waives(waiver, test)), None)
+    return next((waiver for waiver in in_force(inventory) if waives(waiver, test)), None)
 
 
 def expired(inventory: InventoryFile) -> Iterator[str]:

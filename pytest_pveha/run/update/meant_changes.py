@@ -5,12 +5,13 @@ from __future__ import annotations
 import re
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster.configuration import ENABLED, RUNS, network_of_next_boot
-from pytest_pveha.handles.digests import Digest
+from pytest_pveha.handles.cluster.configuration import network_of_next_boot
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.terms.changes import Change, ChangeAuthor
+from pytest_pveha.terms.configuration import ENABLED, RUNS
+from pytest_pveha.terms.digests import Digest
 from pytest_pveha.terms.requests import NODE
 
 _NEEDED = re.compile(

@@ -23,10 +23,10 @@ from pytest_pveha.faults.backup_restore import chosen
 from pytest_pveha.handles.backup.backups import Backups, StorageUsage
 from pytest_pveha.handles.backup.isolation import addresses
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.inventory.objectives import drills
 from pytest_pveha.observe.copies import BOOTS, Original, RestoredCopy, comes_up
 from pytest_pveha.results.history import History
 from pytest_pveha.run.planning.room import room_for_drill
-from pytest_pveha.scenario.objectives import drills
 from pytest_pveha.scenario.standby import standby_tier
 from pytest_pveha.sim.world.pbs import DAY
 from tests.support import night_team

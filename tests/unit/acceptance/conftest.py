@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.advice import advised_record
 from pytest_pveha.acceptance.model import Status
-from pytest_pveha.acceptance.record import combine
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import InventoryFile, load
@@ -132,7 +132,7 @@ class Lab:
         return read_status(self.reports, self.inventory(), PresentSite(**present), now, accepted=accepted)
 
     def combined(self, *accepted: str, **present: Any) -> Record:
-        return combine(self.reports, self.status(*accepted, **present))
+        return advised_record(self.reports, self.status(*accepted, **present))
 
     def record(self, *accepted: str, **present: Any) -> dict[str, Any]:
         """The content of acceptance.json."""

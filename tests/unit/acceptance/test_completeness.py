@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha import __version__
-from pytest_pveha.acceptance.completeness import after_run
+from pytest_pveha.acceptance.advice import after_run
 from pytest_pveha.acceptance.repetition import DueRun, due_run
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.clock import LiveClock

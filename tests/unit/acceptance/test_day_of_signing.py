@@ -15,7 +15,7 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.ceph import WHOLE, only_rebalances
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import CHECKS, checks_about
-from pytest_pveha.run.present import CheckAnswer, HaGuest
+from pytest_pveha.run.present import HaGuest, answer_during_work
 from pytest_pveha.terms.come_back import QUESTION
 from tests.unit.acceptance.conftest import NODES, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, answers, restored, spared, turn, turns
@@ -95,7 +95,7 @@ def test_each_guest_has_its_own_expected_time(lab: Lab) -> None:
 def test_maintenance_excuses_only_the_checks_that_it_explains(lab: Lab, name: str, verdict: str) -> None:
     turns(lab)
     check = next(check for check in (*CHECKS, *checks_about("ceph")) if check.name == name)
-    answer = replace(CheckAnswer.of(CheckResult(check, no("it failed")).row), during_work=True)
+    answer = answer_during_work(CheckResult(check, no("it failed")))
     assert lab.combined(**look(answer)).verdict.startswith(verdict)
 
 

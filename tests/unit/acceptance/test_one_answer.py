@@ -12,12 +12,11 @@ from typing import NamedTuple
 import pytest
 from pypdf import PdfReader
 
-from pytest_pveha.acceptance.completeness import after_run
+from pytest_pveha.acceptance.advice import advised_record, after_run
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.folder import ComingRecord, link_from_run, write_record
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.pdf import pdf
-from pytest_pveha.acceptance.record import combine
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.cli.commands.status import table
 from pytest_pveha.clock import LiveClock
@@ -142,7 +141,9 @@ def test_a_run_and_its_record_share_one_look_at_the_site(lab: Lab, monkeypatch: 
     coming = ComingRecord(lab.inventory().path, None)
     run, _, without_a_look = last_run(lab)
     of_run = after_run(run, coming.inventory, coming.present)
-    of_record = combine(lab.reports, read_status(lab.reports, coming.inventory, coming.present, NOW)).completeness
+    of_record = advised_record(
+        lab.reports, read_status(lab.reports, coming.inventory, coming.present, NOW)
+    ).completeness
     assert without_a_look["completeness"]["complete"]
     assert (of_run, of_run.is_complete) == (of_record, False)
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.acceptance.sources import Result
+from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.what_counts import SiteResults
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import left_out

@@ -11,12 +11,12 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.cluster.configuration import digests
-from pytest_pveha.handles.digests import digested
 from pytest_pveha.handles.guests.application import Page
 from pytest_pveha.handles.rack_operator import RackOperator, call
 from pytest_pveha.handles.wire.ping import pinged
 from pytest_pveha.inventory import SecretRef
 from pytest_pveha.results.comparison.changes import changes
+from pytest_pveha.terms.digests import digested
 
 VM, CT = "/etc/pve/nodes/pve1/qemu-server/101.conf:", "/etc/pve/nodes/pve1/lxc/102.conf:"
 STORAGES = "/etc/pve/storage.cfg:"

@@ -1,0 +1,54 @@
+"""Adds the next commands to a record, or to the end of a run. They depend on this machine, and decide nothing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from pytest_pveha.acceptance.completeness import completeness
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.next_runs import NextCommands, steps
+from pytest_pveha.acceptance.record import combine
+from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.acceptance.status import status_after
+from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.build import build
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import EvidenceError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.results.history.present_site import PresentSite
+from pytest_pveha.terms.completeness import Completeness
+
+
+def advised_record(reports: Path, status: Status, signing_key: Path | None = None) -> Record:
+    """Return the unsigned record with its next steps. Raises EvidenceError if the site has no intact run.
+
+    Args:
+        signing_key: the one on the command line, which the next commands get too.
+    """
+    commands = NextCommands(status.evidence.inventory, reports, signing_key)
+    if not status.evidence.runs:
+        raise _no_runs(status.evidence, commands)
+    record = combine(status)
+    advised = replace(record.completeness, steps=tuple(steps(status, commands)))
+    return replace(record, completeness=advised, build=build())
+
+
+def after_run(
+    folder: Path, inventory: InventoryFile, present: PresentSite | None = None, signing_key: Path | None = None
+) -> Completeness:
+    """Return how far the site has come with the run in that folder, which needs a verdict, but no seal yet."""
+    status = status_after(folder, inventory, present, LiveClock().utc())
+    commands = NextCommands(inventory, folder.parents[1], signing_key)
+    return replace(completeness(status), steps=tuple(steps(status, commands)))
+
+
+def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:
+    """Return the error for a site without a usable run. It names the unusable ones, and the commands for a first."""
+    unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in site.gaps)
+    preset = ("--preset", "acceptance")
+    return EvidenceError(
+        f"{commands.reports / site.inventory.name} has no sealed and intact run of this cluster.{unusable}\n"
+        "Name the folder of the runs with --reports. Or get the consent that the first command prints, and make "
+        f"the first run:\n  {commands.plan(*preset, '--consent')}\n  {commands.run(*preset)}"
+    )
