@@ -29,14 +29,17 @@ def is_by_healer(line: Line) -> bool:
     return line.data.get("by") in ("pveha heal", "supervisor")
 
 
+def was_closed_by_heal(lines: Sequence[Line]) -> bool:
+    return bool(lines) and lines[-1].kind == RunClose.KIND and is_by_healer(lines[-1])
+
+
 def lines_that_count(lines: Sequence[Line]) -> Sequence[Line]:
     """Return the lines to judge; all of them unless a heal has closed the journal.
 
     A heal may come days later, and nobody has watched the site meanwhile. So only its results count, and they get the
-    time of the crash.
+    time of the crash. ``heal_harm`` reads what it did to production.
     """
-    was_closed_by_heal = lines and lines[-1].kind == RunClose.KIND and is_by_healer(lines[-1])
-    if not was_closed_by_heal:
+    if not was_closed_by_heal(lines):
         return lines
     of_the_run = [line for line in lines if not is_by_healer(line)]
     if not of_the_run:

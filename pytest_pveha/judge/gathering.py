@@ -8,6 +8,7 @@ from typing import Final
 
 from pytest_pveha.judge import old_plans
 from pytest_pveha.judge.crash import lines_that_count
+from pytest_pveha.judge.heal_harm import harm_by_heals
 from pytest_pveha.judge.records import AlertFacts, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.logbook import kinds
 from pytest_pveha.logbook.journal import Line, of_kind
@@ -62,7 +63,8 @@ _RUN_LINES = (
 
 def gather(lines: Sequence[Line]) -> RunFacts:
     """Return the journal's lines as records. Never raises, whatever the lines contain."""
-    facts, lines = RunFacts(), lines_that_count(lines)
+    facts = RunFacts(heal_harm=harm_by_heals(lines))
+    lines = lines_that_count(lines)
     if lines:
         facts.first = lines[0]
         facts.last = lines[-1]

@@ -38,6 +38,8 @@ from pytest_pveha.terms.tasks import ChangeKind, task_type
 
 CAUSES = ("fault", "healing", "evacuation", "other")
 """``healing`` is a guest's way home, whether the run asked for it or HA's failback moved it."""
+HEAL = "heal"
+"""Stands for the test of an outage that a heal has caused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +72,26 @@ def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
                 row = {"guest": sid, "test": name, **_row(facts, test, sid, outage)}
                 rows.append((outage.began_by, sid, row))
     rows.sort(key=lambda entry: entry[:2])  # by time and guest; the rows themselves can't be compared
-    return [row for _, _, row in rows]
+    return [row for _, _, row in rows] + _rows_of_heals(facts)
+
+
+def _rows_of_heals(facts: RunFacts) -> list[dict[str, Any]]:
+    """Return a row for each outage in the heal that has sealed a crashed run."""
+    rows: list[dict[str, Any]] = []
+    for sid in sorted(facts.heal_harm.keys() - production.own(facts)):
+        for silence in facts.heal_harm[sid].silences:
+            rows.append(
+                {
+                    "guest": sid,
+                    "test": HEAL,
+                    "cause": "healing",
+                    "began": f"{silence.began[:19]}Z",
+                    "low": seconds_down(silence.low),
+                    "high": None if silence.high is None else seconds_up(silence.high),
+                    "observed": "move",
+                }
+            )
+    return sorted(rows, key=lambda row: row["began"])
 
 
 def _row(facts: RunFacts, test: TestFacts, sid: str, outage: Downtime) -> dict[str, Any]:

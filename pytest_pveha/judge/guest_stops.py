@@ -14,6 +14,7 @@ from typing import Any, Final
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene
 from pytest_pveha.judge.guest_outages import broken_tests, live_migrations, stays_of, without_doubles
+from pytest_pveha.judge.heal_harm import HealHarm
 from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, touches
 from pytest_pveha.judge.records import PROCESSES, SECOND, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
@@ -44,7 +45,7 @@ def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
     """
     tests = [test for test in broken_tests(facts).values() if test.moves or _tried(test)]
     running_by_test = [(test, set(_running(facts, test))) for test in tests]
-    guests: set[str] = set()
+    guests = set(facts.heal_harm)
     audit_findings: list[Finding] = []
     for test, sids in running_by_test:
         guests |= sids
@@ -71,11 +72,12 @@ def _row(
     further_crashes = max(0, codes[CRASHED.name] - stops[CRASH])
     # a later look may show that it crashed, but not how often, nor for how long
     ended_unwatched = facts.left is not None and sid in (facts.left.unwatched_ends or ())
+    by_heal = facts.heal_harm.get(sid, HealHarm())
     row = {
         "guest": sid,
         CRASH: stops[CRASH] + further_crashes,
-        RESTART: stops[RESTART],
-        MIGRATION: stops[MIGRATION],
+        RESTART: stops[RESTART] + by_heal.restarts,
+        MIGRATION: stops[MIGRATION] + by_heal.migrations,
         "complete": stops[UNKNOWN] <= further_crashes and not ended_unwatched,
         "silences": codes[SILENCED.name] + codes[NOT_BACK.name],
         "unseen": UNSEEN.name in codes,

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
 from pytest_pveha.judge.blind_spots import BlindSpots
+from pytest_pveha.judge.heal_harm import HealHarm
 from pytest_pveha.logbook import kinds
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import (
@@ -403,6 +404,8 @@ class RunFacts:
     """Guest → when the run began to move, stop or create it, and when it had undone that (mono ns)."""
     left: SnapshotLine | None = None
     """The comparison of the site at the end with the site at the beginning; None if there was none."""
+    heal_harm: Mapping[str, HealHarm] = field(default_factory=dict)
+    """Guest → what it suffered in the heal that closed this journal."""
     standstills: list[kinds.Standstill] = field(default_factory=list)
     unhealed: list[str] = field(default_factory=list)
     """The message of each healing that has failed outside a test."""

@@ -201,7 +201,7 @@ def as_json(facts: RunFacts) -> dict[str, Any] | None:
                 "role": reboot.role,
                 "shutdown": reboot.shutdown,
                 "low": reboot.away.low,
-                "high": None if test.stood_still else reboot.away.high,
+                "high": reboot.away.high and reboot.away.high + test.stood_still,
             }
             for reboot in reboots(test)
         ],

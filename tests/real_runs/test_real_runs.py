@@ -173,3 +173,12 @@ def test_spared_guests_only_migrated() -> None:
 def test_a_stopped_sync_is_named_as_the_cause() -> None:
     findings = judged("63287eae").tests["test_tier_taken_over[gold]"]["findings"]
     assert findings[0]["code"] == "standby-sync-stopped"
+
+
+def test_what_the_heal_did_counts_in_the_run_that_it_sealed() -> None:
+    """It brought a VM home by live migration, and a container by a restart. An independent probe measured 77.5 s."""
+    run = judged("205b33c2")
+    assert (run.stops["ct:103"], run.stops["vm:101"]) == ((0, 2, 0, False), (0, 0, 2, False))
+    (outage,) = (row for row in run.downtime if row["test"] == "heal")
+    assert (outage["guest"], outage["cause"]) == ("ct:103", "healing")
+    assert 74 < outage["low"] <= 77.5 <= outage["high"] < 80

@@ -9,7 +9,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.results.history.entry import entry
-from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, ns
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, claim, ns
 
 
 def asleep(run: list[Entry], tests: tuple[str, ...] = (TEST,)) -> list[Line]:
@@ -20,7 +20,10 @@ def asleep(run: list[Entry], tests: tuple[str, ...] = (TEST,)) -> list[Line]:
 
 @pytest.mark.parametrize(("rto", "awake"), [(300, "accepted"), (100, "rejected")])
 def test_it_neither_passes_nor_rejects(rto: int, awake: str) -> None:
-    run = changed(accepted_run(), "claim", objective=rto)
+    run = accepted_run()
+    run.insert(
+        max(index for index, one in enumerate(run) if one.kind == "claim"), claim("downtime", "vm:101", "at_most", rto)
+    )
     assert judge(chained(run)).verdict.startswith(awake)
     verdict = judge(asleep(run))
     (test,) = [test for test in verdict.tests if test.id == TEST]
