@@ -1,4 +1,4 @@
-"""Checks that the cluster's guests don't run what the cluster itself needs.
+"""Checks that the cluster's guests don't run what the cluster itself needs, and that no node serves HA guests' storage.
 
 Such a server is lost with its node, and after an outage of all nodes each waits for the other. The backup server has
 its own check in ``backups``.
@@ -6,18 +6,41 @@ its own check in ``backups``.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import chain
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.network import services
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, yes
+from pytest_pveha.observe.failover.model import LostParts, hanging
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.needed_services import NeededService, of_nodes, quorum_device, storage_servers
+from pytest_pveha.observe.site_facts.node_shares import node_shares
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import check
+from pytest_pveha.terms.finding import Finding, define
+
+_MOVE_IT = "Move it to a storage that outlasts {node}, such as Ceph, replicated ZFS or a NAS; eject a CD image"
+LOST_WITH_NODE = define(
+    "storage-lost-with-node",
+    "{subject} can start nowhere if {node} fails, because that node serves its storage",
+    _MOVE_IT,
+)
+HANGS_WITH_NODE = define(
+    "guests-hang-with-node",
+    "{guests} would hang if {subject} fails, because that node serves the disks",
+    "Move those disks to a storage that outlasts {subject}, such as Ceph, replicated ZFS or a NAS",
+)
+NEEDS_NODE = define(
+    "guest-needs-node",
+    "{subject} may hang or fail to start while {node} is down, which serves its storage",
+    _MOVE_IT,
+    "warning",
+)
 
 
 @dataclass(slots=True)
@@ -37,7 +60,7 @@ class Places:
 
 @check(
     "lifelines",
-    "No guest is known to be the cluster's own quorum device or storage server",
+    "No guest or single node is known to be the cluster's own quorum device or storage server",
     "Move that quorum device or storage server to a machine outside of the cluster",
     short="Quorum and storage servers",
     headline="the cluster depends on one of its own guests for quorum or storage, so one node's failure can stop the "
@@ -58,7 +81,30 @@ def lifelines(observer: Observer) -> Answer:
     if problems := _run_by_guests(needed, places):
         return no("; ".join(problems))
     names = ", ".join(service.name for service in needed)
-    return yes(f"no guest has the address of {names}" if names else "no quorum device, and no storage has a server")
+    good = f"no guest has the address of {names}" if names else "no quorum device, and no storage has a server"
+    return unless(list(_served_by_nodes(observer.site)), yes(good))
+
+
+def _served_by_nodes(site: Site) -> Iterator[Finding]:
+    """Yield what the loss of each node that serves a storage does to the inventory's HA guests."""
+    cluster = ClusterState.of_pass(site)
+    serving = node_shares(site, cluster.online).nodes  # unlike the forecast, this raises if we can't tell
+    if not serving or len(site.nodes) < 2:
+        return
+    state = cluster.state
+    sids = [guest.sid for guest in site.guests if not guest.test_guest and guest.sid in cluster.running]
+    site.cluster.hardware_of({sid: cluster.guests[sid].node for sid in sids if sid in cluster.guests})  # so does this
+    for node in sorted(serving):
+        outcomes = cluster.failover(LostParts(frozenset({node})))
+        hung = {sid: need for sid, need in hanging(state, [node]).items() if need.use == "disk" and sid in sids}
+        if hung:
+            yield HANGS_WITH_NODE(node, "; ".join(f"{sid}: {need}" for sid, need in hung.items()), guests=sorted(hung))
+        for sid in sids:
+            needs = "; ".join(map(str, state.served(sid, [node])))
+            if needs and sid in outcomes and outcomes[sid].fate == "cannot-start":
+                yield LOST_WITH_NODE(sid, needs, node=node)
+            elif needs and sid not in outcomes and sid not in hung:
+                yield NEEDS_NODE(sid, needs, node=node)
 
 
 @check(

@@ -1,12 +1,11 @@
-"""The check that nothing on a node keeps its HA guests from migrating back to it after a recovery.
+"""The check that nothing keeps a guest from migrating, or from coming back to its node after a recovery.
 
-A finding refuses the faults that take its guest down: a test couldn't bring the guest home again.
+It only warns, because such a guest fails over. The gate refuses to crash a guest that we couldn't bring home.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
-from functools import partial
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Manager
@@ -19,26 +18,24 @@ from pytest_pveha.observe.failover.obstacles import left_behind
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.readiness.check import by_subject, check
-from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests, wherever_allowed
+from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests
 from pytest_pveha.readiness.unseen import NO_RIGHT
-from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 
-NO_MIGRATION = define(
-    "cannot-migrate",
-    "a setting or a left-over volume keeps {subject} from migrating",
-    "Change that before the tests. Otherwise the guest must be stopped to empty its node, or to bring it home",
-    "warning",
-)
+STRANDED = "stranded"
+"""The field of a finding that is true if its guest couldn't migrate home after a recovery."""
 
 
 @check(
     "way-home",
-    "HA guests can migrate home after a recovery",
-    "Move the cloud-init drive to shared storage; remove the snapshot (`qm delsnapshot`) or the detached disk (`qm "
-    "disk unlink VMID --idlist unused0` deletes it); eject the medium",
+    "Guests can migrate, also home after a recovery",
+    "Remove that setting, the snapshot (`qm delsnapshot`) or the detached disk (`qm disk unlink VMID --idlist unused0` "
+    "deletes it); eject the medium. After a failover, delete the old cloud-init drive on the guest's former node",
     short="Migration back home",
-    headline="{subject} couldn't migrate back to its node after a recovery",
+    headline="a setting or a local volume keeps {subject} from migrating, now or after a recovery",
+    level="warning",
+    code="cannot-migrate",
     blocks=True,
     after="migration",
 )
@@ -53,11 +50,11 @@ def way_home(observer: Observer) -> Answer:
     view = observer.look()
     if view.manager is None:
         return view.unseen()
-    return wherever_allowed(observer, partial(_way_home, observer, view.manager))
+    return _way_home(observer, view.manager, observer.site.cluster.ha_rules().candidates())
 
 
 def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
-    """Find the volumes that would keep an HA guest from migrating home. Warn of other hindrances to migrations."""
+    """Find the volumes that would keep an HA guest from migrating home, and other hindrances to migrations."""
     site = observer.site
     defined = site.storages.defined()
     replicated = {str(job.vmid) for job in site.replication.jobs().values()}
@@ -79,7 +76,10 @@ def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
         has_replicas = GuestId.of(sid).number in replicated
         stranded += [(sid, trouble.why) for trouble in left_behind(volumes, defined, has_replicas=has_replicas)]
     avoidable = _avoidable(site, without={sid for sid, _ in stranded})
-    findings = [*by_subject(way_home.code, stranded), *unseen, *by_subject(NO_MIGRATION, avoidable)]
+    findings = [
+        way_home.code(why.subject, why.details, **{STRANDED: True}) for why in by_subject(way_home.code, stranded)
+    ]
+    findings += [*unseen, *by_subject(way_home.code, avoidable)]
     return unless(findings, yes("every volume of an HA guest is available on each node that may run it"))
 
 

@@ -8,12 +8,14 @@ from functools import cached_property
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.safety.objections.manager import stale_lock
+from pytest_pveha.faults.safety.objections.storages import would_hang
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation, evacuation
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
+from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.plan import permitted
 from pytest_pveha.staging.provision.layout import OwnGuest
@@ -119,7 +121,21 @@ class Evacuations:
         """Return why the node can't be emptied; nothing if it can."""
         locks = [lock for lock in self._stale_locks if lock.fields["node"] == node]
         emptied = self.of(node)
-        return *locks, *self._impossible(emptied), *self._ungranted(emptied)
+        return self._serving(node) or (*locks, *self._impossible(emptied), *self._ungranted(emptied))
+
+    def _serving(self, node: str) -> tuple[Finding, ...]:
+        """Return the objection if production would still depend on the empty node for a storage."""
+        test_guests = {guest.sid for guest in self._own}
+        guests = self._facts.state.guests.values()
+        try:
+            production = [guest for guest in guests if guest.node in self._software and guest.sid not in test_guests]
+            return tuple(would_hang(self._site, self._shares, node, production))
+        except SiteError as error:
+            return (MOVES_UNKNOWN(node, str(error)),)
+
+    @cached_property
+    def _shares(self) -> NodeShares:
+        return node_shares(self._site, self._software)
 
     def ungranted_shutdowns(self, node: str) -> set[str]:
         """Return the guests that would be shut down for that node, and that the consent doesn't list."""

@@ -13,14 +13,23 @@ from pytest_pveha.readiness.check import REGISTERED, CheckResult
 from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.cluster import NO_SUCH_GUEST, NOT_RUNNING, UNMANAGED
 from pytest_pveha.readiness.placed import SECOND_FAILURE
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.readiness.way_home import STRANDED
+from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.production import never_crashes
 
 _OF_EVERY_TEST = frozenset(
     code.name for code in (NO_SUCH_GUEST, NOT_RUNNING, UNMANAGED, REGISTERED["site"]["answering"].code)
 )
 """Findings about one guest that refuse all faults: tests wait until HA runs every guest of the inventory and it
 responds, so they would blame their fault for this one."""
+
+NO_WAY_HOME = define(
+    "way-home",
+    "{subject} would fail over, but we couldn't migrate it back to its node afterwards",
+    "Remove that volume, move it to shared storage, or test with `--production spare`",
+    "unsafe",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +49,10 @@ class Gate:
         stop_every_test: list[Finding] = []
         stop_some_tests: list[Finding] = []
         warnings: list[Finding] = []
-        for finding in inventory.levels.of(finding for result in answered for finding in result.findings):
+        findings = [finding for result in answered for finding in result.findings]
+        if not never_crashes(inventory.production):
+            findings += [NO_WAY_HOME(why.subject, why.details) for why in findings if why.fields.get(STRANDED)]
+        for finding in inventory.levels.of(findings):
             guest = GuestId.of(finding.subject)
             is_about_one = finding.subject in inventory.model.nodes or guest.is_vm or guest.is_container
             if not finding.counts:

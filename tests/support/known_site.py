@@ -18,6 +18,7 @@ from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes
 from pytest_pveha.observe.failover.model import FailoverState
 from pytest_pveha.observe.failover.placement import HaState
 from pytest_pveha.observe.failover.scheduler import Load, Size
+from pytest_pveha.observe.site_facts.node_shares import NodeShares
 from pytest_pveha.terms.finding import Finding
 
 T = TypeVar("T")
@@ -30,7 +31,7 @@ QUIET: Mapping[str, Any] = {
     "addresses": {}, "privileges": {}, "source": None, "watchdog_clients": {}, "reach": Reach(frozenset()),
     "stay_down": frozenset(), "safe": {}, "checked": frozenset(), "shutdown_policy": "conditional", "rules": {},
     "configured": {}, "ceph_routes": CephRoutes(), "unasked_storages": {},
-    "storage_health": {}, "unfit": (), "terms": Terms(None),
+    "shares": NodeShares(), "site": None, "storage_health": {}, "unfit": (), "terms": Terms(None),
 }  # fmt: skip
 """What a survey finds where a test says nothing else: nothing."""
 

@@ -18,7 +18,7 @@ SHARED = (
     "membership", "guests", "ha_rules", "free_memory", "votes", "totem", "qdevice_connected", "shared_config", "armed",
     "tasks", "clocks", "controller_guest", "storage_health", "_manager", "_answers", "_without", "cluster_state",
     "ceph_routes", "unasked_storages", "online", "locked", "unsettled", "moving", "running", "checked", "ssh_answered",
-    "seen_from", "addresses", "counted", "configs",
+    "seen_from", "addresses", "counted", "configs", "shares",
 )  # fmt: skip
 """The answers of a survey that are the same for every fault."""
 

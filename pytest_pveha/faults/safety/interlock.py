@@ -44,6 +44,7 @@ _SINGLE_FAULT_RULES: tuple[Rule, ...] = (
     guests.unfit, guests.never_touch, guests.bystanders, guests.unseen, guests.hung, guests.paused,
     manager.busy, manager.given_up, manager.clocks, ourselves.controller, ourselves.privileges, manager.watchdog,
     backups.space, backups.copy_memory, backups.restorable, storages.in_sync, storages.can_be_asked,
+    storages.served,
 )  # fmt: skip
 """Rules about the new fault alone, and the site's present state."""
 

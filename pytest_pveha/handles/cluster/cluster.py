@@ -197,6 +197,13 @@ class Cluster:
                 link[corosync_name(row)] = host
         return dict(sorted(links.items()))
 
+    def configured_addresses(self, node: str, deadline: Deadline | None = None) -> frozenset[str]:
+        """Return the addresses in the node's /etc/network/interfaces (pve-manager 9.2, API2/Network.pm)."""
+        addresses = set()
+        for row in self._rows(api_path("nodes", node, "network"), deadline):
+            addresses |= {row.word(key, "").partition("/")[0].lower() for key in ("cidr", "cidr6")}
+        return frozenset(addresses - {""})
+
     def _corosync_nodes(self, deadline: Deadline | None) -> dict[str, JsonObject]:
         """Return each node's row in corosync's configuration."""
         path = "/cluster/config/nodes"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Literal
@@ -12,7 +12,7 @@ from pytest_pveha.handles.cluster.cluster import GuestRow, HaService
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.failover.memory import Memory
-from pytest_pveha.observe.failover.obstacles import obstacles
+from pytest_pveha.observe.failover.obstacles import ServedNeed, obstacles
 from pytest_pveha.observe.failover.placement import NOWHERE, HaState, RecoveryTarget, options, places
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
@@ -41,6 +41,8 @@ class FailoverState:
     """Guest and node → what it needs there besides its disks and doesn't find, as a clause."""
     versions: Callable[[], Mapping[str, str]] = dict
     """Node → its version of pve-manager."""
+    served: Callable[[str, Collection[str]], Sequence[ServedNeed]] = lambda sid, nodes: ()
+    """Guest and nodes → what it needs of the storages that these nodes serve."""
 
     @cached_property
     def running(self) -> dict[str, str]:
@@ -120,10 +122,11 @@ def _moved(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     if loss.by_operator:
         remaining_nodes = tuple(sorted(ha.nodes.keys() - gone))
         moved = (sid for sid in ha.recovered_from(gone) if sid in state.running)
-        return {
-            sid: GuestOutcome(sid, state.running[sid], "restarts", nodes=remaining_nodes, options=remaining_nodes)
+        restarting = (
+            GuestOutcome(sid, state.running[sid], "restarts", nodes=remaining_nodes, options=remaining_nodes)
             for sid in moved
-        }
+        )
+        return {guest.sid: _without_storage(state, loss, guest) or guest for guest in restarting}
     if loss.halts:  # HA doesn't act after this loss
         return {}
     allowed = options(ha, gone)
@@ -147,6 +150,8 @@ def _placed(
     outcome = GuestOutcome(
         sid, home, "restarts", nodes=tuple(chosen), why_unsure=place.why_unsure, options=tuple(possible)
     )
+    if stranded := _without_storage(state, loss, outcome):
+        return stranded
     # a migration takes the disks along, and leaves the guest running if it fails
     nodes_to_check = [*chosen, *(node for node in possible if node not in chosen)] if home in loss.nodes else []
     tied_to_home = {node: why for node in nodes_to_check if (why := obstacle(state, sid, home, node))}
@@ -162,6 +167,22 @@ def _placed(
     if NOWHERE in place.nodes:
         return replace(outcome, fate="no-node", certain=False, why="HA's rules may leave it no node")
     return outcome
+
+
+def _without_storage(state: FailoverState, loss: LostParts, guest: GuestOutcome) -> GuestOutcome | None:
+    """Return the guest's outcome if it can start nowhere, because the lost nodes serve something that it needs."""
+    needs = state.served(guest.sid, loss.nodes) if guest.home in loss.nodes else ()
+    return replace(guest, fate="cannot-start", why=str(needs[0])) if needs else None
+
+
+def hanging(state: FailoverState, lost: Collection[str]) -> dict[str, ServedNeed]:
+    """Return the guests of other nodes that use a storage of the lost nodes while they run, with their worst need."""
+    found = {}
+    for sid, home in state.running.items():
+        needs = state.served(sid, lost) if home not in lost else ()
+        if needs and needs[0].use != "start":
+            found[sid] = needs[0]
+    return found
 
 
 def _why_no_node(ha: HaState, sid: str) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Literal
 
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
@@ -27,6 +28,22 @@ class MoveObstacle:
 
     def __str__(self) -> str:
         return f"{self.why} (to avoid that, {self.remedy})" if self.remedy else self.why
+
+
+@dataclass(frozen=True, slots=True)
+class ServedNeed:
+    """Something of a guest that a single node serves to the others, and takes along when it fails."""
+
+    node: str
+    what: str
+    """Such as ``scsi0`` or ``its hook script``."""
+    where: str
+    """The storage or the path."""
+    use: Literal["disk", "medium", "start"]
+    """The guest needs each to start. While it runs, it hangs without a ``disk``, and may hang without a ``medium``."""
+
+    def __str__(self) -> str:
+        return f"{self.what} is on {self.where}, which {self.node} serves"
 
 
 def obstacles(

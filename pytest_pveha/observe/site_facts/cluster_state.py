@@ -19,9 +19,11 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.replication import Job, Status
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.failover.model import FailoverState, GuestOutcome, LostParts, failover
+from pytest_pveha.observe.failover.obstacles import ServedNeed
 from pytest_pveha.observe.failover.placement import HaState
 from pytest_pveha.observe.failover.scheduler import BASIC, STATIC, Load, Size
 from pytest_pveha.observe.site_facts.guest_needs import Needs
+from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
 from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.property_strings import options_of
@@ -117,7 +119,7 @@ class ClusterState:
         """The facts from which the failover model predicts."""
         return FailoverState(
             self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._replica_nodes, self._reserve,
-            self._lacks, cache(self.site.versions),
+            self._lacks, cache(self.site.versions), self._served,
         )  # fmt: skip
 
     def failover(self, loss: LostParts) -> Mapping[str, GuestOutcome]:
@@ -277,6 +279,16 @@ class ClusterState:
         if not defined:
             self.unknown[without] = None
         return defined or {}
+
+    @cached_property
+    def shares(self) -> NodeShares:
+        without = "We can't tell whether a node is the server of a storage."
+        return self.optional(lambda: node_shares(self.site, self.online), without) or NodeShares()
+
+    def _served(self, sid: str, nodes: Collection[str]) -> list[ServedNeed]:
+        hardware = None if self.shares.nodes.isdisjoint(nodes) else self.hardware(sid)
+        needs = self.shares.needs(hardware, self.guests[sid].node) if hardware else ()
+        return [need for need in needs if need.node in nodes]
 
     @cached_property
     def jobs(self) -> dict[int, list[Job]] | None:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import Hardware, boot_settings
 from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
+from pytest_pveha.observe.failover.model import hanging
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
@@ -64,6 +66,11 @@ def outlook(
                 start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in start_seconds_by_vmid,
                 lacks_memory=guest.lacks_memory,
             )
+    for node in state.online:
+        # HA doesn't help a guest that loses a disk with another node, so no time holds for it
+        for sid, need in hanging(state.state, [node]).items():
+            if need.use == "disk" and sid in guests and guests[sid].ha:
+                guests[sid] = replace(guests[sid], restarts=False, why=str(need))
     return OutlookLine(guests, sorted(guest_storage_pairs), earlier)
 
 

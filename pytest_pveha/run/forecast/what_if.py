@@ -8,8 +8,11 @@ from functools import partial
 from typing import Any, Literal
 
 from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.network.ring_cards import wiring
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.failover.model import hanging
+from pytest_pveha.observe.failover.obstacles import ServedNeed
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast import node_loss
 from pytest_pveha.run.forecast.ceph_loss import CEPH_TYPES, HostLoss, host_losses
@@ -117,12 +120,28 @@ def _node(
         guests = [guest for guest in guests if guest.sid not in hung or guest.fate == "not-ha"]
         stopped = _stopped(state, hung.difference(guest.sid for guest in guests), "Ceph stops")
         lines.append(f"Ceph stops serving the disks of {listed([state.names[sid] for sid in sorted(hung)])}.")
+    if quorate:
+        hit = {guest.sid for guest in stopped}
+        needs = {sid: need for sid, need in hanging(state.state, [node]).items() if sid not in hit}
+        stopped += [
+            TimedOutcome(sid, state.names[sid], "stops", str(need)) for sid, need in needs.items() if need.use == "disk"
+        ]
+        lines += _hanging(state, needs)
     guests = [replace(guest, rto=rto.get(guest.sid)) for guest in (*guests, *stopped)]
     lines += sentences(guests)
     # a node is a single point of failure if quorum goes with it, HA manages nothing, or a guest stays down
     unprotected = bool(guests) and not state.manager.services
     single_point = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
     return FailureRow("node", node, title, tuple(lines or ["No guest runs there."]), single_point, tuple(guests))
+
+
+def _hanging(state: ClusterState, needs: Mapping[str, ServedNeed]) -> Iterator[str]:
+    """Say which guests of other nodes lose a disk or a medium with the node that serves it."""
+    for use, one, several in (("disk", "hangs", "hang"), ("medium", "may hang", "may hang")):
+        names = [state.names[sid] for sid, need in needs.items() if need.use == use]
+        where = listed(sorted({need.where for need in needs.values() if need.use == use}))
+        if names:
+            yield f"It serves {where}, so {listed(names)} {one if len(names) == 1 else several} until it is back."
 
 
 def _stopped_by_resets(state: ClusterState, without_quorum: Sequence[str]) -> list[TimedOutcome]:
@@ -157,15 +176,55 @@ def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Itera
     offline = len(state.membership.online) - len(state.online)
     # a link is down if it misses more peers than are offline
     down = {link for link, peers in (reaches_peer_by_link or {}).items() if list(peers.values()).count(False) > offline}
+    nics = _nics(state, links) if len(links) > 1 else {}
     for link in links:
-        yield _link(state, link, [other for other in links if other != link], down)
+        others = [other for other in links if other != link]
+        working = [other for other in others if other not in down]
+        # these nodes have no working link over any other NIC
+        cut_off = [node for node, of in nics.items() if working and all(_shares(of, link, other) for other in working)]
+        if cut_off:
+            yield _shared_link(state, link, working, cut_off)
+        else:
+            spare = [other for other in working if not any(_shares(of, link, other) for of in nics.values())]
+            yield _link(state, link, others, spare or working)
 
 
-def _link(state: ClusterState, link: int, others: Sequence[int], down: Collection[int]) -> FailureRow:
-    """Return the row for the failure of a corosync link. ``down`` are the links that don't reach all nodes today."""
+def _nics(state: ClusterState, links: Collection[int]) -> dict[str, dict[int, frozenset[str]]]:
+    """Return the NICs that carry each link, for each node that tells them."""
+    wirings = state.site.nodes.named(state.online).answering(wiring)
+    without = "Only SSH shows whether corosync's links share a NIC; the forecast assumes that they don't."
+    if len(wirings) < len(state.online):
+        state.unknown[without] = None
+    addresses = (state.optional(state.site.cluster.link_addresses, without) if wirings else None) or {}
+    nics = {}
+    for node, wired in wirings.items():
+        nics[node] = {link: wired.cards_at(addresses.get(node, {}).get(link, "")) for link in links}
+    return nics
+
+
+def _shares(nics: Mapping[int, frozenset[str]], link: int, other: int) -> bool:
+    """Return whether the other link fails with this one, because it has no NIC of its own."""
+    return bool(nics[other]) and nics[other] <= nics[link]
+
+
+def _shared_link(state: ClusterState, link: int, working: Sequence[int], cut_off: Sequence[str]) -> FailureRow:
+    """Return the row for a link that takes all other links along on the nodes in ``cut_off``."""
     row = partial(FailureRow, "link", str(link), f"link {link} fails")
-    if working := [str(other) for other in others if other not in down]:
-        return row((f"Corosync continues on link {listed(working, conjunction='or')}, and no guest is affected.",))
+    shared = f"Link {listed([str(other) for other in working])} fails too: it uses the same NICs on {listed(cut_off)}."
+    if len(cut_off) >= len(state.online) - 1:  # no two nodes reach each other
+        alone = _link(state, link, (), ())
+        return replace(alone, sentences=(shared, *alone.sentences))
+    without_quorum = cut_off if node_loss.keeps_quorum(state, cut_off) else state.online
+    hit = tuple(_stopped_by_resets(state, without_quorum))
+    return row((shared, *_resets(state, without_quorum)), single_point=True, guests=hit)
+
+
+def _link(state: ClusterState, link: int, others: Sequence[int], working: Sequence[int]) -> FailureRow:
+    """Return the row for the failure of a corosync link. Of the ``others``, the ``working`` ones reach all nodes."""
+    row = partial(FailureRow, "link", str(link), f"link {link} fails")
+    if working:
+        numbers = listed([str(other) for other in working], conjunction="or")
+        return row((f"Corosync continues on link {numbers}, and no guest is affected.",))
     if others:
         split = f"The cluster splits: link {listed([str(other) for other in others])} doesn't reach all nodes."
         return row((split, "Nodes that are cut off reset themselves if they run HA guests."), single_point=True)
@@ -206,6 +265,8 @@ def _redundancy(state: ClusterState, storage: Defined, *, nodes_run_ceph: bool) 
         if nodes_run_ceph and not storage.external:
             return "It is on the nodes' own Ceph.", False
         return "It is on a Ceph cluster that the forecast can't see.", False
+    if server := state.shares.servers.get(storage.name):
+        return f"It depends on the node {server}, which serves it.", True
     base = state.storages.get(storage.base, storage)  # such as the iSCSI storage under an LVM storage
     if state.site.served.get(storage.name) or state.site.served.get(base.name):
         return "The inventory declares its server redundant.", False

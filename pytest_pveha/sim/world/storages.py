@@ -12,7 +12,7 @@ over TCP); iscsid.conf, node.session.timeo.replacement_timeout; TCP sends again 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING
@@ -143,6 +143,8 @@ class Storages:
         self._stalls: dict[int, tuple[Stall, ...]] = {}
         self._refusals: dict[int, tuple[Stall, ...]] = {}
         self._losses: dict[int, tuple[tuple[int, int], ...]] = {}
+        world.points.on("node_lost", partial(self._follow_node, self.server_dies))
+        world.points.on("node_booted", partial(self._follow_node, self.server_returns))
 
     def __getitem__(self, name: str) -> Storage:
         return self._named[name]
@@ -200,6 +202,18 @@ class Storages:
         self._world.truth("storage_server", {"storage": name, "up": True})
         self.follow()
 
+    def serving_node(self, storage: Storage) -> Node | None:
+        """Return the node that has the address of the storage's server; None if that is another machine."""
+        network, server = self._world.network, storage.spec.server
+        nodes = self._world.nodes.values()
+        return next((node for node in nodes if server in (network.management(node), *network.addresses(node))), None)
+
+    def _follow_node(self, change: Callable[[str], None], node: Node) -> None:
+        """Let the servers that run on the node end or return with it."""
+        for storage in self._served:
+            if storage.server_up != node.running and self.serving_node(storage) is node:
+                change(storage.name)
+
     def fail_over(self, name: str, *, back: bool = False) -> None:
         """Let the storage's other controller or server take over, or give the work back without a pause."""
         storage = self._named[name]
@@ -221,8 +235,12 @@ class Storages:
             return True
         if storage.san is not None:
             return node.running and storage.san.flows(node)
-        reached = self._world.network.reaches(node, storage.spec.server, port=PORTS[storage.kind])
-        return storage.server_up and reached
+        network, address, port = self._world.network, storage.spec.server, PORTS[storage.kind]
+        server = self.serving_node(storage)
+        if server is not None and server is not node:
+            mine = f"{address.rpartition('.')[0]}.{10 + node.nodeid}"
+            return storage.server_up and node.running and network.carries(node, server, mine, address, port)
+        return storage.server_up and network.reaches(node, address, port=port)
 
     def active(self, node: Node, storage: Storage) -> bool:
         """Return what the node's status API calls active (pve-storage 9.1: NFSPlugin.pm, ISCSIPlugin.pm)."""
@@ -345,8 +363,9 @@ class Storages:
     def why_not(self, guest: Guest, node: Node) -> str | None:
         """Return why the node can't use the guest's disk, in PVE's words; None if it can."""
         storage = self.of(guest)
-        if storage.served and not self.active(node, storage):
-            return f"storage '{storage.name}' is not online"
+        for needed in (storage, *self._further(guest)):
+            if needed.served and not self.active(node, needed):
+                return f"storage '{needed.name}' is not online"
         if busy := self.lvm.refusal(storage.spec, node, guest.vmid):
             return busy
         if too_old := self._needs_newer_machine(guest):
@@ -356,6 +375,11 @@ class Storages:
         if storage.kind == "zfs":
             return self._replication.why_not(guest, node)
         return f"no such logical volume pve/vm-{guest.vmid}-disk-0"
+
+    def _further(self, guest: Guest) -> list[Storage]:
+        """Return the storages that the guest's settings name, as for a CD image or a hook script."""
+        volumes = [part.rpartition("=")[2] for _, value in guest.spec.settings for part in value.split(",")]
+        return [storage for storage in self._served if any(one.startswith(f"{storage.name}:") for one in volumes)]
 
     def _needs_newer_machine(self, guest: Guest) -> str | None:
         """Return why a new VM can't use a volume chain's qcow2 (qemu-server 9.2.6, QemuServer.pm)."""

@@ -6,6 +6,7 @@ What each rule is for is told here in other words than its own: by the figures t
 from __future__ import annotations
 
 from collections.abc import Callable
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -17,9 +18,11 @@ from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.faults.safety.objections.backups import NEARFULL, RestoreSource
 from pytest_pveha.faults.safety.objections.manager import SETTLED
 from pytest_pveha.faults.safety.objections.storages import HEALTH_UNKNOWN, NOT_HEALTHY
-from pytest_pveha.handles.cluster.cluster import RunningTask, Totem
+from pytest_pveha.handles.cluster.cluster import GuestRow, RunningTask, Totem
+from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.node import ClockOffset, Votes
 from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, RoutedNetwork
+from pytest_pveha.observe.site_facts.node_shares import NodeShares
 from pytest_pveha.terms.finding import Code
 from tests.support.fuzzing import tries
 from tests.support.known_site import KnownSite, replace
@@ -325,13 +328,29 @@ def _can_be_asked(draw: Draw) -> Case:
     return replace(MINE, unasked_storages=unasked), wish, bool(unasked) and wish is ONE
 
 
+def _served(draw: Draw) -> Case:
+    """A guest hangs without the server of its disk or CD image, unless it goes down with that node anyway."""
+    server, home = draw(st.sampled_from(NAMES)), draw(st.sampled_from(NAMES))
+    key, value = draw(st.sampled_from([("scsi0", "nas:a"), ("ide2", "nas:iso/a,media=cdrom"), ("hookscript", "nas:a")]))
+    cluster = SimpleNamespace(hardware_of=lambda homes: dict.fromkeys(homes, hardware({key: value})))
+    site = replace(
+        MINE,
+        site=SimpleNamespace(cluster=cluster),
+        shares=NodeShares({"nas": server}),
+        guests={"vm:101": GuestRow("vm:101", "", home, "running", "started", GIB)},
+    )
+    wish = replace(ONE, guests=GuestLoss(evacuated=draw(maybe)))
+    survives = home not in wish.nodes or wish.guests.evacuated
+    return site, wish, server in wish.nodes and survives and key != "hookscript"
+
+
 RULES: dict[str, Callable[[Draw], Case]] = {
     each.__name__.removeprefix("_"): each
     for each in (
         _restorable, _copy_memory, _space, _hung, _never_touch, _bystanders, _unseen, _paused, _takeover, _replicas,
         _enough, _membership_time, _maintenance, _clean, _flags, _stoppable, _room, _mons, _sight, _way, _two_halves,
         _override, _config, _brief, _armed, _busy, _given_up, _clocks, _controller, _privileges, _watchdog, _unfit,
-        _in_sync, _routes, _can_be_asked,
+        _in_sync, _routes, _can_be_asked, _served,
     )
 }  # fmt: skip
 

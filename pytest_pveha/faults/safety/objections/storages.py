@@ -1,17 +1,19 @@
-"""Whether the storages that keep copies of their own are in sync, so that they can spare a node."""
+"""Whether the storages can spare a node: it is not their only server, and their copies are in sync."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import cached_property
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import FaultSurvey
+from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.node import ADDRESSES
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.on_nodes import storages_on_nodes
+from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
 from pytest_pveha.terms.finding import Finding
 
 NOT_HEALTHY = objection(
@@ -32,6 +34,28 @@ NO_COMMAND = objection(
     "Set storages.{subject}.healthy in the inventory to a command that ends with 0 only if they are",
     ObjectionKind.UNKNOWN,
 )
+SERVES_GUESTS = objection(
+    "node-serves-storage",
+    "{subject} is left alone, because it serves {storages} to {guests}, which would hang without it",
+    "Move those disks to a storage that outlasts {subject}, and eject those CD images. Until then, choose other nodes "
+    "with --node",
+    ObjectionKind.RUN,
+)
+
+
+def would_hang(site: Site, shares: NodeShares, node: str, guests: Collection[GuestRow]) -> Objections:
+    """Object if any of these guests uses something that the node serves while it runs. Raises SiteError."""
+    if node not in shares.nodes:
+        return
+    homes = {guest.sid: guest.node for guest in guests if guest.status != "stopped" and not guest.template}
+    sids, storages = set(), set()
+    for sid, hardware in site.cluster.hardware_of(homes).items():
+        for need in shares.needs(hardware, homes[sid]):
+            if need.node == node and need.use != "start":
+                sids.add(sid)
+                storages.add(need.where)
+    if sids:
+        yield SERVES_GUESTS(node, storages=sorted(storages), guests=sorted(sids))
 
 
 def asked(site: Site, storage: str) -> Finding | None:
@@ -49,7 +73,11 @@ def may_cost_copies(reach: Reach) -> bool:
 
 
 class StorageSurvey(FaultSurvey):
-    """The storages that have a command for their health, or need one."""
+    """The storages that nodes serve, and those that have a command for their health."""
+
+    @cached_property
+    def shares(self) -> NodeShares:
+        return node_shares(self.site, self.online)
 
     @cached_property
     def storage_health(self) -> Mapping[str, Finding | None]:
@@ -72,7 +100,8 @@ class StorageSurvey(FaultSurvey):
         if not on_nodes:
             return {}
         used = self._used_storages()
-        return {name: evidence for name, evidence in on_nodes.items() if name in used}
+        # a storage with a single server has no copies that could be out of sync
+        return {name: evidence for name, evidence in on_nodes.items() if name in used - self.shares.servers.keys()}
 
     def _used_storages(self) -> set[str]:
         """Return the storages with a disk of a running guest. CD images don't count."""
@@ -83,6 +112,14 @@ class StorageSurvey(FaultSurvey):
         for hardware in self.site.cluster.hardware_of(homes).values():
             used.update(drive.storage for drive in hardware.drives if not drive.medium)
         return used
+
+
+def served(survey: StorageSurvey, reach: Reach) -> Objections:
+    """No plan announces that guests of other nodes hang. Those of the lost nodes count if they leave beforehand."""
+    going_down = frozenset() if reach.guests.evacuated else reach.nodes
+    surviving = [guest for guest in survey.guests.values() if guest.node in survey.online - going_down]
+    for node in sorted(reach.nodes):
+        yield from would_hang(survey.site, survey.shares, node, surviving)
 
 
 def in_sync(survey: StorageSurvey, reach: Reach) -> Objections:
