@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass, replace
 from enum import Enum
 from typing import Any, Final
 
-from pytest_pveha.acceptance import standby
-from pytest_pveha.acceptance.page_one import limit, page_one, word
-from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow
+from pytest_pveha.acceptance import standby, untested
+from pytest_pveha.acceptance.page_one import about_backups, limit, page_one, word
+from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow, WarningRow
 from pytest_pveha.acceptance.stored import same_id
+from pytest_pveha.acceptance.warnings import by_code
+from pytest_pveha.logbook.evidence.manifest import ALLOWED_SIGNERS, MANIFEST, RECORD, SIGNATURE, SOURCES
+from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls, words
 from pytest_pveha.results.report.stored_verdict import Stall
@@ -19,8 +23,8 @@ from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
-from pytest_pveha.terms.lists import abridged
-from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.lists import abridged, listed
+from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.verdicts import is_test
 
 RESULT: Final = "Result"
@@ -30,13 +34,17 @@ BEFORE_YOU_SIGN: Final = "Before you sign"
 STILL_NEEDED: Final = "What has no proof"
 WITHOUT_HA: Final = "Guests without HA"
 NODE_TIMES: Final = "Each node's times"
-NOT_SELECTED: Final = "Not selected"
+STEPS: Final = "Steps around the tests"
+NOT_TESTED: Final = "What wasn't tested"
+HOW_TO_CHECK: Final = "How to check this record"
 
 _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-manager", "corosync", "ceph-osd")))
 _OF_NODES: Final = {"power-cut": "Power cut", "network-loss": "Network loss", "reboot": "Clean reboot"}
 _MOST_NAMED: Final = 4
 _IN_A_ROW: Final = 12
 """The most guests without HA that share a row, which must fit on a page."""
+_OWN_ROWS, _SUBJECTS_IN_A_ROW = 3, 100
+"""In the PDF, more warnings of one code than the first number share rows, each with up to so many subjects."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,17 +76,20 @@ class AcceptanceDocument:
 def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = _printable(record)
-    first_tables = (
+    all_tables = (
         *_guests(record),
         *_exceptions(record, grouped),
         _without_proof(record.completeness),
         *_tested(record, grouped),
-        *_background(record),
+        *_untested(record, grouped),
+        *_background(record, grouped),
+        _about(record),
+        _how_to_check(record),
     )
     names = {guest.id: guest.name for guest in record.completeness.of(Kind.GUEST) if guest.name != guest.id}
     names |= {**come_back.names(record.forecasts), **record.guests}
     tables = []
-    for table in (*first_tables, *_untested(record, grouped), _about(record)):
+    for table in all_tables:
         rows = [[words.named(cell, names) for cell in row] for row in table.rows]
         if rows:
             tables.append(replace(table, rows=rows))
@@ -117,22 +128,38 @@ def _without_proof(progress: Completeness) -> RecordTable:
 
 
 def _about(record: Record) -> RecordTable:
-    """Return the table of the record's own facts: nodes, versions, time of writing and key."""
+    """Return the table of the record's own facts: nodes, versions, and time of writing."""
     software = record.software
     versions = ", ".join(f"{part.removeprefix(PACKAGE)} {software[part]}" for part in _SOFTWARE if part in software)
-    unselected = {without_target(test.id) for test in record.never_tested}
-    # a test counts as selected if it was for any of its targets
-    unselected -= set(map(without_target, [*record.unfinished_tests, *(row.id for row in record.results)]))
     facts = {
         "Nodes": _some([node for node in record.nodes if node not in record.unseen_nodes], 32),
         "Versions": f"{versions or 'unknown'} (read on {record.software_read[:10]})",
-        NOT_SELECTED: f"{words.count(len(unselected), 'further test')}; see acceptance.json" if unselected else "none",
         "Stored verdict": record.verdict,
         "Written": f"{words.moment(record.at)}, by pytest-pveha {record.pveha} ({record.build})",
-        "Key": record.key or "none",
     }
     cells = [list(row) for row in facts.items()]
     return RecordTable("About this record", {"Fact": 19, "Value": 81}, cells, background=True)
+
+
+def _how_to_check(record: Record) -> RecordTable:
+    """Return the key's fingerprint, and the commands with which a third party checks the record."""
+    verify = "pveha verify ."
+    rows = [["Key", "None. Checksums show damage, but not who wrote the record."]]
+    by_hand = [
+        f"sha256sum --strict -c {MANIFEST} {SOURCES}\nThis checks the record's files, and each run's list of files.",
+        f"sha256sum {RECORD}\nThis must print the checksum at the foot of the page.",
+    ]
+    if record.key:
+        verify += f" --allowed-signers {ALLOWED_SIGNERS}"
+        advice = "Have the signer confirm this fingerprint. The check of the signature must print the same one."
+        rows = [["Key", _lines(record.key, advice)]]
+        signer = shlex.quote(record.signer or "")
+        by_hand.insert(
+            0, f"ssh-keygen -Y verify -f {ALLOWED_SIGNERS} -I {signer} -n {NAMESPACE} -s {SIGNATURE} < {MANIFEST}"
+        )
+    rows.append(["With pytest-pveha", f"{verify}\nThis also computes the record again from the runs beside it."])
+    rows += [["Without it" if not number else "", command] for number, command in enumerate(by_hand)]
+    return RecordTable(HOW_TO_CHECK, {"Check": 15, "In the record's folder": 85}, rows, background=True, whole=True)
 
 
 def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -208,47 +235,79 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield _node_times(record)
     yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
     passed = [row for row in record.results if row.verdict is Outcome.ACCEPTED]
-    yield _passed(record, "Tests", "Test", [row for row in passed if is_test(row.id)], grouped=grouped)
-    steps = [row for row in passed if not is_test(row.id)]
-    yield _passed(record, "Steps around the tests", "Step", steps, grouped=True)
+    steps = [row for row in passed if not is_test(row.id) and word(row) == results.PROVEN]
+    yield _passed(record, [row for row in passed if row not in steps], grouped=grouped)
+    yield _steps(steps)
 
 
-def _background(record: Record) -> Iterator[RecordTable]:
+def _background(record: Record, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of stalled writes, warnings, later changes of the cluster, and the runs, newest first."""
     longest_first = sorted(stalls.notable(Stall.each(record.stalls)), key=lambda stall: -stall.low)
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
     yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], background=True)
-    cells = [[_lines(words.sentence(words.capital(row.headline)), row.code), _since(row)] for row in record.warnings]
-    yield RecordTable("Warnings", {"Warning": 81, "Date and run": 19}, cells, background=True)
+    cells = list(_warnings(record.warnings, grouped))
+    yield RecordTable("Warnings", {"Warning": 81, "Date and run": 19}, cells, background=True, whole=True)
     cells = [[row.change, _when(row)] for row in record.reconfigured]
     yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, cells, background=True)
     columns = {"Folder": 27, "Verdict": 25, "Signed": 12, "pytest-pveha": 36}
     yield RecordTable("Runs", columns, [_run(record, run) for run in reversed(record.runs)], background=True)
 
 
-def _passed(record: Record, title: str, heading: str, passed: list[ResultRow], *, grouped: bool) -> RecordTable:
-    """Return a table of passed tests or steps. Those with a fault come first."""
-    groups = sorted(_groups(passed, grouped, _remark), key=lambda rows: not rows[0].targets)
-    cells = [[_tests(record, rows), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)] for rows in groups]
-    return RecordTable(title, {heading: 59, RESULT: 22, "Date and run": 19}, cells, background=True)
+def _warnings(warnings: Sequence[WarningRow], grouped: bool) -> Iterator[list[str]]:
+    """Yield a row for each warning. If ``grouped``, many of one code share a row that names all their subjects."""
+    for same_code in by_code(warnings):
+        size = _SUBJECTS_IN_A_ROW if grouped and len(same_code) > _OWN_ROWS else 1
+        for begin in range(0, len(same_code), size):
+            first, *others = same_code[begin : begin + size]
+            about = first.code if first.subject in first.headline else f"{first.code}, {first.subject}"
+            subjects = ", ".join(dict.fromkeys(row.subject for row in others))
+            similar = f"There is a similar one for {subjects}." if others else ""
+            yield [_lines(f"{words.as_sentence(first.headline)} ({about})", similar), _since(first)]
+
+
+def _passed(record: Record, passed: list[ResultRow], *, grouped: bool) -> RecordTable:
+    """Return the table of passed tests. Those with a fault come first."""
+    cells = []
+    for rows in sorted(_groups(passed, grouped, _remark), key=lambda rows: not rows[0].targets):
+        cells.append(
+            [_tests(record, rows, _without_promise(rows[0])), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)]
+        )
+    return RecordTable("Tests", {"Test": 59, RESULT: 22, "Date and run": 19}, cells, background=True)
+
+
+def _without_promise(row: ResultRow) -> str:
+    """Return what replaces the title of a passed test, if that may say more than was shown; otherwise nothing."""
+    if not row.reservations or not is_test(row.id):
+        return ""
+    name = words.scenario(row.id) if words.is_readiness_check(row.id) else results.name(row.id)
+    return f"The test “{name}” found no failure."
+
+
+def _steps(passed: Sequence[ResultRow]) -> RecordTable:
+    """Return one sentence about the passed steps. Those for several nodes are named once."""
+    nodes_by_step: dict[str, list[str]] = {}
+    for row in passed:
+        nodes_by_step.setdefault(without_target(row.id), []).append(target_of(row.id))
+    names = []
+    for step, nodes in nodes_by_step.items():
+        names.append(results.name(f"{step}[{listed(nodes)}]"))
+    newest_first = sorted(passed, key=lambda row: row.at or "", reverse=True)
+    cells = [[f"These steps passed: {'; '.join(names)}.", _when(*newest_first)]] if passed else []
+    return RecordTable(STEPS, {"Steps": 81, "Date and run": 19}, cells, background=True)
 
 
 def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
-    """Yield a table of selected tests that didn't run. Unless ``grouped``, also one of faults never proven."""
+    """Yield the tables of selected tests that didn't run, and of the failures that no run has proven."""
     stopped = [test for test in record.never_tested if test.id in record.unfinished_tests]
     by_reason: dict[str, list[str]] = {}
     for test in stopped:
         by_reason.setdefault(test.reason.partition("; ")[0], []).append(results.with_target(test.id))
     cells = [[_some(names, 8 if grouped else len(names)), reason] for reason, names in by_reason.items()]
     yield RecordTable("Selected tests that didn't run", {"Tests": 50, "Why": 50}, cells, background=True)
-    if not grouped:
-        faults: dict[str, list[str]] = {}
-        for row in record.never_proven:
-            faults.setdefault(", ".join(row.targets), []).append(row.fault)
-        cells = [[", ".join(names), targets] for targets, names in faults.items()]
-        yield RecordTable(
-            "Never proven for these targets", {"Faults": 60, "Nodes and guests": 40}, cells, background=True
-        )
+    have_all_passed = all(row.verdict is Outcome.ACCEPTED for row in record.results)
+    title = NOT_TESTED if have_all_passed else f"{NOT_TESTED}, or didn't pass"
+    cells = list(untested.rows(record))
+    yield RecordTable(title, {"Failure": 81, "For": 19}, cells, background=True, whole=True)
 
 
 def _classic(record: Record, row: ClassicRow) -> list[str]:
@@ -265,6 +324,7 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
         measured = _lines(f"down for {row.felt.figure}", f"back {claim.figure} after its node")
     if row.test_guests or (claim and claim.of_test_guest):
         measured = _lines(measured, "with test guests")
+    measured = _lines(measured, *about_backups(row))
     result = _lines(results.word_of_classic(row, record.completeness), words.short(row.note or row.checked))
     return [row.name, result, objective, measured, _when(row)]
 
@@ -337,13 +397,13 @@ def _groups(rows: Sequence[ResultRow], grouped: bool, alike: Callable[[ResultRow
     return [sorted(group, key=lambda row: row.at or "", reverse=True) for group in groups.values()]
 
 
-def _tests(record: Record, rows: Sequence[ResultRow]) -> str:
-    return _test(record, rows[0].id, [" + ".join(row.targets) or _role(row.id) for row in rows])
+def _tests(record: Record, rows: Sequence[ResultRow], title: str = "") -> str:
+    return _test(record, rows[0].id, [" + ".join(row.targets) or _role(row.id) for row in rows], title)
 
 
-def _test(record: Record, test: str, targets: Sequence[str] = ()) -> str:
-    """Return what a test promises, and its targets."""
-    title = record.titles.get(test) or record.titles.get(without_target(same_id(test))) or results.name(test)
+def _test(record: Record, test: str, targets: Sequence[str] = (), title: str = "") -> str:
+    """Return the title, which by default is what the test promises, and its targets."""
+    title = title or record.titles.get(test) or record.titles.get(without_target(same_id(test))) or results.name(test)
     named = _some(filter(None, targets or [_role(test)]))
     return _lines(title, f"For {named}." if named else "")
 
@@ -353,7 +413,7 @@ def _role(test: str) -> str:
 
 
 def _remark(row: ResultRow) -> str:
-    return _lines(row.stale or row.caveat, "with test guests" if row.test_guests else "")
+    return _lines(row.stale or row.caveat, *row.reservations, "with test guests" if row.test_guests else "")
 
 
 def _unless_ended(text: str, in_force: bool) -> str:

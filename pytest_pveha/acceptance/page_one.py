@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.rows import ClassicRow, Record, ResultRow
+from pytest_pveha.acceptance.warnings import by_code
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report import come_back, results, scope, summary, words
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
@@ -18,6 +20,8 @@ from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import QUALIFIERS, is_test
+
+_DAY: Final = 86400
 
 
 def page_one(record: Record) -> summary.Summary:
@@ -34,7 +38,7 @@ def page_one(record: Record) -> summary.Summary:
         verdict=_verdict(record),
         sentence=_sentence(record, reasons),
         scope=tuple(_scope(record, len(applicable), names)),
-        results=tuple(_classic(record, row) for row in applicable),
+        results=tuple(_classic(record, row, names) for row in applicable),
         left_out=words.joined(*record.undescribed.values(), summary.left_out(left_out)),
         timeline=summary.timeline(record.classic, names, record.answer),
         causes=tuple(reasons),
@@ -78,14 +82,34 @@ def limit(value: float | None, unit: str) -> str:
     return f"{value:g} {unit}".removesuffix(" count")
 
 
-def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
-    """Return a classic test's row. If its figure is the worst of several, a note says so and names the target."""
+def _classic(record: Record, row: ClassicRow, names: GuestNames) -> results.ResultRow:
+    """Return a classic test's row, with a note that says whose figure it shows."""
     result = results.of_classic(row, record.completeness)
-    proofs = [proof for proof in record.proofs if (proof.kind, proof.requirement) == (Kind.TEST, row.id)]
-    if len(proofs) < 2 or proofs[0].claim != row.claim or not result.measured:
+    if not result.measured:
         return result
-    worst = words.named(" and ".join(proofs[0].targets), record.guests, with_ids=False)
-    return replace(result, note=words.joined(f"This is the worst of {len(proofs)} results ({worst}).", result.note))
+    note = words.joined(_whose_figure(record, row), *about_backups(row))
+    return replace(result, note=words.joined(words.named(note, names.guests, with_ids=False), result.note))
+
+
+def _whose_figure(record: Record, row: ClassicRow) -> str:
+    """Return a sentence that names the figure's production guest, and its target if it is the worst of several."""
+    claim, guests = row.claim, []
+    if claim and words.GUEST.fullmatch(claim.subject) and claim.subject not in record.test_guest_ids:
+        guests = [claim.subject]
+    proofs = [proof for proof in record.proofs if (proof.kind, proof.requirement) == (Kind.TEST, row.id)]
+    if len(proofs) < 2 or proofs[0].claim != claim:
+        return f"This is the figure of {guests[0]}." if guests else ""
+    worst = ", ".join(dict.fromkeys([*guests, *proofs[0].targets]))
+    return f"This is the worst of {len(proofs)} results ({worst})."
+
+
+def about_backups(row: ClassicRow) -> Iterator[str]:
+    """Yield the sentences that the restore's row has beside its time."""
+    if slower := row.slower_before:
+        yield f"The restore of {slower.subject} took {slower.figure}, and wasn't repeated since the cluster changed."
+    if oldest := row.oldest_backup:
+        days = int((oldest.low or 0.0) // _DAY)
+        yield f"The oldest backup, of {oldest.subject}, was {f'{days} days' if days > 1 else oldest.figure} old."
 
 
 def _words_of_tests(record: Record) -> Iterator[str]:
@@ -197,8 +221,9 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     if not any(exceptions) and record.completeness.is_complete:
         where = "In the runs at hand, no" if record.unchecked else "No"
         yield f"{where} test was rejected earlier or waived, and no requirement was eased. Every run is intact."
-    headlines = list(dict.fromkeys(names.sentence(row.headline) for row in record.warnings))
-    yield from summary.warning_notes(headlines, len(headlines))
+    groups = by_code(record.warnings)
+    main = [summary.warning(group[0].headline, [row.subject for row in group], names) for group in groups]
+    yield from summary.warning_notes(main, len(groups))
 
 
 def _why_unprovable(progress: Completeness) -> list[str]:

@@ -23,7 +23,7 @@ from pytest_pveha.results.report.summary import COVERS, NEXT, OPTIONAL, Summary
 from pytest_pveha.terms.completeness import NextStep
 
 MOST_PAGES: Final = 4
-"""The tables of many guests come on top."""
+"""Each full page of the tables that are never shortened comes on top."""
 
 _MARGIN: Final = 38
 _WIDTH: Final = A4[0] - 2 * _MARGIN
@@ -41,11 +41,11 @@ _TABLE_FRAME: Final = 53
 
 
 def pdf(document: AcceptanceDocument, footer: str) -> bytes:
-    """Return page one, the tables of guests, and as many rows of each other table as fit on three more pages."""
+    """Return page one, the ``whole`` tables, and as many rows of each other table as fit on three more pages."""
     _register_fonts()
-    guests_height = sum(_height(table, table.rows) for table in document.tables if table.whole)
-    most_pages = MOST_PAGES + round(guests_height / _HEIGHT)
-    room = (most_pages - 1) * _HEIGHT - guests_height - _TABLE_FRAME * len(document.tables)
+    whole_height = sum(_height(table, table.rows) for table in document.tables if table.whole)
+    most_pages = MOST_PAGES + int(whole_height / _HEIGHT)
+    room = (most_pages - 1) * _HEIGHT - whole_height - _TABLE_FRAME * len(document.tables)
     while True:
         content, pages = _laid_out(document, footer, _fitting(document.tables, room))
         if pages <= most_pages or room < 0:

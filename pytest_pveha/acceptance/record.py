@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from pytest_pveha import __version__
@@ -16,13 +16,14 @@ from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import Record, stamp
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.acceptance.warnings import warnings
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
-from pytest_pveha.judge.classic import ClassicOutcome
-from pytest_pveha.results.report.results import caveat
+from pytest_pveha.judge.classic import RESTORE, ClassicOutcome
+from pytest_pveha.judge.statements import is_named
+from pytest_pveha.results.report.results import caveat, reservations
 from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.values import ClassicTest, InTime, Outcome
+from pytest_pveha.results.report.values import Claim, ClassicTest, InTime, Outcome
 from pytest_pveha.terms.completeness import Kind, State
-from pytest_pveha.terms.verdicts import GATE
 
 
 def combine(status: Status) -> Record:
@@ -78,7 +79,7 @@ def combine(status: Status) -> Record:
         stops=_of_verdicts("stops", used),
         downtime=_of_verdicts("downtime", used),
         test_guest_ids=sorted(set[str]().union(*(run.test_guests for run in runs))),
-        warnings=_warnings(site),
+        warnings=warnings(site),
         reconfigured=_reconfigured(site),
         incidents=site.incidents,
         runs=[_run(run) for run in runs],
@@ -174,7 +175,22 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
     if source is None:
         return rows.ClassicRow(**row, test_guests=False, checked="")
     checked = " ".join(source.content_checks[:1])
-    return rows.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
+    shown_row = rows.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
+    return _with_backups(status.evidence, shown_row, result) if RESTORE in judged.classic.tests else shown_row
+
+
+def _with_backups(site: Evidence, row: rows.ClassicRow, result: ClassicResult) -> rows.ClassicRow:
+    """Return the restore's row with the oldest backup, and with a slower restore that a renewal didn't repeat."""
+    restores = [stale for stale in site.stale if is_named(RESTORE, stale.id) and not site.why_old(stale.run)]
+    slowest = _greatest("restore_time", [stale for stale in restores if stale.targets <= site.runs[-1].production])
+    if slowest is None or row.claim is None or slowest.at_worst <= row.claim.at_worst:
+        slowest = None
+    return replace(row, oldest_backup=_greatest("backup_age", result.sources), slower_before=slowest)
+
+
+def _greatest(measure: str, results: Iterable[Result]) -> Claim | None:
+    figures = [result.longest([measure]) for result in results]
+    return max(filter(None, figures), key=lambda claim: claim.at_worst, default=None)
 
 
 def _with_worst_figure(result: ClassicResult, requirement: Requirement) -> tuple[ClassicOutcome, Result] | None:
@@ -213,13 +229,15 @@ def _come_back(status: Status) -> rows.Forecasts | None:
 
 def _row(site: Evidence, result: Result) -> rows.ResultRow:
     """Return a test's row in acceptance.json. One that met a dirty site before its fault is only inconclusive."""
+    test = JudgedTest.read(result.stored)
     return rows.ResultRow(
         id=result.id,
         verdict=Outcome.INCONCLUSIVE if result.stored.get("without_fault") else result.outcome,
         reason=result.reason,
         code=result.cause.code if result.cause else "",
         findings=[finding for finding in result.findings if finding.counts],
-        caveat=caveat(JudgedTest.read(result.stored)),
+        caveat=caveat(test),
+        reservations=reservations(test),
         targets=sorted(result.targets),
         test_guests=result.on_test_guests,
         stale=site.stale.get(result, ""),
@@ -247,35 +265,6 @@ def _of_verdicts(key: str, runs: list[SourceRun]) -> list[Json]:
     for run in runs:
         all_rows += [{**row, **stamp(run)} for row in run.verdict.get(key, ())]
     return all_rows
-
-
-def _warnings(site: Evidence) -> list[rows.WarningRow]:
-    """Return the newest warning of each code. What tests observed comes before what checks say about the design."""
-    of_tests: dict[str, rows.WarningRow] = {}
-    of_checks: dict[str, rows.WarningRow] = {}
-    for result in sorted(site.fresh, key=lambda result: result.run.folder):
-        for finding in result.findings:
-            if not finding.counts:
-                warnings = of_checks if result.id == GATE else of_tests
-                warnings[finding.code] = rows.WarningRow(finding.code, finding.headline, **stamp(result.run))
-    if site.present.is_live and site.present.checks:  # today's checks replace the runs', but keep a known one's date
-        earlier_by_headline = {warning.headline: warning for warning in of_checks.values()}
-        of_checks = {
-            warning.code: earlier_by_headline.get(warning.headline, warning) for warning in _todays_warnings(site)
-        }
-    observed = [of_tests[code] for code in sorted(of_tests.keys() - of_checks.keys())]
-    # a warning that no run has had yet comes before the known ones
-    return [*observed, *sorted(of_checks.values(), key=lambda warning: (warning.run is not None, warning.code))]
-
-
-def _todays_warnings(site: Evidence) -> Iterator[rows.WarningRow]:
-    """Yield the newest checks' findings, except those that the record lists as questions or objections."""
-    questioned = {question.id for question in questions(site)}
-    objections = {objection.finding for objection in site.objections}
-    for check in site.checks:
-        for finding in site.inventory.levels.of(check.findings):
-            if check.id not in questioned and finding not in objections:
-                yield rows.WarningRow(finding.code, finding.headline)
 
 
 def _reconfigured(site: Evidence) -> list[rows.ChangeRow]:

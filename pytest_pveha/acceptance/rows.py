@@ -54,6 +54,8 @@ class ResultRow(OfRun):
     """Why it counts although there is a newer result."""
     since: str = ""
     """Why a rejection no longer counts."""
+    reservations: Sequence[str] = ()
+    """Why its title may say more than its pass has shown: a warning, or a figure without a limit or a value."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -61,6 +63,10 @@ class ClassicRow(ClassicTest, OfRun):
     test_guests: bool
     checked: str
     """What was checked in the restored copy."""
+    oldest_backup: Claim | None = None
+    """Of the restores that count."""
+    slower_before: Claim | None = None
+    """The slowest restore that a change has reopened and no run has repeated, if it took longer than ``claim``."""
 
 
 @dataclass(frozen=True)
@@ -162,6 +168,7 @@ class UnprovenFault:
 class WarningRow(OfRun):
     code: str
     headline: str
+    subject: str = ""
 
 
 @dataclass(frozen=True)

@@ -181,18 +181,18 @@ REQUIREMENTS: Final = (
     ),
     Requirement(
         "osd-failure",
-        "Ceph survives the failure of an OSD, and performs while it rebuilds",
+        "Ceph survives the failure of an OSD, and serves writes while it rebuilds",
         ("storage/test_osd_failure.py",),
         measured_by=("load_slowdown", "rebuild_slowdown"),
         core=Core(("storage/test_osd_failure.py::test_killed_osd_comes_back",), "Ceph survives the failure of an OSD"),
     ),
     Requirement(
         "restore",
-        "Backups restore completely and in time",
+        "Backups restore completely",
         ("backup/test_restore.py",),
         core=Core(
             ("backup/test_restore.py::test_restored_beside_itself",),
-            "The tested backups restore completely and in time",
+            "The tested backups restore completely",
         ),
     ),
     Requirement(

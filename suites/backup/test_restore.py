@@ -50,7 +50,7 @@ def restore_beside_itself(guest, faults, run, objectives):
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(restore=True, target="agent")
 def test_restored_beside_itself(protected, faults, run, objectives):
-    """A guest's newest backup is recent enough, and restoring it yields the same guest within the restore RTO."""
+    """Restoring a guest's newest backup yields the same guest."""
     restore_beside_itself(protected, faults, run, objectives)
 
 

@@ -8,7 +8,7 @@ from pytest_pveha.api import broken_paths, collateral_resets, fence_path_time, h
 @pytest.mark.readiness
 @pytest.mark.needs(nodes=2, any_bmc=True, proxmox=False)
 def test_every_node_reaches_every_bmc(nodes, run, objectives):
-    """Every node reaches every other node's own BMC in time, and may switch its power."""
+    """Every node reaches every other node's own BMC, and may switch its power."""
     fenced = nodes.with_bmc()
     run.try_fence_paths(within=objectives.fence_path)
 

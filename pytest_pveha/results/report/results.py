@@ -96,6 +96,28 @@ def caveat(test: JudgedTest) -> str:
     return words.joined(_warning(warned) if warned else "", test.caveat)
 
 
+def reservations(test: JudgedTest) -> list[str]:
+    """Return why an accepted test's title may say more than it has shown; nothing if all of that title holds.
+
+    A title is written before the run. It may name a limit that this site doesn't have, or that only warns here.
+    """
+    if not test.is_accepted:
+        return []
+    found = ["with a warning"] if test.warnings else []
+    for measure in dict.fromkeys(claim.measure for claim in test.claims):
+        claims = test.claims_of(measure)
+        if any(claim.low is not None and claim.objective is None for claim in claims):
+            found.append(f"{words.measure(measure)} had no limit")
+        elif all(claim.low is None and claim.unit == "s" for claim in claims):
+            found.append(f"{words.measure(measure)} wasn't measured")
+    return [*found, *_notes(test)] if found else []
+
+
+def _notes(test: JudgedTest) -> list[str]:
+    """Return what a site's own test didn't show. Its title ends with the same sentences."""
+    return [stand_ins.NOTE, *test.notes] if test.stand_in else list(test.notes)
+
+
 def _warning(claims: Iterable[Claim]) -> str:
     """Return the sentence about main figures that only warn."""
     for claim in claims:
@@ -150,7 +172,7 @@ def of_test(test: JudgedTest) -> ResultRow:
     claim, felt = main_claim(test), None
     if claim and claim.measure == "time_after_return":
         felt = _longest_downtime(test.claims_of(claim.measure))
-    note = words.joined(caveat(test), stand_ins.NOTE if test.stand_in else "", *test.notes)
+    note = words.joined(caveat(test), *_notes(test))
     return _result(with_target(test.id), word_of_test(test), claim, felt, note)
 
 

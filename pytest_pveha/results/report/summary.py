@@ -449,13 +449,21 @@ def _notes(run: StoredRun, names: GuestNames) -> Iterator[str]:
     if owner and not verdict.is_accepted:
         yield f"The findings go to {owner}."
     warned = warnings(verdict, names.guests)
-    yield from warning_notes([names.sentence(group.headline) for group in main_warnings(warned)], len(warned))
+    main = [warning(group.headline, group.subjects, names) for group in main_warnings(warned)]
+    yield from warning_notes(main, len(warned))
+
+
+def warning(headline: str, subjects: Sequence[str], names: GuestNames) -> str:
+    """Return the headline of the first subject's warning, and a sentence that names the other subjects."""
+    first = words.short(names.sentence(headline), 200)
+    others = [subject for subject in dict.fromkeys(subjects) if subject and subject != subjects[0]]
+    return words.joined(first, names.sentence(f"there is a similar one for {listed(others)}") if others else "")
 
 
 def warning_notes(main: Sequence[str], count: int) -> Iterator[str]:
     """Yield the first of the main warnings, and how many of all are left."""
     shown = main[:MOST_CAUSES]
-    yield from (f"Warning: {words.short(headline, 200)}" for headline in shown)
+    yield from (f"Warning: {text}" for text in shown)
     if more := count - len(shown):
         yield f"The following pages have {words.count(more, 'more warning')}. Warnings don't change the result."
 

@@ -29,6 +29,8 @@ class WarningGroup:
     """The ids of the tests that have it."""
     headline: str = ""
     """That of the first text, without details or names."""
+    subjects: tuple[str, ...] = ()
+    """That of each text."""
 
     @property
     def in_short(self) -> str:
@@ -82,4 +84,5 @@ def _group(code: str, same: Sequence[_Warned], names: Mapping[str, str]) -> Warn
         remedy=words.capital(latest[0].remedy),
         tests=tuple(dict.fromkeys(warned.test for warned in same)),
         headline=latest[0].headline,
+        subjects=tuple(finding.subject for finding in latest),
     )

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from pypdf import PdfReader
 
-from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.document import HOW_TO_CHECK, document
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.cli import parsed
 from pytest_pveha.clock import LiveClock
@@ -110,13 +110,17 @@ def test_a_run_that_counted_no_crashes_keeps_the_record_from_saying_that_there_w
     assert (production("r1"), production("another")) == ("no crash", "no crash seen")
 
 
-def test_stock_tools_check_it(folder: Path) -> None:
-    commands = (
-        "ssh-keygen -Y verify -f allowed_signers -I ha@example.org -n pveha-evidence -s MANIFEST.sig < MANIFEST"
-        " && sha256sum --strict -c MANIFEST SOURCES"
-    )
-    said = subprocess.run(["sh", "-c", commands], cwd=folder, check=True, capture_output=True, text=True).stdout
-    assert all(name in said for name in ("acceptance.pdf", "-r1/MANIFEST", "-r2/MANIFEST"))
+def test_the_printed_commands_check_it(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    text = "\n".join(page.extract_text() for page in PdfReader(folder / "acceptance.pdf").pages)
+    printed = text.partition(HOW_TO_CHECK)[2]
+    commands = re.findall(r"(?:ssh-keygen|sha256sum) .*", printed)
+    done = subprocess.run(["sh", "-c", " && ".join(commands)], cwd=folder, check=True, capture_output=True, text=True)
+    (fingerprint,) = re.findall(r"SHA256:\S+", printed)
+    assert all(part in done.stdout for part in (fingerprint, "acceptance.pdf", "-r1/MANIFEST", "-r2/MANIFEST"))
+    assert done.stdout.split()[-2] in pages((folder / "acceptance.pdf").read_bytes())[0]
+    monkeypatch.chdir(folder)
+    (ours,) = re.findall(r"pveha verify .*", printed)
+    assert pveha(*ours.split()[1:]) == 0
 
 
 @pytest.mark.parametrize("name", ["acceptance.pdf", "acceptance.json", "../../20260101T080000Z-r1/verdict.json"])

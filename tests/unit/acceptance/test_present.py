@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_pveha.acceptance.document import NOT_SELECTED, document
+from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.rows import WarningRow
 from pytest_pveha.acceptance.status import read_status
@@ -193,7 +193,6 @@ def test_the_pages_have_nodes_ticket_and_sentences(lab: Lab) -> None:
     assert summary.scope[1] == ("Nodes tested", "1 of 3", "Not proven yet: pve2 and pve3.")
     assert (summary.facts["Change ticket"], summary.notes[0]) == ("CHG-1", "No route.")
     assert {"The last test of pve3 no longer counts.", "Warning: pve1 has no hardware watchdog."} <= {*summary.notes}
-    assert dict(page.tables[-1].rows)[NOT_SELECTED].startswith("1 further test")
     assert "HA restarts a killed guest." not in str(page.tables)
 
 

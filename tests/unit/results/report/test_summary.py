@@ -234,7 +234,8 @@ def test_warnings_are_shown_everywhere_and_each_once() -> None:
     for test in verdict["tests"][1:3]:
         test |= samples.ended(slow("vm:101"), slow("vm:102"))
     short = summarise(StoredRun.read(verdict, environment))
-    assert (short.title, short.causes, short.notes) == ("Accepted", (), ("Warning: db-1 boots slowly.",))
+    assert (short.title, short.causes) == ("Accepted", ())
+    assert short.notes == ("Warning: db-1 boots slowly. There is a similar one for db-2.",)
     terminal = "\n".join(summary_lines(StoredRun.read(verdict, environment)))
     assert "[slow-boot] db-1 (vm:101) boots slowly (and 1 more like it). Buy an SSD." in terminal
     for text in (

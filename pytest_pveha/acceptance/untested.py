@@ -1,0 +1,95 @@
+"""Says in plain words which failures a record doesn't cover."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.judge.statements import is_named
+from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.results.report import words
+from pytest_pveha.terms.completeness import Kind
+from pytest_pveha.terms.lists import abridged
+
+FAULTS: Final = {
+    "bond-member-loss": "a lost bond member",
+    "bridge-down": "a guest's lost network",
+    "ceph-network-cut": "a lost Ceph network",
+    "clean-power-off": "a clean power-off",
+    "clean-reboot": "a clean reboot",
+    "daemon-killed": "a killed HA daemon",
+    "daemons-frozen": "a node that hangs",
+    "feed-cut": "a lost power feed",
+    "guest-killed": "a guest's crash",
+    "guest-moved": "a guest's move to each other node",
+    "guest-restored": "a restore from backup",
+    "isolation": "a node cut off from all networks",
+    "kernel-crash": "a kernel crash",
+    "link-loss": "a lost corosync link",
+    "mains-cut": "a pulled power cable",
+    "maintenance": "the maintenance mode",
+    "noout": "a failure while Ceph has noout",
+    "osd-killed": "a killed OSD",
+    "osd-lost": "a lost OSD",
+    "osd-noout": "an OSD that is down with noout",
+    "partition": "a cut of all corosync links",
+    "power-cut": "a power cut",
+    "power-cut-by-peer": "fencing by another node",
+    "qdevice-cut": "a cut between a node and the quorum device",
+    "qdevice-loss": "a lost quorum device",
+    "room-cut": "a cut between the rooms",
+    "room-power-cut": "a room's power cut",
+    "saturation": "a saturated network",
+    "service-restarted": "a restart of HA's services",
+    "slow-network": "a slow or lossy network",
+    "storage-cut": "a storage outage",
+    "storage-failover": "a storage controller's failover",
+    "storage-path-loss": "a lost storage path",
+    "switch-loss": "a failed switch",
+    "switch-pulled": "a disconnected switch",
+    "update": "a rolling update",
+}
+"""The kinds of fault in stored runs, which may be of any version."""
+_COMBINED: Final = {
+    "combined/test_during_recovery.py": "a second failure during a recovery",
+    "nodes/test_maintenance.py::test_loss_while_another_node_is_off": "a failure while another node is off",
+    "quorum/test_pair_cut.py": "a cut between just two nodes",
+    "quorum/test_quorum_loss.py": "a loss of quorum on all nodes",
+}
+"""Tests whose kinds of fault don't say what they try."""
+_MOST_NAMED: Final = 8
+
+
+def rows(record: Record) -> Iterator[list[str]]:
+    """Yield failures that no run has proven, and for whom. Those with the same nodes or guests share a row."""
+    faults_by_targets: dict[str, list[str]] = {}
+    for row in record.never_proven:
+        fault = FAULTS.get(row.fault, row.fault.replace("-", " "))
+        faults_by_targets.setdefault(_whom(record, row.targets), []).append(fault)
+    for path, fault in _COMBINED.items():
+        was_tested = any(is_named(path, row.id) for row in record.results)
+        if not was_tested and any(is_named(path, test.id) for test in record.never_tested):
+            faults_by_targets.setdefault("the cluster", []).append(fault)
+    for targets, faults in faults_by_targets.items():
+        yield [words.as_sentence(", ".join(faults)), targets]
+    if how := _how_boots_were_timed(record):
+        yield [f"Many guests that boot at once, and may slow each other down.\n{how}", "the cluster"]
+
+
+def _whom(record: Record, targets: Sequence[str]) -> str:
+    if {*targets} == {*record.nodes}:
+        return "any node"
+    if {*targets} == {guest.id for guest in record.completeness.of(Kind.GUEST)}:
+        return "any HA guest"
+    return abridged(targets, _MOST_NAMED)
+
+
+def _how_boots_were_timed(record: Record) -> str:
+    """Return how the guests booted when they were timed; empty if they may have booted together after a crash."""
+    methods = {guest.boot.by for guest in record.forecasts if guest.ha and guest.boot}
+    of_copies = "Restored copies were timed one at a time." if methods - {Timed.RESTART} else ""
+    were_moved = Timed.RESTART in methods and record.test_guests
+    return words.joined(
+        of_copies, "Guests that restart when they move were timed a few at a time." if were_moved else ""
+    )

@@ -1,0 +1,62 @@
+"""The record's warnings: those of every result that counts, and of today's checks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from pytest_pveha.acceptance.questions import questions
+from pytest_pveha.acceptance.rows import WarningRow, stamp
+from pytest_pveha.acceptance.sealed_runs import Result
+from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.terms.verdicts import GATE
+
+
+def warnings(site: Evidence) -> list[WarningRow]:
+    """Return the newest warnings of each code and subject. What tests observed comes before what checks say."""
+    counted = list(dict.fromkeys([*site.fresh, *site.passes]))
+    of_tests = _newest(result for result in counted if result.id != GATE)
+    of_checks = _newest(result for result in counted if result.id == GATE)
+    if site.present.is_live and site.present.checks:  # today's checks replace the runs', but keep a known one's date
+        known = {replace(warning, run=None, at=None): warning for warning in of_checks}
+        of_checks = [known.get(warning, warning) for warning in dict.fromkeys(_of_today(site))]
+    checked = set(map(_topic, of_checks))
+    observed = [warning for warning in of_tests if _topic(warning) not in checked]
+    observed.sort(key=lambda warning: warning.code)
+    of_checks.sort(key=lambda warning: (warning.run is not None, warning.code))  # new ones come before the known ones
+    return [*observed, *of_checks]
+
+
+def _topic(warning: WarningRow) -> tuple[str, str]:
+    return warning.code, warning.subject or warning.headline
+
+
+def _newest(results: Iterable[Result]) -> list[WarningRow]:
+    """Return for each topic the warnings of the newest run that has any."""
+    by_topic: dict[tuple[str, str], list[WarningRow]] = {}
+    for result in sorted(results, key=lambda result: result.run.folder):
+        for finding in result.findings:
+            if finding.counts:
+                continue
+            warning = WarningRow(finding.code, finding.headline, finding.subject, **stamp(result.run))
+            of_this_run = [other for other in by_topic.get(_topic(warning), ()) if other.run == warning.run]
+            by_topic[_topic(warning)] = list(dict.fromkeys([*of_this_run, warning]))
+    return [warning for same_topic in by_topic.values() for warning in same_topic]
+
+
+def _of_today(site: Evidence) -> Iterator[WarningRow]:
+    """Yield the newest checks' findings, except those that the record lists as questions or objections."""
+    questioned = {question.id for question in questions(site)}
+    objections = {objection.finding for objection in site.objections}
+    for check in site.checks:
+        for finding in site.inventory.levels.of(check.findings):
+            if check.id not in questioned and finding not in objections:
+                yield WarningRow(finding.code, finding.headline, finding.subject)
+
+
+def by_code(rows: Sequence[WarningRow]) -> list[list[WarningRow]]:
+    """Return the warnings in groups of one code. One without a subject stays alone, because only its text names it."""
+    groups: dict[tuple[str, str], list[WarningRow]] = {}
+    for row in rows:
+        groups.setdefault((row.code, "" if row.subject else row.headline), []).append(row)
+    return list(groups.values())

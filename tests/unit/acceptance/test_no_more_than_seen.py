@@ -1,0 +1,120 @@
+"""No sentence of the record says more than its evidence, and a third party reads what it doesn't cover."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from pytest_pveha.acceptance import untested
+from pytest_pveha.acceptance.document import NOT_TESTED, STEPS, document
+from pytest_pveha.acceptance.pdf import pdf
+from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
+from pytest_pveha.judge.classic import RESTORE
+from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.run.plan import proves
+from pytest_pveha.terms.finding import Code
+from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
+from tests.unit.acceptance.test_files import pages
+
+PROMISE = "A guest's newest backup is recent enough, and is restored within the restore RTO."
+OLD = Code("backup_age", "the newest backup of {subject} is old", "Run the job", level="warning")
+DAY = 86400
+
+
+def claim(measure: str, guest: str, seconds: float | None, objective: float | None, verdict: str = "accepted") -> dict:
+    bounds = {"value": seconds, "low": seconds, "high": seconds, "censored": False, "unit": "s"}
+    return {"measure": measure, "subject": guest, "op": "at_most", "objective": objective, "verdict": verdict, **bounds}
+
+
+def restore(
+    lab: Lab, guest: str, took: float | None = 40, limit: float | None = 900, days: float = 1, **opened
+) -> None:
+    """Seal a run that has restored the guest from a backup of that age."""
+    test, is_old = f"suites/{RESTORE}[{guest}]", days > 1
+    claims = [
+        claim("restore_time", guest, took, limit, "accepted" if took else "not proven"),
+        claim("backup_age", guest, days * DAY, 26 * 3600, "warning" if is_old else "accepted"),
+    ]
+    result = {"id": test, "title": PROMISE, "verdict": "accepted", "reason": "", "claims": claims}
+    result |= {"findings": [OLD(guest).to_json()] if is_old else [], "content_checked": True}
+    others = [{"id": POWER, "reason": "not here"}, *(other for other in OTHERS if RESTORE not in other["id"])]
+    selected = [{"id": test, "title": PROMISE}]
+    lab.run(test=test, guest=guest, judged={"tests": [result]}, selected=selected, not_applicable=others, **opened)
+
+
+def table(record: Record, title: str) -> list:
+    return next(list(table.rows) for table in document(record, grouped=True).tables if table.title == title)
+
+
+@pytest.mark.parametrize(
+    ("how", "is_attested"), [({}, True), ({"days": 40}, False), ({"limit": None}, False), ({"took": None}, False)]
+)
+def test_a_title_is_attested_only_if_each_figure_had_a_limit_and_met_it(lab: Lab, how: dict, is_attested: bool) -> None:
+    restore(lab, "vm:101", **how)
+    record = lab.combined()
+    ((title, _, _),) = table(record, "Tests")
+    assert (PROMISE in title, not record.results[0].reservations) == (is_attested, is_attested)
+
+
+def test_the_restore_names_its_guest_and_the_oldest_backup(lab: Lab) -> None:
+    restore(lab, "vm:101", took=40, days=40)
+    restore(lab, "vm:102", took=70)
+    record = lab.combined()
+    (row,) = (row for row in record.classic if row.id == "restore")
+    assert (row.claim.subject, row.oldest_backup.subject, row.oldest_backup.high) == ("vm:102", "vm:101", 40 * DAY)
+    (shown,) = document(record, grouped=True).summary.results
+    assert re.findall(r"vm:\d+|40 days", shown.note) == ["vm:102", "vm:101", "40 days"]
+
+
+@pytest.mark.parametrize(("earlier", "is_shown"), [(800, True), (30, False)])
+def test_a_renewal_keeps_showing_a_slower_restore(lab: Lab, earlier: float, is_shown: bool) -> None:
+    restore(lab, "vm:101", took=earlier)
+    restore(lab, "vm:102", pve={"pve1": "9.2.1"})
+    (shown,) = document(lab.combined(), grouped=True).summary.results
+    assert (shown.claim.high, "vm:102" in shown.note, "13 min 20 s" in shown.note) == (40, True, is_shown)
+
+
+def test_each_subject_keeps_its_newest_warning(lab: Lab) -> None:
+    for guest in ("vm:101", "vm:102", "vm:101"):
+        restore(lab, guest, days=40)
+    record = lab.combined()
+    assert {row.subject: row.run for row in record.warnings} == {"vm:101": "r3", "vm:102": "r2"}
+    (note,) = (note for note in document(record, grouped=True).summary.notes if note.startswith("Warning"))
+    assert set(re.findall(r"vm:\d+", note)) == {"vm:101", "vm:102"}
+
+
+def test_the_pdf_names_every_subject_of_a_warning(lab: Lab) -> None:
+    lab.run()
+    guests = [f"vm:{number}" for number in range(200, 450)]
+    record = replace(lab.combined(), warnings=[WarningRow("old", f"{guest} is old", guest) for guest in guests])
+    printed = pages(pdf(document(record, grouped=True), ""))
+    assert (len(printed), set(guests) - set(re.findall(r"vm:\d+", " ".join(printed)))) == (3, set())
+
+
+def test_passed_steps_share_a_sentence_and_a_stale_one_keeps_its_row(lab: Lab) -> None:
+    lab.run()
+    steps = [ResultRow(f"evacuation[{node}]", Outcome.ACCEPTED, "") for node in ("pve1", "pve2", "pve3")]
+    record = replace(lab.combined(), results=[*steps[:2], replace(steps[2], stale="Updated since.")])
+    ((sentence, _),), ((stale, result, _),) = table(record, STEPS), table(record, "Tests")
+    assert (re.findall(r"pve\d", sentence), "pve3" in stale) == (["pve1", "pve2"], True)
+    assert result.startswith("not proven yet")
+
+
+def test_untested_failures_are_listed_with_their_targets(lab: Lab) -> None:
+    lab.run()
+    second_failure = Untested("suites/combined/test_during_recovery.py::test_a_guest_dies_meanwhile[other-1]", "")
+    assert table(replace(lab.combined(), never_tested=[second_failure]), NOT_TESTED) == [
+        ["A power cut.", "pve2, pve3"],
+        ["A second failure during a recovery.", "the cluster"],
+    ]
+
+
+def test_each_fault_of_the_suites_has_plain_words() -> None:
+    suites = Path(__file__).parents[3] / "suites"
+    marks = re.findall(r"breaks=\(([^)]*)\)", "".join(path.read_text() for path in suites.rglob("test_*.py")))
+    kinds = {proves(kind)[0] for kind in re.findall(r'"([a-z-]+)"', " ".join(marks))}
+    assert len(kinds) > 25
+    assert kinds - untested.FAULTS.keys() == set()
