@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, time, timedelta
@@ -12,6 +13,7 @@ from typing import Final
 from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.completeness import criteria
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.open_run import open_run
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.status import read_status
@@ -19,8 +21,8 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence.manifest import RECORD, RECORDS
-from pytest_pveha.results.overview.index import INDEX, write_index
-from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, DueFaults, RunSummary, SiteStatus
+from pytest_pveha.results.overview.index import INDEX, known_sites, write_index
+from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, DueFaults, OpenRun, RunSummary, SiteStatus
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.files import environment_of
@@ -40,7 +42,17 @@ def standing(reports: Path, inventory: InventoryFile, now: datetime) -> SiteStat
     row = site_row(status)
     if status.unprovable and row.acceptance:
         row = replace(row, acceptance=_acceptance(_as_signed(status, reports / inventory.name)))
-    return row
+    return _with_open_run(reports, row)
+
+
+def known_standings(reports: Path) -> list[SiteStatus]:
+    """Return all sites as their last runs left them, each with the run that is open now."""
+    return [_with_open_run(reports, row) for row in known_sites(reports)]
+
+
+def _with_open_run(reports: Path, row: SiteStatus) -> SiteStatus:
+    last_test = row.tested[-1].folder if row.tested else ""
+    return replace(row, open_run=open_run(reports / row.declared.site, after=last_test))
 
 
 def _as_signed(status: Status, site: Path) -> Status:
@@ -55,9 +67,26 @@ def _as_signed(status: Status, site: Path) -> Status:
 
 def list_site(reports: Path, inventory: InventoryFile, status: Status | None = None) -> list[str]:
     """Update the page of all sites. Return a line for the terminal if that failed: it spoils no run."""
+    if status is None:
+        return _list(reports, lambda now: standing(reports, inventory, now))
+    return _list(reports, lambda _: _with_open_run(reports, site_row(status)))
+
+
+def list_open_run(reports: Path, inventory: InventoryFile, folder: Path) -> list[str]:
+    """Name a run that has just begun on the page of all sites, because after a crash nobody does. See ``list_site``."""
+
+    def row(_: datetime) -> SiteStatus:
+        stored = (known for known in known_sites(reports) if known.declared.site == inventory.name)
+        before = next(stored, SiteStatus(DeclaredSite.by(inventory)))
+        return replace(before, open_run=OpenRun(folder.name, OpenRun.RUNNING))
+
+    return _list(reports, row)
+
+
+def _list(reports: Path, row_at: Callable[[datetime], SiteStatus]) -> list[str]:
     now = LiveClock().utc()
     try:
-        write_index(reports, [site_row(status) if status else standing(reports, inventory, now)], now)
+        write_index(reports, [row_at(now)], now)
     except (OSError, ValueError, LookupError, TypeError, PvehaError) as error:
         return [f"{reports / INDEX} was not updated: {error}"]
     return []

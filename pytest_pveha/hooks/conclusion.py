@@ -14,6 +14,7 @@ import pytest
 
 from pytest_pveha.acceptance.advice import after_run
 from pytest_pveha.acceptance.folder import ComingRecord, link_from_run
+from pytest_pveha.acceptance.overview import list_open_run
 from pytest_pveha.errors import PvehaError, printable
 from pytest_pveha.faults import update_command
 from pytest_pveha.hooks.progress import Progress
@@ -211,6 +212,9 @@ def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folde
 
 def register_unsealed(progress: Progress, run: Run, files: ResultFiles, arguments: Sequence[str]) -> None:
     """Register a destructive run, so that ``pveha heal`` can seal it after a crash. An update needs no entry."""
+    if run.asked.destructive:
+        for line in list_open_run(files.root, run.declared, run.folder):
+            progress.prose(line, "yellow")
     if not run.asked.destructive or run.declared.updating or run.asked.scope == WATCH:
         return
     steps = []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import glob
 import json
 import os
 from collections.abc import Mapping, Sequence
@@ -15,6 +16,7 @@ from pytest_pveha.logbook.journal import being_written
 from pytest_pveha.logbook.open_runs import open_runs, state_home
 from pytest_pveha.logbook.private import private_directory
 from pytest_pveha.terms.completeness import NextStep
+from pytest_pveha.terms.sealed import JOURNAL
 from pytest_pveha.whole_files import write_whole
 
 _UNSEALED: Final = ".unsealed"
@@ -106,6 +108,20 @@ class UnsealedRuns:
 
     def _entry(self, folder: Path, suffix: str = _UNSEALED) -> Path:
         return self.state_dir / f"{folder.name}{suffix}"
+
+
+def awaits_seal(folder: Path) -> bool:
+    """Return whether the register of any site has this run. Only destructive runs are registered."""
+    return bool(_entries_of(folder))
+
+
+def is_in_progress(folder: Path) -> bool:
+    """Return whether a run or a heal is still at work in this folder. A run closes its journal before it seals."""
+    return any(map(being_written, (folder / JOURNAL, *_entries_of(folder))))
+
+
+def _entries_of(folder: Path) -> list[Path]:
+    return list(state_home(os.environ).glob(f"unsealed/*/{glob.escape(folder.name)}{_UNSEALED}"))
 
 
 def has_any_entry(environ: Mapping[str, str]) -> bool:

@@ -44,16 +44,24 @@ class CrashedRuns:
 
     Args:
         by: who heals, for the journal.
+        list_site: updates the overview in a folder of reports, and returns what went wrong.
         only: the supervisor's own run. Its entry stays, so that ``pveha heal`` can print how to go on.
         unsigned: seal a run without a signature if its key can't sign.
     """
 
     def __init__(
-        self, by: str, tell: Callable[[str], None], *, only: Path | None = None, unsigned: bool = False
+        self,
+        by: str,
+        tell: Callable[[str], None],
+        *,
+        list_site: Callable[[Path, InventoryFile], Sequence[str]] = lambda reports, inventory: (),
+        only: Path | None = None,
+        unsigned: bool = False,
     ) -> None:
         """Prepare to seal all crashed runs, or ``only`` that folder. ``by`` names the healer, and ``tell`` prints."""
         self._by = by
         self._tell = tell
+        self._list_site = list_site
         self._only = only
         self._unsigned = unsigned
         self.sealed: list[Path] = []
@@ -94,6 +102,7 @@ class CrashedRuns:
                 self._tell(f"{run.folder} was cut off, and is already healed and sealed. See its report.html")
             else:
                 self._seal(inventory, run)
+            self._update_overview(inventory, run)
             if not is_sealed(run.folder):
                 continue
             if self._only is None:
@@ -109,6 +118,11 @@ class CrashedRuns:
     def _give_up(self, inventory: InventoryFile, run: UnsealedRun, why: str) -> None:
         self._tell(f"{run.folder} can't be sealed, so its tests must be repeated: {why}")
         UnsealedRuns(inventory.key).remove(run.folder)
+        self._update_overview(inventory, run)
+
+    def _update_overview(self, inventory: InventoryFile, run: UnsealedRun) -> None:
+        for line in self._list_site(run.folder.parents[1], inventory):
+            self._tell(line)
 
     def _close_journal(self, inventory: InventoryFile, site: Site, run: UnsealedRun, lines: list[Line]) -> None:
         """Append the run's final checks, if it never made them, and the line that closes it as crashed."""

@@ -37,7 +37,7 @@ from _pytest.config import default_plugins
 from pytest_pveha import linux
 from tests.support import shortcuts, time_budget
 
-SUPERVISOR = "pytest_pveha.run.supervisor_process"
+SUPERVISOR = "pytest_pveha.cli.supervisor_process"
 WARM = (
     "pytest_pveha.hooks.activation",
     "pytest_pveha.staging.healing.heal_all",

@@ -41,6 +41,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Heal the site; return the exit code."""
+    from pytest_pveha.acceptance.overview import list_site
     from pytest_pveha.run.after_crash import CrashedRuns
     from pytest_pveha.staging.healing.heal_all import heal_site
 
@@ -55,7 +56,7 @@ def run(options: argparse.Namespace) -> int:
         last = line
 
     # it judges and seals what crashed runs had finished
-    crashed = CrashedRuns("pveha heal", tell, unsigned=options.accept)
+    crashed = CrashedRuns("pveha heal", tell, list_site=list_site, unsigned=options.accept)
     try:
         healed = heal_site(
             options.site or options.inventory,

@@ -31,15 +31,15 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print a line for each site; return the exit code."""
-    from pytest_pveha.acceptance.overview import standing
+    from pytest_pveha.acceptance.overview import known_standings, standing
     from pytest_pveha.clock import LiveClock
-    from pytest_pveha.results.overview.index import known_sites, write_index
+    from pytest_pveha.results.overview.index import write_index
 
     now = datetime.fromisoformat(LiveClock().now().iso())
     sites, all_loaded = load_sites(options.sites)
     named_sites = [standing(options.reports, site, now) for site in sites]
     # without inventories, show all sites as their last runs left them
-    shown = named_sites if options.sites else known_sites(options.reports)
+    shown = named_sites if options.sites else known_standings(options.reports)
     if not shown and all_loaded:
         say(f"no run has written its results to {options.reports} yet")
     for line in table(shown, now):
@@ -49,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
             say(f"{site.declared.site}: {line}")
     if options.html:
         try:
-            say(f"page: {write_index(options.reports, named_sites, now).absolute()}")
+            say(f"page: {write_index(options.reports, shown, now).absolute()}")
         except OSError as error:
             raise UsageError(f"{error.filename or options.reports}: cannot be written: {error.strerror}") from None
     return 0 if all_loaded else UNUSABLE
@@ -57,6 +57,8 @@ def run(options: argparse.Namespace) -> int:
 
 def _remarks(site: SiteStatus) -> list[str]:
     """Return the owner's answer, what is left open, and what became worse."""
+    if site.open_run:
+        return [site.open_run.sentence]
     remarks = [site.regression]
     if site.acceptance:
         remarks = [site.acceptance.answer, site.acceptance.still_open, site.regression]
@@ -80,9 +82,12 @@ def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:
     acceptance, last_test = "unknown", "none"
     if site.acceptance:
         acceptance = site.acceptance.badge.text.lower()
-    if site.declared.simulated:
-        acceptance += " (simulated)"
     if site.tested:
         last_test = f"{site.tested[-1].at[:10]} {of_run(site.tested[-1].verdict).text.lower()}"
+    if site.open_run:
+        acceptance = site.open_run.badge.text.lower()
+        last_test = f"{site.open_run.day} {'cut off' if site.open_run.is_cut_off else 'running'}"
+    if site.declared.simulated:
+        acceptance += " (simulated)"
     signs = "".join(of_run(run.verdict).sign for run in site.tested)
     return site.declared.site, acceptance, last_test, when_due(site, now), "  ".join([signs, *changes(site)[:1]])

@@ -76,6 +76,8 @@ def _urgency(standing: SiteStatus, now: datetime) -> tuple[int, bool, bool, str]
     badges = [of_run(standing.tested[-1].verdict if standing.tested else "not proven")]
     if standing.acceptance:
         badges.append(standing.acceptance.badge)
+    if standing.open_run:
+        badges.append(standing.open_run.badge)
     rank = WORST_FIRST.index(worst(badges).css)
     return rank, not standing.regression, not standing.overdue(now), standing.declared.site
 
@@ -88,6 +90,7 @@ def _row(standing: SiteStatus, now: datetime, reports: Path | None) -> dict[str,
         "name": words.clean(declared.site),
         "simulated": declared.simulated,
         "acceptance": standing.acceptance,
+        "open_run": standing.open_run,
         "latest": None if standing.latest is None else _run(declared.site, standing.latest),
         "tested": [_run(declared.site, run) for run in standing.tested],
         # the newest record, by its path below ``reports``

@@ -27,6 +27,7 @@ def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) ->
         return Gauge(f"pveha_{name}", text, ("site", "simulated", *labels), registry=registry)
 
     verdict = gauge("verdict", "1 for the verdict of the last destructive run, 0 for all others", "verdict")
+    open_run = gauge("open_run", "1 while a destructive run has no seal: it is running, or was cut off")
     proof = gauge("last_proof_timestamp_seconds", "When the run began that gave the newest accepted proof")
     last_run = gauge("last_run_timestamp_seconds", "When the last run began, also if it broke nothing")
     recovery = gauge("recovery_seconds", "Headline figures of the last destructive run", "figure")
@@ -38,7 +39,8 @@ def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) ->
         site = clean(status.declared.site), str(status.declared.simulated).lower()
         last = status.tested[-1] if status.tested else None
         for name in (*WORST_FIRST, "warning"):
-            verdict.labels(*site, name).set(last is not None and word(last.verdict) == name)
+            verdict.labels(*site, name).set(_last_verdict(status) == name)
+        open_run.labels(*site).set(status.open_run is not None)
         if last is not None:
             for figure, seconds in last.recovery.items():
                 recovery.labels(*site, clean(figure)).set(seconds)
@@ -53,3 +55,10 @@ def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) ->
         if status.proof is None or status.next_due is not None:
             due.labels(*site).set((status.next_due or now).timestamp())
     write_to_textfile(str(path), registry)
+
+
+def _last_verdict(status: SiteStatus) -> str | None:
+    """A run that is still going has no verdict, and must raise no alert."""
+    if status.open_run and status.open_run.is_cut_off:
+        return status.open_run.state
+    return word(status.tested[-1].verdict) if status.tested else None

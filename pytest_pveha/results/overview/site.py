@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
-from typing import Any
+from typing import Any, ClassVar
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import QUARTER
@@ -79,6 +79,40 @@ class AcceptanceState:
 
 
 @dataclass(frozen=True, slots=True)
+class OpenRun:
+    """A destructive run without a seal that is newer than the site's last test."""
+
+    RUNNING: ClassVar[str] = "running"
+
+    folder: str
+    state: str
+    """``RUNNING``; or, after a crash, ``dirty`` until it is healed and ``not proven`` from then on."""
+
+    @property
+    def is_cut_off(self) -> bool:
+        return self.state != self.RUNNING
+
+    @property
+    def day(self) -> str:
+        """The day on which it began. A folder's name starts with that."""
+        return f"{self.folder[:4]}-{self.folder[4:6]}-{self.folder[6:8]}"
+
+    @property
+    def badge(self) -> Badge:
+        return of_run(self.state) if self.is_cut_off else replace(of_run("not proven"), text="Under test")
+
+    @property
+    def sentence(self) -> str:
+        """What the reader must know. A page that was written during the run may be read after its crash."""
+        run = words.clean(self.folder)
+        if self.state == "dirty":
+            return f"The run {run} was cut off, and may have left something broken. Run `pveha heal INVENTORY`."
+        if self.is_cut_off:
+            return f"The run {run} was cut off before its seal. Run `pveha heal INVENTORY`."
+        return f"The run {run} has no result yet. If it has ended without one, run `pveha heal INVENTORY`."
+
+
+@dataclass(frozen=True, slots=True)
 class SiteStatus:
     """A site's status."""
 
@@ -102,6 +136,8 @@ class SiteStatus:
     """What the acceptance lacks although no run is due, each with its reason and remedy."""
     acceptance: AcceptanceState | None = None
     """None without a run, and in a row that an earlier version wrote."""
+    open_run: OpenRun | None = None
+    """It takes the place of the last test and of the acceptance."""
 
     @property
     def regression(self) -> str:
@@ -136,4 +172,5 @@ class SiteStatus:
             **{name: data[name] for name in ("proof", "proven", "provable", "uncounted")},
             extended=data.get("extended", 0),
             acceptance=AcceptanceState(**data["acceptance"]) if data.get("acceptance") else None,
+            open_run=OpenRun(**data["open_run"]) if data.get("open_run") else None,
         )

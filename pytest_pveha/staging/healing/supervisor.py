@@ -2,7 +2,7 @@
 
 Its standard input is a socket to the run. It says ``ready`` there when it could heal. The run's ``done`` means that
 nothing needs healing. End of file without ``done`` means that the run was killed (kill -9, the out-of-memory killer),
-so the supervisor heals. Its program is ``run/supervisor_process.py``.
+so the supervisor heals. Its program is ``cli/supervisor_process.py``.
 
 It survives SIGTERM: Jenkins sends that to all descendants of an aborted step, whatever their environment and session
 (jenkinsci/jenkins 0108b593, hudson/util/ProcessTree.java, UnixProcess.killRecursively).
@@ -26,7 +26,7 @@ from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.logbook.private import private_file
 from pytest_pveha.terms.refusals import NO_SUPERVISOR, refusal
 
-_MODULE = "pytest_pveha.run.supervisor_process"
+_MODULE = "pytest_pveha.cli.supervisor_process"
 _JENKINS = re.compile(r"(?:JENKINS|HUDSON)_(?:\w+_)?COOKIE|BUILD_ID|BUILD_TAG")
 """Variables by which Jenkins finds the processes to kill when a build is aborted; the supervisor must survive.
 

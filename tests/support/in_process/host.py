@@ -9,12 +9,12 @@ import socket
 import threading
 from pathlib import Path
 
+from pytest_pveha.cli import supervisor_process
 from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.sim_client import process
 from pytest_pveha.handles.sim_client.process import Embedded
 from pytest_pveha.inventory import InventoryFile, simulator_spec
 from pytest_pveha.logbook.healer import LOG
-from pytest_pveha.run import supervisor_process
 from pytest_pveha.sim.points import DefectError
 from pytest_pveha.sim.scheduler import answer_outsider
 from pytest_pveha.sim.site import SimulatedSite

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pytest_pveha import linux
+from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.run.after_crash import CrashedRuns
 from pytest_pveha.staging.healing.heal_all import heal_site
@@ -47,7 +48,7 @@ def heal(run_dir: Path, inventory: Path, raw: bytes | None, tell: Callable[[str]
             tell(text)
 
     try:
-        evidence = CrashedRuns("supervisor", log, only=run_dir)
+        evidence = CrashedRuns("supervisor", log, list_site=list_site, only=run_dir)
         heal_site(inventory, by="supervisor", tell=log, only=run_dir, raw=raw, evidence=evidence)
     except PvehaError as error:
         log(str(error))
