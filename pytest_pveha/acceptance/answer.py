@@ -5,6 +5,8 @@ from __future__ import annotations
 from pytest_pveha.acceptance.completeness import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.causes import GuestNames
@@ -21,7 +23,6 @@ def owners_answer(status: Status) -> Answer | None:
     under_ha = {guest.id for guest in status.of(Kind.GUEST)}
     # a forecast no longer holds if its guest has joined or left HA since
     forecasts = [known.forecast for sid, known in site.answers.items() if known.forecast.ha == (sid in under_ha)]
-    newest_come_back: Json = next((run.verdict["come_back"] for run in reversed(site.runs) if run.forecasts), {})
     names = {**come_back.names(forecasts), **site.inventory.model.names}
     test_guests = set[str]().union(*(run.test_guests for run in site.runs))
     return answer(
@@ -29,9 +30,21 @@ def owners_answer(status: Status) -> Answer | None:
             needs=criteria(status),
             forecasts=forecasts,
             rtos=site.rtos,
-            failovers=ComeBack.from_json(newest_come_back).failovers,
+            failovers=_slowest_failovers(site),
             failed_tests=[JudgedTest.read(result.stored) for result in site.fresh if result.outcome.is_failure],
             names=GuestNames(names, test_guests),
             on_test_guests=any(result.on_test_guests for result in site.fresh),
         )
     )
+
+
+def _slowest_failovers(site: Evidence) -> dict[str, Timed]:
+    """Return by the lost node's role the slowest failover: of the newest forecasts, or of any run that still counts."""
+    newest_come_back: Json = next((run.verdict["come_back"] for run in reversed(site.runs) if run.forecasts), {})
+    slowest = dict(ComeBack.from_json(newest_come_back).failovers)
+    counted = dict.fromkeys(result.run for result in site.passes)
+    for run in counted:
+        for role, timed in run.entry.times.failovers.items():
+            if role not in slowest or timed.high > slowest[role].high:
+                slowest[role] = timed
+    return slowest

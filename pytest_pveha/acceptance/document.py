@@ -10,8 +10,18 @@ from enum import Enum
 from typing import Any, Final
 
 from pytest_pveha.acceptance import standby, untested
-from pytest_pveha.acceptance.page_one import about_backups, limit, page_one, word
-from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow, WarningRow
+from pytest_pveha.acceptance.page_one import about_backups, grantor, limit, page_one, word
+from pytest_pveha.acceptance.rows import (
+    ClassicRow,
+    ConsentRow,
+    Incident,
+    OfRun,
+    ProofRow,
+    Record,
+    ResultRow,
+    RunRow,
+    WarningRow,
+)
 from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.acceptance.warnings import by_code
 from pytest_pveha.logbook.evidence.manifest import ALLOWED_SIGNERS, MANIFEST, RECORD, SIGNATURE, SOURCES
@@ -36,6 +46,7 @@ WITHOUT_HA: Final = "Guests without HA"
 NODE_TIMES: Final = "Each node's times"
 STEPS: Final = "Steps around the tests"
 NOT_TESTED: Final = "What wasn't tested"
+WHO_ALLOWED: Final = "Who allowed the faults"
 HOW_TO_CHECK: Final = "How to check this record"
 
 _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-manager", "corosync", "ceph-osd")))
@@ -83,6 +94,7 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
         *_tested(record, grouped),
         *_untested(record, grouped),
         *_background(record, grouped),
+        _consents(record),
         _about(record),
         _how_to_check(record),
     )
@@ -125,6 +137,24 @@ def _without_proof(progress: Completeness) -> RecordTable:
     return RecordTable(
         STILL_NEEDED, {"What": 27, "Why": 73}, [[_some(names, 12), why] for why, names in names_by_reason.items()]
     )
+
+
+def _consents(record: Record) -> RecordTable:
+    """Return a row for each consent under which runs have disturbed the site, newest first."""
+    runs_by_consent: dict[ConsentRow, list[ConsentRow]] = {}
+    for row in reversed(record.consents):
+        runs_by_consent.setdefault(replace(row, run=None, at=None), []).append(row)
+    cells = []
+    for consent, runs in runs_by_consent.items():
+        period = f"{_minute(consent.not_before)} to {_minute(consent.not_after)}" if consent.granted_by else ""
+        window = _lines(period, f"only {consent.window}" if consent.window else "")
+        cells.append([grantor(consent), consent.ticket or "none", window, _when(*runs)])
+    columns = {"Granted by": 27, "Change ticket": 18, "Window (UTC)": 36, "Date and run": 19}
+    return RecordTable(WHO_ALLOWED, columns, cells, background=True)
+
+
+def _minute(moment: str | None) -> str:
+    return (moment or "")[:16].replace("T", " ")
 
 
 def _about(record: Record) -> RecordTable:
@@ -372,7 +402,7 @@ def _guests(record: Record) -> Iterator[RecordTable]:
 
 def _incident(row: Incident) -> list[str]:
     what = _lines(row.headline.rstrip("."), f"during the tests of run {row.during_run}" if row.during_run else "")
-    return [row.at[:16].replace("T", " "), what, ", ".join(row.rto_missed), row.folder]
+    return [_minute(row.at), what, ", ".join(row.rto_missed), row.folder]
 
 
 def _run(record: Record, run: RunRow) -> list[str]:

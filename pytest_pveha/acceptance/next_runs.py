@@ -112,11 +112,11 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     need_tests = [needed for needed in due if needed.way not in (None, READINESS)]
     for run in _runs(status, need_tests):
         yield _with_consent(site, run, commands)
-    if status.unprovable and not due:
-        yield _decision(status, commands)
     no_run_is_due = all(needed.way is None for needed in due)
     if no_run_is_due:
         yield from _retry_steps(status, commands)
+    if status.unprovable and not due:
+        yield _decision(status, commands)
 
 
 def _waiting_for_a_person(status: Status) -> list[Requirement]:
@@ -184,7 +184,9 @@ def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
             run = _restores({way.restore: requirements})
         else:
             run = _run(status.evidence, way, requirements, times=1)
-        text = f"Or remove what keeps {_names(requirements)} from being proven, and run this"
+        text = words.joined(
+            f"Remove what keeps {_names(requirements)} from being proven.", requirements[0].remedy, "Then run this"
+        )
         yield _with_consent(status.evidence, replace(run, text=text), commands)
 
 
@@ -192,7 +194,7 @@ def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> Ne
     """Return the step that proves these requirements with one acceptance run, once nodes can be emptied."""
     options = ("--preset", purposes.ACCEPTANCE)
     text = (
-        f"Or prove {_names(unproven)}, once nodes can be emptied. The first command says what that takes, and "
+        f"Prove {_names(unproven)}, once nodes can be emptied. The first command says what that takes, and "
         "prints the consent:"
     )
     return NextStep(text, (commands.plan(*options, "--consent", only_due=True), commands.run(*options, "--if-due")))
@@ -429,7 +431,10 @@ def _decision(status: Status, commands: NextCommands) -> NextStep:
     to_accept = [needed for needed in status.requirements if needed.state in (State.UNPROVABLE, State.EXCEPTED)]
     names = ",".join(_name_to_accept(needed, status.requirements) for needed in to_accept)
     them = "it" if len(unprovable) == 1 else "them"
-    text = f"As things are, no run can prove {_names(unprovable)}. Whoever signs can accept {them} without proof:"
+    # the steps before this one have the remedies that a run must follow
+    remedy = next((needed.remedy for needed in unprovable if needed.retry is None), "")
+    decision = f"If nothing is changed, whoever signs can accept {them} without proof:"
+    text = words.joined(f"As things are, no run can prove {_names(unprovable)}.", remedy, decision)
     return NextStep(text, (commands.acceptance(ACCEPT, names),))
 
 
@@ -439,7 +444,7 @@ def _with_wider_consent(node: str, unproven: Sequence[Requirement], commands: Ne
     if node:
         options += ["--node", node]
     names = _names(unproven)
-    text = f"Or prove {names} with a wider consent. The first command prints that, and what it costs the guests:"
+    text = f"Prove {names} with a wider consent. The first command prints that, and what it costs the guests:"
     return NextStep(text, (commands.plan(*options, "--consent", "--shutdowns"), commands.run(*options)))
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.model import READY
-from pytest_pveha.acceptance.rows import ClassicRow, Record, ResultRow
+from pytest_pveha.acceptance.rows import ClassicRow, ConsentRow, Record, ResultRow
 from pytest_pveha.acceptance.warnings import by_code
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report import come_back, results, scope, summary, words
@@ -53,14 +53,23 @@ def page_one(record: Record) -> summary.Summary:
 
 
 def _facts(record: Record) -> dict[str, str]:
-    """Return label → value for the line under page one's title: cluster, days of testing, tickets and signature."""
+    """Return label → value for the line under page one's title: cluster, days of testing, consents and signature."""
     first, last = day(record.runs[0].at or ""), day(record.runs[-1].at or "")
+    grantors = list(dict.fromkeys(map(grantor, reversed(record.consents))))
     return {
         "Cluster": record.cluster,
         "Tested": first if first == last else f"{first} to {last}",
+        "Allowed by": listed(grantors, 2) if grantors else "no run needed a consent",
         "Change ticket": listed(record.tickets) if record.tickets else "none",
         "Signature": f"signed by {record.signer}" if record.key else "NOT SIGNED: only checksums",
     }
+
+
+def grantor(row: ConsentRow) -> str:
+    """Return who allowed a run's faults. Only a simulated site may be broken without a consent."""
+    if not row.recorded:
+        return "not recorded (earlier version)"
+    return row.granted_by or "nobody (no consent)"
 
 
 def _as_test(row: ResultRow) -> JudgedTest:

@@ -20,6 +20,7 @@ from pytest_pveha.acceptance.warnings import warnings
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.judge.classic import RESTORE, ClassicOutcome
 from pytest_pveha.judge.statements import is_named
+from pytest_pveha.logbook.kinds import RecordedConsent
 from pytest_pveha.results.report.results import caveat, reservations
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.values import Claim, ClassicTest, InTime, Outcome
@@ -47,6 +48,7 @@ def combine(status: Status) -> Record:
         software_read=_versions_read_at(site),
         unchecked=list(site.present.unchecked),
         tickets=_tickets(used),
+        consents=[_consent(run) for run in runs if run.has_disturbed and not run.watched],
         titles=_titles(site),
         inventory_sha256=inventory.sha256,
         operator=model.evidence.operator,
@@ -156,6 +158,22 @@ def _titles(site: Evidence) -> dict[str, str]:
 def _tickets(runs: list[SourceRun]) -> list[str]:
     tickets = [run.environment.get("ticket") for run in reversed(runs)]
     return [ticket for ticket in dict.fromkeys(tickets) if ticket]
+
+
+def _consent(run: SourceRun) -> rows.ConsentRow:
+    stored = run.opened.get("consent")
+    if not stored:
+        return rows.ConsentRow(recorded="consent" in run.opened, ticket=run.environment.get("ticket"), **stamp(run))
+    consent = RecordedConsent.from_json(stored)
+    return rows.ConsentRow(
+        recorded=True,
+        granted_by=consent.granted_by,
+        ticket=consent.change_ticket,
+        not_before=consent.not_before,
+        not_after=consent.not_after,
+        window=consent.window,
+        **stamp(run),
+    )
 
 
 def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:

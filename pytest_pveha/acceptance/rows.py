@@ -204,6 +204,19 @@ class RunRow(OfRun):
 
 
 @dataclass(frozen=True)
+class ConsentRow(OfRun):
+    """The consent of a run that has disturbed the site."""
+
+    recorded: bool
+    """Earlier versions kept only the ticket."""
+    granted_by: str | None = None
+    ticket: str | None = None
+    not_before: str | None = None
+    not_after: str | None = None
+    window: str | None = None
+
+
+@dataclass(frozen=True)
 class UnusableRun:
     name: str
     why: str
@@ -231,6 +244,7 @@ class Record:
     software_read: str
     unchecked: Sequence[str]
     tickets: Sequence[str]
+    consents: Sequence[ConsentRow]
     titles: Mapping[str, str]
     inventory_sha256: str
     operator: str | None

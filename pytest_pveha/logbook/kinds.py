@@ -87,6 +87,18 @@ class RecordedApproval(Shape):
 
 
 @model
+class RecordedConsent(Shape):
+    """Who allowed the run's faults, and for when."""
+
+    granted_by: str = ""
+    change_ticket: str = ""
+    not_before: str = ""
+    not_after: str = ""
+    window: str | None = None
+    """The recurring hours of a standing consent."""
+
+
+@model
 class DrawnStep(Shape):
     """A test that a campaign drew."""
 
@@ -142,6 +154,8 @@ class RunOpen(LineData):
     guests_before: Omitted[Mapping[str, Any] | None] = None
     """The same of the last run that injected a fault."""
     levels: Omitted[Sequence[Any] | None] = None
+    consent: Later[RecordedConsent | None] = None
+    """None if the inventory has none."""
     approval: Later[RecordedApproval | None] = None
     campaign: Later[Draw | None] = None
     rules: Omitted[int | None] = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import UTC
 
 from pytest_pveha import __version__
 from pytest_pveha.build import build
@@ -18,6 +19,7 @@ from pytest_pveha.logbook.kinds import (
     ListedTest,
     Provable,
     RecordedApproval,
+    RecordedConsent,
     RunOpen,
 )
 from pytest_pveha.observe.observer import Observer
@@ -75,9 +77,20 @@ def opening_line(
         guests=found_to_json(inventory.found),
         guests_before=found_to_json(plan.history.guests(when_tested=True)),
         levels=inventory.levels.to_json(),
+        consent=recorded_consent(inventory),
         approval=None if approval is None else RecordedApproval.from_json(approval),
         campaign=None if plan.draw is None else Draw.from_json(plan.draw),
     )
+
+
+def recorded_consent(inventory: InventoryFile) -> RecordedConsent | None:
+    """Return what the journal keeps of the consent, which the next one replaces in the inventory."""
+    consent = inventory.model.consent
+    if consent is None:
+        return None
+    begin, end = (moment.astimezone(UTC).isoformat() for moment in (consent.not_before, consent.not_after))
+    window = str(consent.window) if consent.window else None
+    return RecordedConsent(consent.granted_by, consent.ticket, begin, end, window)
 
 
 def history_line(inventory: InventoryFile, plan: Plan, history: History) -> HistoryLine:

@@ -30,6 +30,14 @@ _SLOW_PHASES: Final = {
 
 
 @dataclass(frozen=True, slots=True)
+class SlowGuest:
+    name: str
+    seconds: int
+    """The upper bound of its forecast."""
+    rto: float | None
+
+
+@dataclass(frozen=True, slots=True)
 class Answer:
     """Whole sentences. The names of the fields are its keys in acceptance.json."""
 
@@ -45,6 +53,10 @@ class Answer:
     late_guest: str = ""
     at_least: float | None = None
     """These two are set if the lead calculates that a guest would miss its RTO."""
+    slowest_proven: str = ""
+    """The guest that takes as long as ``within``."""
+    slowest_unproven: SlowGuest | None = None
+    """A guest without a proof that may take longer than that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,12 +104,22 @@ def answer(site: KnownSite) -> Answer | None:
     if not site.of(Kind.GUEST):
         return Answer("If a node fails, its guests stay down, because none is under HA.")
     proven = _proven_guests(site)
+    unproven = _slowest_unproven(site, proven)
     if not proven:
         lead = "We can't say yet how soon your guests are back if a node fails."
-        return Answer(lead, _measured_so_far(site), words.joined(*_without_ha(site)))
+        limits = words.joined(_may_take(unproven), *_without_ha(site))
+        return Answer(lead, _measured_so_far(site), limits, slowest_unproven=unproven)
     slowest = max(proven, key=lambda guest: (guest.seconds, -guest.rto))
     lead = f"If a node fails, {_who(site, proven)} back within {length(slowest.seconds)}. {_allowed(slowest, proven)}"
-    return Answer(lead, _basis(site, proven), words.joined(*_limits(site, proven)), slowest.seconds, slowest.rto)
+    return Answer(
+        lead=lead,
+        basis=_basis(site),
+        limits=words.joined(*_limits(site, proven, unproven)),
+        within=slowest.seconds,
+        rto=slowest.rto,
+        slowest_proven=slowest.name,
+        slowest_unproven=unproven,
+    )
 
 
 # --- the guests are back in time
@@ -118,6 +140,21 @@ def _proven_guests(site: KnownSite) -> list[_Proven]:
     return proven
 
 
+def _slowest_unproven(site: KnownSite, proven: Sequence[_Proven]) -> SlowGuest | None:
+    """Return the HA guest with the latest forecast, if that is later than those of all proven guests."""
+    promised = max((guest.seconds for guest in proven), default=0)
+    names = {guest.id: guest.name for guest in site.of(Kind.GUEST)}
+    slower = []
+    for guest in site.forecasts:
+        if guest.sid in names and guest.boot and guest.latest is not None and guest.latest > promised:
+            slower.append(SlowGuest(names[guest.sid], math.ceil(guest.latest), site.rtos.get(guest.sid)))
+    return max(slower, key=lambda guest: guest.seconds, default=None)
+
+
+def _may_take(guest: SlowGuest | None) -> str:
+    return f"{guest.name} may take {length(guest.seconds)}." if guest else ""
+
+
 def _who(site: KnownSite, proven: Sequence[_Proven]) -> str:
     """Return the subject and verb of the lead, such as "2 of your 3 HA guests are"."""
     under_ha = len(site.of(Kind.GUEST))
@@ -136,20 +173,34 @@ def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
     return f"You allow {limit(slowest.rto)} for the slowest. The others meet their own limits."
 
 
-def _basis(site: KnownSite, proven: Sequence[_Proven]) -> str:
+def _basis(site: KnownSite) -> str:
     """Return the sentences that say what was measured, and what is calculated from it."""
-    longest = length(math.ceil(max(guest.boot.high for guest in proven)))
-    boot = "each guest's boot"
-    if any(guest.boot.by != Timed.RESTART for guest in proven):
-        boot = "the boot of each guest or of its restored copy"
     waits = "HA's longest waits"
     if any(forecast.late_mounts for forecast in site.forecasts):
         waits += f", and {length(LONGEST_MOUNT)} to mount each disk of a crashed container"
     return (
-        f"We measured {_failover(site)} and {boot} (up to {longest}). "
+        f"We measured {_failover(site)} and {_boots(site)}. "
         f"The total is calculated from these, with {waits}. "
         "It doesn't include a file system's or database's own recovery after a crash."
     )
+
+
+def _boots(site: KnownSite) -> str:
+    """Return whose boots were timed, and the longest of them with its guest, proven or not."""
+    names = {guest.id: guest.name for guest in site.of(Kind.GUEST)}
+    boots = {guest.sid: guest.boot for guest in site.forecasts if guest.boot and guest.sid in names}
+    has_copies = any(boot.by != Timed.RESTART for boot in boots.values())
+    if len(boots) < len(names):
+        whose = f"the boot of {len(boots)} of {len(names)} guests{' or of their restored copies' if has_copies else ''}"
+    else:
+        whose = "the boot of each guest or of its restored copy" if has_copies else "each guest's boot"
+    slowest = max(boots, key=lambda sid: boots[sid].high)
+    unfinished = [sid for sid in boots if boots[sid].unfinished]
+    if not unfinished:
+        return f"{whose} (up to {length(math.ceil(boots[slowest].high))}, for {names[slowest]})"
+    # the time of such a boot is no upper bound, so there is no longest one
+    slowest = max(unfinished, key=lambda sid: boots[sid].high)
+    return f"{whose} ({names[slowest]} was still booting after {length(boots[slowest].high)})"
 
 
 def _failover(site: KnownSite) -> str:
@@ -165,11 +216,12 @@ def _measured_so_far(site: KnownSite) -> str:
     return f"We measured {_failover(site)}. Each guest's own boot comes on top, and no guest's return is proven yet."
 
 
-def _limits(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
+def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None) -> Iterator[str]:
     """Yield a sentence for each limit of the answer: unproven guests and nodes, and what "back" means."""
     covered = {guest.sid for guest in proven}
     if others := [guest.name for guest in site.of(Kind.GUEST) if guest.id not in covered]:
         yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
+    yield _may_take(slower)
     yield from _without_ha(site)
     if untested := [node.name for node in site.of(Kind.NODE) if node.state is not State.PROVEN]:
         yield f"The loss of {listed(untested, _MOST_NAMED)} isn't proven by a test."
@@ -177,6 +229,8 @@ def _limits(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
         yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first ping or agent response."
     if unseen := _never_seen_starting(site, proven):
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
+    if any(guest.boot.by != Timed.RESTART for guest in proven):
+        yield "Copies were timed one at a time."
     yield "An application may need longer to start."
 
 

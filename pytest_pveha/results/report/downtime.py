@@ -74,19 +74,19 @@ def length(outages: Sequence[Outage], *, unseen: bool = False) -> str:
     """Return the sum of these outages in words. It is a lower bound if ``unseen``, or if an end wasn't observed."""
     low = sum(outage.low for outage in outages)
     ends = [outage.high for outage in outages if outage.high is not None]
-    if unseen or len(ends) < len(outages) or any(map(_lacks_its_boot, outages)):
+    if unseen or len(ends) < len(outages) or any(map(lacks_its_boot, outages)):
         return f"at least {durations.duration(low)}"
     return durations.between(low, sum(ends))
 
 
-def _lacks_its_boot(time: Outage | Stall) -> bool:
+def lacks_its_boot(time: Outage | Stall) -> bool:
     """Return whether the figure ends with the start of the guest's process, so that the guest was down for longer."""
     return isinstance(time, Outage) and time.observed == "process"
 
 
 def lasted(time: Outage | Stall) -> str:
     """Return the length of an outage or stall in words, with only the bounds that are known."""
-    if time.high is None or _lacks_its_boot(time):
+    if time.high is None or lacks_its_boot(time):
         return f"at least {durations.duration(time.low)}" if time.low else "not measured"
     low, high = durations.duration(time.low), durations.duration(time.high)
     if not time.low:

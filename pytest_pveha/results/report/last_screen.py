@@ -115,9 +115,13 @@ def causes(summary: Summary) -> Iterator[Part]:
 
 
 def steps(next_steps: Sequence[NextStep]) -> Iterator[Part]:
-    """Yield what to do next. The first step is always shown, and its command prints the others again."""
+    """Yield what to do next. The first step is always shown, and its command prints the others again.
+
+    So is the signer's decision, because that is for those who won't type the first command.
+    """
     for number, step in enumerate(next_steps):
-        yield Part(Need.STEPS if number else Need.ALWAYS, terminal.step(step, is_first=not number))
+        is_decision = any(" --accept " in command for command in step.commands)
+        yield Part(Need.STEPS if number and not is_decision else Need.ALWAYS, terminal.step(step, is_first=not number))
 
 
 def answer(summary: Summary) -> Iterator[Part]:

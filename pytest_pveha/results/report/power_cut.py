@@ -85,11 +85,20 @@ def _marks(phases: Mapping[str, Phase], *, is_isolated: bool) -> list[Mark]:
 
 
 def _calculated_lanes(answer: Answer) -> Iterator[Lane]:
-    """Yield the forecasts for the slowest proven guest, and for a guest that would be late."""
+    """Yield the forecasts for the slowest proven guest, and for a guest that may be slower or would be late."""
     if answer.within is not None:
         within = durations.length(answer.within)
-        promised = Bar(0.0, answer.within, "calculated", (f"calculated: back within {within}", within))
-        yield Lane("Slowest proven guest", (promised,), answer.rto)
+        labels = (
+            f"slowest proven guest, calculated: back within {within}",
+            f"calculated: back within {within}",
+            within,
+        )
+        promised = Bar(0.0, answer.within, "calculated", labels)
+        yield Lane(answer.slowest_proven, (promised,), answer.rto)
+    if guest := answer.slowest_unproven:
+        may_take = durations.length(guest.seconds)
+        unproven = Bar(0.0, guest.seconds, "calculated", (f"calculated, not proven: may take {may_take}", may_take))
+        yield Lane(guest.name, (unproven,), guest.rto)
     if answer.at_least is not None:
         at_least = durations.length(answer.at_least)
         late = Bar(0.0, answer.at_least, "calculated", (f"calculated: down for at least {at_least}", at_least))

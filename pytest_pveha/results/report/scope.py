@@ -144,10 +144,13 @@ def _longest_outage(harm: Harm) -> Iterator[str]:
     # ``low`` and ``high`` are the least and most seconds that an outage lasted
     if certain := [outage for outage in outages if outage.low]:
         longest = max(certain, key=downtime.middle)
-        yield f"The longest measured outage was that of {longest.guest}: {downtime.length([longest])}."
+        boot = ", plus the rest of its boot" if downtime.lacks_its_boot(longest) else ""
+        yield f"The longest measured outage was that of {longest.guest}: {downtime.length([longest])}{boot}."
         if _was_only_shut_down(longest.guest, harm.stops):
             yield "That was a clean shutdown, and no failover."
     untimed = {outage.guest for outage in outages if outage.high is None and outage.observed != "migration"}
+    if certain:  # another guest's boot may have made its outage the longer one
+        untimed |= {outage.guest for outage in certain if downtime.lacks_its_boot(outage)} - {longest.guest}
     if untimed:
         yield f"We couldn't time the whole outage of {listed(sorted(untimed))}."
         if certain:

@@ -261,7 +261,7 @@ def test_the_signer_accepts_by_name_only_what_no_run_can_prove(lab: Lab) -> None
     assert open_(lab, "pve2", "pve3") == {"pve2": State.MISSING, "pve3": State.EXCEPTED, "vm:102": State.UNPROVABLE}
     turn(lab, "pve2", judged=refusal | answers(web=UNTIMED))
     wider = ["pveha plan lab.yml --preset quick --node pve3 --consent --shutdowns", f"{QUICK} --node pve3"]
-    assert commands(lab) == ["pveha acceptance lab.yml --accept pve3,web", *wider]
+    assert commands(lab) == [*wider, "pveha acceptance lab.yml --accept pve3,web"]
     assert due(lab, "pve1") == DueRun()
     assert due(lab, "pve3").reasons
     assert not finish(lab, "pve3").is_complete

@@ -9,14 +9,16 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.acceptance import untested
-from pytest_pveha.acceptance.document import NOT_TESTED, STEPS, document
+from pytest_pveha.acceptance.document import NOT_TESTED, STEPS, WHO_ALLOWED, document
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
 from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.run.opening import recorded_consent
 from pytest_pveha.run.plan import proves
 from pytest_pveha.terms.finding import Code
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
+from tests.unit.acceptance.test_completeness import CONSENT, answers
 from tests.unit.acceptance.test_files import pages
 
 PROMISE = "A guest's newest backup is recent enough, and is restored within the restore RTO."
@@ -110,6 +112,29 @@ def test_untested_failures_are_listed_with_their_targets(lab: Lab) -> None:
         ["A power cut.", "pve2, pve3"],
         ["A second failure during a recovery.", "the cluster"],
     ]
+
+
+def test_each_run_keeps_who_allowed_it_and_an_earlier_version_is_named_as_such(lab: Lab) -> None:
+    window = {"days": ["sat"], "opens": "22:00", "closes": "04:00", "zone": "UTC"}
+    lab.blocks["consent"] = CONSENT | {"not_before": "2026-01-01T09:00:00+01:00", "window": window}
+    consent = recorded_consent(lab.inventory()).to_json()
+    lab.run()
+    lab.run(consent=None)
+    lab.run(consent=consent)
+    lab.run(consent=consent)
+    lab.run(consent=consent | {"granted_by": "Not needed"}, test=None)
+    lab.blocks["consent"] = CONSENT | {"granted_by": "Somebody else"}
+    record = lab.combined()
+    told = [(row.recorded, row.granted_by) for row in record.consents]
+    assert told == [(False, None), (True, None), (True, "Operations"), (True, "Operations")]
+    newest, _, _ = table(record, WHO_ALLOWED)
+    assert newest[:3] == ["Operations", "CHG-1", "2026-01-01 08:00 to 2027-01-01 00:00\nonly sat 22:00-04:00 UTC"]
+
+
+def test_the_chart_has_the_slowest_guest_although_it_is_unproven(lab: Lab) -> None:
+    lab.run(judged=answers(db={"expected": [154, 440], "in_time": "maybe", "result": "warning"}))
+    labels = [label.text for label in document(lab.combined(), grouped=True).summary.timeline.picture.labels]
+    assert "7 min 20 s" in labels[labels.index("db", labels.index("responds")) + 1]
 
 
 def test_each_fault_of_the_suites_has_plain_words() -> None:

@@ -25,6 +25,7 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms import left_out
+from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, NextStep, State
 from tests.oracle import pages
 from tests.unit.acceptance.conftest import NODES, NOW, Lab
@@ -164,7 +165,7 @@ def test_a_guest_that_stayed_down_has_failed_until_its_test_passes(lab: Lab) -> 
     late, other = lab.status().of(Kind.GUEST)
     assert (late.state, other.state) == (State.FAILED, State.MISSING)
     assert late.way == lab.status().of(Kind.TEST)[0].way
-    (rows,) = (table.rows for table in document(lab.combined(), grouped=True).tables if table.whole)
+    (rows,) = (table.rows for table in document(lab.combined(), grouped=True).tables if table.title == QUESTION)
     assert (rows[0][0], rows[0][1].partition("\n")[0]) == ("vm:101", "failed")
     lab.promise("5 min").run()
     assert lab.status().of(Kind.GUEST)[0].state is not State.FAILED

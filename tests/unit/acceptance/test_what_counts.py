@@ -217,7 +217,7 @@ def test_a_guest_without_room_for_its_copy_can_be_accepted(complete: Lab) -> Non
     restored(complete, "vm:101")
     elsewhere = {"result": "shown in part", "shown": {"network": "unknown"}, "nodes": ["pve3"]}
     refuse(complete, backups.NO_SPACE.name, restore_test("vm:102"), "vm:102", **answers(elsewhere, UNTIMED))
-    assert commands(complete) == ["pveha acceptance lab.yml --accept web", restore_of("vm:102")]
+    assert commands(complete) == [restore_of("vm:102"), "pveha acceptance lab.yml --accept web"]
     assert complete.status("web").is_complete
 
 

@@ -224,8 +224,10 @@ class Owner:
         self.audit(stays_complete=not self._defects)
 
     def _printed_commands(self) -> list[list[str]]:
-        """Return those of the record's first step that has any."""
-        for step in self.record.stored["completeness"]["steps"]:
+        """Return those of the record's first step that has any; or the signer's decision, if no run is due."""
+        steps = self.record.stored["completeness"]["steps"]
+        decisions = [step for step in steps if any("--accept" in line for line in step["commands"])]
+        for step in decisions or steps:
             if commands := [shlex.split(line)[1:] for line in step["commands"] if line.startswith("pveha ")]:
                 return commands
         return []

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.results.report.answer import KnownSite, answer
+from pytest_pveha.results.report.answer import KnownSite, SlowGuest, answer
 from pytest_pveha.results.report.causes import GuestNames
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.values import Claim, Forecast
@@ -43,6 +43,23 @@ def test_the_time_is_that_of_the_slowest_guest_and_rounded_up():
 def test_a_guest_without_a_proof_is_named_and_not_covered(state):
     told = answer(site(forecast("web"), forecast("db"), forecast("mail", 280), states={"mail": state}))
     assert ("2 of your 3 HA guests" in told.lead, told.within, "mail" in told.limits) == (True, 218, True)
+
+
+def test_the_longest_boot_and_the_slowest_guest_cover_the_unproven():
+    slow = forecast("db", 440, boot=Timed(100, 235, "r1", Timed.COPY, ended=True).to_json())
+    told = answer(site(forecast("web"), slow, states={"db": State.UNPROVABLE}))
+    assert "(up to 3 min 55 s, for db)" in told.basis
+    assert (told.within, told.slowest_proven, told.slowest_unproven) == (218, "web", SlowGuest("db", 440, 300))
+    assert answer(site(slow, states={"db": State.MISSING})).slowest_unproven == SlowGuest("db", 440, 300)
+    assert answer(site(forecast("web"), forecast("db", 150), states={"db": State.MISSING})).slowest_unproven is None
+
+
+def test_each_guest_and_up_to_need_a_whole_boot_of_each():
+    untimed = answer(site(forecast("web"), forecast("db", boot=None), states={"db": State.MISSING}))
+    assert ("each guest" in untimed.basis, "1 of 2" in untimed.basis) == (False, True)
+    endless = forecast("db", boot=Timed(5, 10, "r1", Timed.COPY, unfinished=True).to_json())
+    told = answer(site(forecast("web"), endless, states={"db": State.MISSING}))
+    assert ("13 s" in told.basis, "db" in told.basis) == (False, True)
 
 
 def test_guests_without_ha_are_not_among_your_guests():

@@ -38,3 +38,10 @@ def test_a_figure_does_not_pose_as_the_longest_beside_an_outage_without_a_measur
     (fact,) = scope.production(scope.Harm([GuestStops("vm:105")], outages), {"vm:105": "lab", "vm:106": "build"})
     assert "The longest measured outage was that of build" in fact.note
     assert ("whole outage of lab. It may have been longer." in fact.note) == is_named
+
+
+def test_an_outage_that_was_timed_only_until_its_process_ran_says_that_a_boot_follows():
+    outages = [Outage(guest=sid, low=low, high=low + 1, observed="process") for sid, low in (("db", 52), ("web", 40))]
+    (fact,) = scope.production(scope.Harm([GuestStops("db")], outages), {})
+    assert "db: at least 52.0 s, plus the rest of its boot." in fact.note
+    assert "whole outage of web." in fact.note
