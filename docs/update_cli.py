@@ -30,7 +30,7 @@ def page() -> str:
         "# The command `pveha`",
         "",
         "`make pages` writes this page from `pveha COMMAND --help`. `python -m pytest_pveha` is the same command.",
-        "`pveha --help` lists the ten main commands, and `pveha --help-all` lists all.",
+        "`pveha --help` lists the main commands, and `pveha --help-all` lists all.",
         "Every command takes `--transcript FILE`, which [records its requests and their replies](transcript.md).",
         "",
         ", ".join(f"[{name}](#pveha-{name})" for name in commands),

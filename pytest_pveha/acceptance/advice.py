@@ -8,20 +8,17 @@ from pathlib import Path
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.next_runs import NextCommands, steps
-from pytest_pveha.acceptance.record import combine
-from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import status_after
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.build import build
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.results.history.present_site import PresentSite
-from pytest_pveha.terms.completeness import Completeness
+from pytest_pveha.terms.completeness import Completeness, NextStep
 
 
-def advised_record(reports: Path, status: Status, signing_key: Path | None = None) -> Record:
-    """Return the unsigned record with its next steps. Raises EvidenceError if the site has no intact run.
+def next_steps(reports: Path, status: Status, signing_key: Path | None = None) -> tuple[NextStep, ...]:
+    """Return a record's next steps. Raises EvidenceError if the site has no intact run.
 
     Args:
         signing_key: the one on the command line, which the next commands get too.
@@ -29,9 +26,7 @@ def advised_record(reports: Path, status: Status, signing_key: Path | None = Non
     commands = NextCommands(status.evidence.inventory, reports, signing_key)
     if not status.evidence.runs:
         raise _no_runs(status.evidence, commands)
-    record = combine(status)
-    advised = replace(record.completeness, steps=tuple(steps(status, commands)))
-    return replace(record, completeness=advised, build=build())
+    return tuple(steps(status, commands))
 
 
 def after_run(

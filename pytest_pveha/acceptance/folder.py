@@ -5,7 +5,8 @@ from __future__ import annotations
 import hashlib
 import json
 import shutil
-from collections.abc import Collection, Iterator, Sequence
+import zlib
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -13,13 +14,16 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.advice import advised_record
+import reportlab
+
+from pytest_pveha.acceptance.advice import next_steps
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
+from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs, Writer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.acceptance.rows import Record
-from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.status import read_archive, without_garbage_collection
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.inventory import InventoryFile, load
@@ -33,6 +37,7 @@ from pytest_pveha.whole_files import write_whole
 
 PAGE: Final = "acceptance.html"
 PDF: Final = "acceptance.pdf"
+RENDERER: Final = f"ReportLab {reportlab.Version}, zlib {zlib.ZLIB_RUNTIME_VERSION}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +81,7 @@ def link_from_run(name: str) -> str:
     return f"../{RECORDS}/{name}/{PAGE}"
 
 
+@without_garbage_collection()
 def write_record(
     reports: Path,
     inventory: InventoryFile,
@@ -102,9 +108,12 @@ def write_record(
         raise UsageError(f"no record was written, because it can't be signed: {error}") from None
     try:
         now = LiveClock().utc()
-        status = read_status(reports, inventory, present, now, accepted=accepted, every_run=True, tell=tell)
-        record = replace(advised_record(reports, status, signing_key), key=key, signer=signer)
-        with _written(site, record, name or record_name(now)) as folder:
+        archive, present = read_archive(reports, inventory, present, tell, every_run=True)
+        inputs = RecordInputs.of(inventory, archive, present, now, accepted, Writer.here(key, signer, RENDERER))
+        status = inputs.status(archive)
+        inputs = replace(inputs, advice=next_steps(reports, status, signing_key))
+        record = inputs.record(status)
+        with _written(site, {INPUTS: inputs.dump(), **rendered(site, record)}, name or record_name(now)) as folder:
             lines = files.seal_folder(folder)
             if key and not (folder / SIGNATURE).is_file():  # page one says that it is signed
                 raise UsageError(f"no record was written. {lines[0]}")
@@ -115,9 +124,8 @@ def write_record(
 
 
 @contextmanager
-def _written(site: Path, record: Record, stamp: str) -> Iterator[Path]:
+def _written(site: Path, files: Mapping[str, bytes], stamp: str) -> Iterator[Path]:
     """Yield the new folder with its files, to be sealed. An error removes it, so that nobody prints half a record."""
-    files = _files(site, record)
     (site / RECORDS).mkdir(mode=0o700, exist_ok=True)
     same_name_count = len(list((site / RECORDS).glob(f"{stamp}*")))
     folder = site / RECORDS / (f"{stamp}-{same_name_count + 1}" if same_name_count else stamp)
@@ -131,9 +139,14 @@ def _written(site: Path, record: Record, stamp: str) -> Iterator[Path]:
         raise
 
 
-def _files(site: Path, record: Record) -> dict[str, bytes]:
+def dumped(record: Record) -> bytes:
+    """Return the content of acceptance.json."""
+    return (json.dumps(record.to_json(), indent=2, ensure_ascii=False) + "\n").encode("utf-8", "replace")
+
+
+def rendered(site: Path, record: Record) -> dict[str, bytes]:
     """Return file name → content for the record's folder: JSON, page, style, PDF, and the sources' checksums."""
-    content = (json.dumps(record.to_json(), indent=2, ensure_ascii=False) + "\n").encode("utf-8", "replace")
+    content = dumped(record)
     footer = f"SHA-256 of {RECORD}: {hashlib.sha256(content).hexdigest()}"  # ties the paper to the sealed folder
     template = templates().get_template("acceptance.html.j2")
     ungrouped = document(record, grouped=False)

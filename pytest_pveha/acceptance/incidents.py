@@ -23,9 +23,20 @@ def read_incidents(
     reports: Path, site: DeclaredSite, runs: Sequence[SourceRun]
 ) -> tuple[list[Incident], list[MissingRun]]:
     """Return the outages, newest first and each by its newest analysis, and the folders that can't be used."""
+    return read_analyses(analyses_in(reports / site.site), site, runs)
+
+
+def analyses_in(site_folder: Path) -> list[Path]:
+    return list((site_folder / INCIDENTS).glob("[!.]*/"))
+
+
+def read_analyses(
+    folders: Sequence[Path], site: DeclaredSite, runs: Sequence[SourceRun]
+) -> tuple[list[Incident], list[MissingRun]]:
+    """Return what ``read_incidents`` does, for only these folders."""
     outages: list[Incident] = []
     gaps = []
-    for folder in sorted((reports / site.site / INCIDENTS).glob("[!.]*/"), reverse=True):
+    for folder in sorted(folders, reverse=True):
         try:
             outages += [row for row in _outages(folder, site, runs) if not any(_same(row, old) for old in outages)]
         except EvidenceError as error:

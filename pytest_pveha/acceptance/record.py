@@ -28,7 +28,7 @@ from pytest_pveha.terms.completeness import Kind, State
 
 
 def combine(status: Status) -> Record:
-    """Return the record of a site that has a run. It lacks what ``advice.advised_record`` and the seal add."""
+    """Return the record of a site that has a run. It lacks what ``RecordInputs.record`` adds."""
     site = status.evidence
     inventory, model, runs, tests = site.inventory, site.inventory.model, site.runs, site.tests
     used = _used_runs(site)

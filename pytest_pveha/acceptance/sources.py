@@ -87,14 +87,14 @@ def _gaps(
     """
     stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
     stored_of_site = {name: entry for name, entry in stored.items() if _is_of_site(entry, site)}
-    remembered = _remembered_runs(folder, site_history.entries, stored_of_site, listed)
-    gaps = [_gap_of_killed(read_run(folder, entry)) for entry in site_history.killed]
+    remembered = remembered_runs(folder, site_history.entries, stored_of_site, listed)
+    gaps = [gap_of_killed(read_run(folder, entry)) for entry in site_history.killed]
     for name, why in unusable:
         if name in stored and name not in stored_of_site:  # another site's run says nothing about this one
             gaps.append(MissingRun(name, why))
         else:
             gaps.append(_gap_of_unusable(folder, name, why, remembered))
-    with_folder = {entry.past.run for entry in site_history.entries} | {_run_id(gap.name) for gap in gaps}
+    with_folder = {entry.past.run for entry in site_history.entries} | {run_id_of(gap.name) for gap in gaps}
     for run_id, (place, verdict) in remembered.items():
         if run_id not in with_folder:
             gaps.append(_gap(run_id, "its folder is missing", place, verdict))
@@ -113,7 +113,7 @@ class _Remembered(NamedTuple):
     verdict: str
 
 
-def _remembered_runs(
+def remembered_runs(
     folder: Path, entries: Sequence[HistoryEntry], stored: Mapping[str, HistoryEntry], listed: Sequence[ListedRun]
 ) -> dict[str, _Remembered]:
     """Return by id each run that a later journal, the stored history or the list of runs names.
@@ -154,24 +154,28 @@ def _sealed_digest(run: SourceRun) -> str:
 
 def _gap(name: str, why: str, place: str, verdict: str) -> MissingRun:
     """Return a gap that casts doubt on the runs before ``place``, unless its verdict shows that it rejected nothing."""
-    is_harmless = word(verdict) in ("accepted", "not proven")
-    return MissingRun(name, why, verdict, doubts="" if is_harmless else place)
+    return MissingRun(name, why, verdict, doubts="" if is_harmless(verdict) else place)
+
+
+def is_harmless(verdict: str) -> bool:
+    """Return whether a run with that verdict has rejected nothing."""
+    return word(verdict) in ("accepted", "not proven")
 
 
 def _gap_of_unusable(folder: Path, name: str, why: str, remembered: Mapping[str, _Remembered]) -> MissingRun:
     """Return the gap for a folder that can't be used. A run that never got a result casts no doubt."""
-    run = remembered.get(_run_id(name))
+    run = remembered.get(run_id_of(name))
     verdict = run.verdict if run else ""
     if not verdict and _has_no_result(folder / name):
         return MissingRun(name, "not sealed, and it has no result")
     return _gap(name, why, name, verdict)
 
 
-def _gap_of_killed(run: SourceRun) -> MissingRun:
+def gap_of_killed(run: SourceRun) -> MissingRun:
     return replace(_gap(run.folder, "killed before its seal", run.folder, run.entry.past.verdict), killed=run)
 
 
-def _run_id(folder: str) -> str:
+def run_id_of(folder: str) -> str:
     return folder.rpartition("-")[2]
 
 

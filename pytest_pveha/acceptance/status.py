@@ -6,7 +6,7 @@ import contextlib
 import gc
 import json
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Final
@@ -15,6 +15,7 @@ from pytest_pveha.acceptance.corrected_limits import with_present_limits
 from pytest_pveha.acceptance.incidents import read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
+from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.acceptance.sources import read_run, read_sources
 from pytest_pveha.acceptance.what_counts import Evidence, lasting_answer
@@ -32,8 +33,18 @@ from pytest_pveha.whole_files import write_whole
 LAST_LOOK: Final = ".last-look.json"
 
 
+@dataclass(frozen=True, slots=True)
+class Archive:
+    """What was read from a site's folder."""
+
+    runs: Sequence[SourceRun]
+    gaps: Sequence[MissingRun]
+    incidents: Sequence[Incident]
+    unusable_incidents: Sequence[MissingRun]
+
+
 @contextlib.contextmanager
-def _without_garbage_collection() -> Iterator[None]:
+def without_garbage_collection() -> Iterator[None]:
     """Pause the garbage collector. Parsed runs are millions of objects that all stay, and searching them is slow."""
     was_enabled = gc.isenabled()
     gc.disable()
@@ -44,7 +55,7 @@ def _without_garbage_collection() -> Iterator[None]:
             gc.enable()
 
 
-@_without_garbage_collection()
+@without_garbage_collection()
 def read_status(
     reports: Path,
     inventory: InventoryFile,
@@ -52,13 +63,23 @@ def read_status(
     now: datetime,
     *,
     accepted: Collection[str] = (),
-    every_run: bool = False,
     tell: Tell = lambda done, of: None,
 ) -> Status:
     """Return the state of the acceptance by the runs in ``reports/SITE``. Raises UsageError as ``evaluate`` does.
 
     Args:
         present: the site now. If it wasn't read, the last look or the newest run tells how it is.
+    """
+    archive, present = read_archive(reports, inventory, present, tell, every_run=False)
+    return evaluate(evidence_of(inventory, archive, present, now), accepted)
+
+
+def read_archive(
+    reports: Path, inventory: InventoryFile, present: PresentSite | None, tell: Tell, *, every_run: bool
+) -> tuple[Archive, PresentSite]:
+    """Return the content of ``reports/SITE``, and the look at the site that counts.
+
+    Args:
         every_run: also read the runs that change no state, for a record that lists them.
     """
     present = _or_last_look(reports, inventory, present)
@@ -66,7 +87,7 @@ def read_status(
     if present.is_live and present.checks and runs:  # store this look for the commands that don't connect
         present = _with_open_failures(present, _last_look(reports, inventory), runs)
         _store_look(reports, inventory, replace(present, after=runs[-1].folder))
-    return evaluate(_evidence(reports, inventory, runs, gaps, present, now), accepted)
+    return Archive(runs, gaps, *read_incidents(reports, DeclaredSite.by(inventory), runs)), present
 
 
 def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
@@ -78,18 +99,16 @@ def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | 
     runs = [*(run for run in runs if run.folder != this_run.folder), this_run]
     gaps = [gap for gap in gaps if gap.name not in (this_run.folder, this_run.id)]
     present = _with_open_failures(present, _last_look(reports, inventory), runs)
-    return evaluate(_evidence(reports, inventory, runs, gaps, present, now))
+    archive = Archive(runs, gaps, *read_incidents(reports, DeclaredSite.by(inventory), runs))
+    return evaluate(evidence_of(inventory, archive, present, now))
 
 
-def _evidence(
-    reports: Path,
-    inventory: InventoryFile,
-    runs: Sequence[SourceRun],
-    gaps: Sequence[MissingRun],
-    present: PresentSite,
-    now: datetime,
-) -> Evidence:
-    """Return the evidence with the newest knowledge of the site, and with the runs judged by the present limits."""
+def evidence_of(inventory: InventoryFile, archive: Archive, present: PresentSite, now: datetime) -> Evidence:
+    """Return the evidence with the newest knowledge of the site, and with the runs judged by the present limits.
+
+    It reads only the sealed journals of runs whose limits have changed.
+    """
+    runs = archive.runs
     if newer_runs := [run for run in runs if not present.is_newer_than(run.folder)]:
         # These runs know nodes, versions and settings better than ``present``, and the guests if they have forecasts.
         guests = None if any(run.forecasts for run in newer_runs) else present.guests
@@ -105,8 +124,7 @@ def _evidence(
         inventory = _with_found_guests(inventory, runs, present)
     objectives = as_json(inventory)
     judged = [with_present_limits(run, objectives) for run in runs]
-    incidents, unusable_incidents = read_incidents(reports, DeclaredSite.by(inventory), runs)
-    return Evidence(inventory, judged, gaps, present, now, incidents, unusable_incidents)
+    return Evidence(inventory, judged, archive.gaps, present, now, archive.incidents, archive.unusable_incidents)
 
 
 def _with_found_guests(inventory: InventoryFile, runs: Sequence[SourceRun], present: PresentSite) -> InventoryFile:

@@ -70,7 +70,7 @@ _GROUPS = {
     "rehearse and extend": (simulate, sim, soak, schema),
 }
 """The commands by task, in the order of ``pveha --help-all``."""
-_FIRST = ("demo", "assess", "init", "check", "plan", "run", "acceptance", "update", "explain", "heal")
+_FIRST = ("demo", "assess", "init", "check", "plan", "run", "acceptance", "verify", "update", "explain", "heal")
 """The commands of ``pveha --help``, in the order in which a newcomer needs them."""
 _TELL_CRASHES_THEMSELVES = ("heal", "run", "plan")
 """The last two become pytest, whose plugin says it."""

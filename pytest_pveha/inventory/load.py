@@ -52,7 +52,14 @@ class InventoryFile:
     """The cluster's guests, if the inventory has rules about them and the cluster was asked."""
     asked_for: Permissions = field(default_factory=Permissions)
     """What the consent that the present plan proposes is to allow, beyond the present one."""
+    sealed_drills: Mapping[str, str] | None = None
+    """The checksums of a standby's drills, if this is only a record's facts, which lack the commands behind them."""
     _with_rules: Inventory | None = field(default=None, repr=False)
+
+    @property
+    def data(self) -> Mapping[str, Any]:
+        """Return the file's keys and values as they are written. They may contain secrets."""
+        return self._document.data
 
     @property
     def written(self) -> Inventory:

@@ -50,6 +50,8 @@ def drills(inventory: InventoryFile) -> dict[str, str]:
     It covers how the guest is restored and checked, and which guests may start before it. It is kept too short to
     confirm a guess at a password in the guest's command.
     """
+    if inventory.sealed_drills is not None:
+        return dict(inventory.sealed_drills)
     standby, backup = inventory.model.standby, inventory.model.backup
     if standby is None or backup is None or (restore := backup.restore) is None:
         return {}

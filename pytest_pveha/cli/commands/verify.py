@@ -1,13 +1,18 @@
-"""``pveha verify``: check whether a run folder is unchanged since it was sealed, and who sealed it."""
+"""``pveha verify``: check who sealed a run or a record, that it is unchanged, and that its result follows."""
 
 from __future__ import annotations
 
 import argparse
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from pytest_pveha.cli.commands.judge import folder_of, judged, lacking_for
+from pytest_pveha.cli.commands.judge import judged, lacking_for
 from pytest_pveha.cli.output import complain, prose
 from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.terms.sealed import JOURNAL, MANIFEST, RECORD
+
+if TYPE_CHECKING:
+    from pytest_pveha.logbook.evidence.verify import Recomputation
 
 HOLDS, DOES_NOT_HOLD, CANT_TELL = 0, 1, 6
 
@@ -15,16 +20,19 @@ HOLDS, DOES_NOT_HOLD, CANT_TELL = 0, 1, 6
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "verify",
-        help="check a run's seal, and judge it again",
+        help="check the seal of a record or a run, and compute it again",
         description=(
-            "Checks that the files of a run folder are unchanged since they were sealed, who sealed them, and that the "
-            "journal gives the verdict. Exit code 0: VERIFIED or INTACT; 6: the run used a site's own measure that "
-            "isn't installed here; 1: anything else. "
+            "Checks that a folder's files are unchanged since they were sealed, who sealed them, and that a run's "
+            "journal gives its verdict. An acceptance record is computed again from the runs beside it. Exit code 0: "
+            "VERIFIED or INTACT; 6: that needs a package or a version that isn't installed here; 1: anything else. "
             "docs/how-to/verify-evidence.md does the same with ssh-keygen and sha256sum alone."
         ),
     )
     parser.add_argument(
-        "run_folder", metavar="RUN", type=Path, help="the folder of a run (reports/latest), a record or an incident"
+        "run_folder",
+        metavar="PATH",
+        type=Path,
+        help="the folder of a record, a run (reports/latest) or an incident, or a file in it, such as the PDF",
     )
     parser.add_argument(
         "--allowed-signers",
@@ -55,9 +63,8 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.logbook.evidence.manifest import document_in
     from pytest_pveha.logbook.evidence.verify import verify_run
 
-    given: Path = options.run_folder
-    # a folder without its journal is a finding, not a usage error
-    folder = given if given.is_dir() else folder_of(given)
+    folder = _folder_of(options.run_folder)
+    document = document_in(folder)
     for option, path in (
         ("--allowed-signers", options.allowed_signers),
         ("--approvers", options.approvers),
@@ -73,8 +80,9 @@ def run(options: argparse.Namespace) -> int:
             approvers=options.approvers,
             timestamp_ca=options.timestamp_ca,
             # an acceptance record or an incident has no journal
-            rejudge=None if document_in(folder) else lambda run_folder: dump(judged(run_folder)),
+            rejudge=None if document else lambda run_folder: dump(judged(run_folder)),
             lacking=lacking_for,
+            recompute=_recompute if document == RECORD else None,
         )
     except EvidenceError as error:
         raise UsageError(str(error)) from None
@@ -86,3 +94,23 @@ def run(options: argparse.Namespace) -> int:
     if report.ok:
         return HOLDS
     return CANT_TELL if report.cant_tell else DOES_NOT_HOLD
+
+
+def _folder_of(given: Path) -> Path:
+    """Return the folder that the path names or lies in. What a folder lacks is a finding, and no usage error."""
+    if given.is_dir():
+        return given
+    if not given.exists():
+        raise UsageError(f"{given}: does not exist; name a record or a run folder, as reports/latest")
+    for folder in (given.parent, given.resolve().parent):  # the file may be a link into its folder
+        if any((folder / name).exists() for name in (MANIFEST, JOURNAL, RECORD)):
+            return folder
+    raise UsageError(f"{given}: has no seal of its own, and lies in no sealed folder; get the folder that it came from")
+
+
+def _recompute(record: Path) -> Recomputation:
+    from pytest_pveha.acceptance.audit.recompute import recompute
+    from pytest_pveha.extensions import load_usable
+
+    load_usable(complain)  # runs may have used a site's own measures
+    return recompute(record)

@@ -61,6 +61,7 @@ Kind = Literal[
     "signature",
     "verdict",
     "measure",
+    "record",
     "unsigned",
     "approval",
     "timestamp",

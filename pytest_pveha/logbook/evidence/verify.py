@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_pveha.errors import BadSignature, EvidenceError
@@ -15,6 +15,7 @@ from pytest_pveha.logbook.evidence.manifest import (
     ALLOWED_SIGNERS,
     INCIDENTS,
     MANIFEST,
+    RECORD,
     SIGNATURE,
     SIMULATED,
     SOURCES,
@@ -54,6 +55,28 @@ class VerifyReport:
         return _cant_tell(self.findings)
 
 
+@dataclass(slots=True)
+class Recomputation:
+    """What computing an acceptance record again has shown."""
+
+    lines: list[str] = field(default_factory=list)
+    findings: list[SealFinding] = field(default_factory=list)
+    limit: str = ""
+    """A clause for the report's last line, if not everything was checked."""
+
+    def says(self, topic: str, text: str) -> Recomputation:
+        self.lines.append(f"{topic:<11}{text}")
+        return self
+
+    def fails(self, path: str, text: str) -> Recomputation:
+        self.findings.append(SealFinding("record", path, text))
+        return self
+
+    def cant_tell(self, why: str) -> Recomputation:
+        self.findings.append(SealFinding("measure", RECORD, why))
+        return self.says("record", f"can't be derived here: {why}")
+
+
 @dataclass(frozen=True, slots=True)
 class _Seal:
     signed: bool
@@ -71,6 +94,7 @@ def verify_run(
     timestamp_ca: Path | None = None,
     rejudge: Callable[[Path], bytes] | None,
     lacking: Callable[[Path], str] = lambda run_dir: "",
+    recompute: Callable[[Path], Recomputation] | None = None,
 ) -> VerifyReport:
     """Verify the manifest, the signature and the verdict of a run folder. Its defects are findings, not errors.
 
@@ -85,6 +109,7 @@ def verify_run(
         rejudge: returns the bytes of verdict.json that the folder's journal gives. None for an acceptance record or
             an incident, which have no journal.
         lacking: returns what this machine lacks to judge that journal as the run did; empty if nothing.
+        recompute: computes an acceptance record again. Without it, only the seals of its runs are checked.
 
     Raises:
         EvidenceError: ``run_dir`` is not a folder, or ``allowed_signers`` or ``approvers`` can't be read.
@@ -102,9 +127,10 @@ def verify_run(
         simulated, in_marker = _check_simulated(run_dir)
         seal, (approval, in_approval) = seal_check.result(), approval_check.result()
         timestamp, in_timestamp = timestamp_check.result()
-    findings = (*in_manifest, *seal.findings, *in_timestamp, *in_verdict, *in_marker, *in_approval)
+    again = recompute(run_dir) if recompute and not in_verdict else Recomputation()
+    findings = (*in_manifest, *seal.findings, *in_timestamp, *in_verdict, *in_marker, *in_approval, *again.findings)
     lines = ["SIMULATED: this run was made against a simulated site, not a real cluster"] if simulated else []
-    lines += [f"NOT AS SEALED  {finding}" for finding in findings if finding.kind != "measure"]
+    lines += [f"{_label(finding)}  {finding}" for finding in findings if finding.kind != "measure"]
     extended = extended_by_heal(run_dir)
     if not in_manifest:
         files = "every file but the journal" if extended else "every file"
@@ -113,11 +139,16 @@ def verify_run(
         lines.append(f"journal    {extended}")
     lines.append(f"signature  {seal.line}")
     lines += timestamp
-    lines += [f"verdict    {text}" for text in verdict]
-    lines += approval
-    lines.append(_conclusion(findings, seal, allowed_signers))
+    lines += [f"{'verdict' if rejudge else 'sources':<11}{text}" for text in verdict]
+    lines += [*again.lines, *approval]
+    conclusion = _conclusion(findings, seal, allowed_signers)
+    lines.append(f"{conclusion}; but {again.limit}" if again.limit and not findings else conclusion)
     lines = [_printable(line) for line in lines]
     return VerifyReport(not findings, findings, seal.signer, simulated, seal.signed, lines)
+
+
+def _label(finding: SealFinding) -> str:
+    return "NOT AS COMPUTED" if finding.kind == "record" else "NOT AS SEALED"
 
 
 def _printable(line: str) -> str:
@@ -219,9 +250,7 @@ def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
     """
     if not is_plain_file(record / SOURCES):
         return [], []
-    # a record is in SITE/acceptance/NAME, and lists the digest of each source's manifest
-    site_folder = record.resolve().parent.parent
-    sources = {name: sealed for sealed, name in _SOURCE.findall((record / SOURCES).read_text("utf-8", "replace"))}
+    site_folder, sources = record.resolve().parent.parent, sources_of(record)  # a record is in SITE/acceptance/NAME
     absent = [name for name in sources if not (site_folder / name).is_dir()]
     findings = [
         SealFinding("changed", f"../../{name}", "was changed after the record was made of it")
@@ -234,6 +263,12 @@ def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
     if absent:
         lines.append(f"NOT CHECKED, because they are not here: {', '.join(absent)}")
     return lines, findings
+
+
+def sources_of(record: Path) -> dict[str, str]:
+    """Return each folder that the record lists in SOURCES, relative to the site's → the digest of its manifest."""
+    text = (record / SOURCES).read_text("utf-8", "replace") if is_plain_file(record / SOURCES) else ""
+    return {name: sealed for sealed, name in _SOURCE.findall(text)}
 
 
 def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:

@@ -19,6 +19,10 @@ from pytest_pveha.logbook.journal import Line, being_written, read
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 
 
+class CantJudgeHere(EvidenceError):
+    """The run is intact, but it has a site's own measure that isn't installed here."""
+
+
 def stamp(folder: Path) -> str:
     """Return a checksum of the manifest, its signature, and the name, type, size and times of every file.
 
@@ -69,8 +73,8 @@ def read_folder(folder: Path) -> HistoryEntry:
     try:
         # first what is quick: a killed run has no manifest, and its journal may be long
         findings = check_manifest(folder) or verify_run(folder, rejudge=judge_again, lacking=missing).findings
-        if [finding.kind for finding in findings] == ["measure"]:  # it has a measure that isn't installed here
-            raise EvidenceError(f"can't be judged here: {findings[0].text}")
+        if [finding.kind for finding in findings] == ["measure"]:
+            raise CantJudgeHere(f"can't be judged here: {findings[0].text}")
         if findings:
             raise EvidenceError(f"changed since it was sealed: {findings[0]}")
         verdict = mapping(json.loads((folder / "verdict.json").read_text(encoding="utf-8")))
@@ -93,8 +97,13 @@ def read_killed(folder: Path) -> HistoryEntry | None:
         lines = read(journal, tolerant_tail=True)
     except EvidenceError:
         return None
+    return None if any(line.kind == "run.close" for line in lines) else finished_part(folder, lines)
+
+
+def finished_part(folder: Path, lines: list[Line]) -> HistoryEntry | None:
+    """Return the summary of a killed run's journal up to the last test that it finished; None if it finished none."""
     ends = [number for number, line in enumerate(lines, 1) if line.kind == "test.close"]
-    if not ends or any(line.kind == "run.close" for line in lines):
+    if not ends:
         return None
     finished = lines[: ends[-1]]  # `pveha heal` may have added lines days later
     return replace(entry(folder.name, finished, judge(finished).to_json()), sealed=False)

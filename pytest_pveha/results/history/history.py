@@ -119,7 +119,7 @@ def _summed(
 
     ``present`` has the guests' present identities, so that earlier guests with their VMIDs don't count.
     """
-    entries = _without_former_guests(entries, present)
+    entries = without_former_guests(entries, present)
     newest_proofs: dict[object, Proof] = {}
     seconds: dict[str, float] = {}
     last_accepted_at: dict[str, str] = {}
@@ -149,7 +149,7 @@ def _summed(
     )
 
 
-def _without_former_guests(entries: Sequence[HistoryEntry], present: Mapping[str, str]) -> list[HistoryEntry]:
+def without_former_guests(entries: Sequence[HistoryEntry], present: Mapping[str, str]) -> list[HistoryEntry]:
     """Return the entries, oldest first, without the proofs and boots of guests whose VMID was reused since.
 
     An identity tells a guest from others that have had its VMID, and ``present`` has today's. We go from the newest run

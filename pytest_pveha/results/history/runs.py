@@ -39,7 +39,7 @@ def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
     stored = store.load()
     entries: dict[str, HistoryEntry] = {}
     unknown: list[Path] = []
-    for folder in _folders(site):
+    for folder in run_folders(site):
         stamp_then, entry = stored.get(folder.name, ("", None))
         if entry is not None and stamp_then == _stamp(folder):
             entries[folder.name] = entry
@@ -90,7 +90,7 @@ def remember(folder: Path) -> None:
         HistoryStore(folder.parent).save({folder.name: (stamp_before, entry)})
 
 
-def _folders(site: Path) -> list[Path]:
+def run_folders(site: Path) -> list[Path]:
     """Return the run folders, oldest first."""
     folders = [
         path

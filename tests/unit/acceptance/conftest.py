@@ -12,8 +12,9 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.advice import advised_record
+from pytest_pveha.acceptance.advice import next_steps
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.record import combine
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import InventoryFile, load
@@ -30,6 +31,12 @@ OTHERS = [{"id": f"suites/{path}", "reason": "not here"} for one in CLASSICS for
 NOW = datetime(2026, 2, 1, 12, tzinfo=UTC)
 NODES = ("pve1", "pve2", "pve3")
 FOUND = {"nodes": dict.fromkeys(NODES, "online"), "guests": {"vm:101": "running@pve1", "vm:102": "running@pve1"}}
+
+
+def advised_record(reports: Path, status: Status) -> Record:
+    """Return the unsigned record with its next steps."""
+    steps, record = next_steps(reports, status), combine(status)
+    return replace(record, completeness=replace(record.completeness, steps=steps))
 
 
 class Lab:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import pytest
 from pypdf import PdfReader
 
-from pytest_pveha.acceptance.advice import advised_record, after_run
+from pytest_pveha.acceptance.advice import after_run
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.folder import ComingRecord, link_from_run, write_record
 from pytest_pveha.acceptance.overview import standing
@@ -28,7 +28,7 @@ from pytest_pveha.terms import left_out
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, NextStep, State
 from tests.oracle import pages
-from tests.unit.acceptance.conftest import NODES, NOW, Lab
+from tests.unit.acceptance.conftest import NODES, NOW, Lab, advised_record
 from tests.unit.acceptance.test_completeness import answers, turn, turns
 
 DENIAL = "not proven yet</span> The cluster survives the sudden"

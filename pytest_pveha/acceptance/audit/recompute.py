@@ -1,0 +1,198 @@
+"""Computes a record again from its inputs and its runs' journals, and compares it with the sealed one."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from pytest_pveha import extensions
+from pytest_pveha.acceptance.audit import inputs_check
+from pytest_pveha.acceptance.audit.differing_rows import differences
+from pytest_pveha.acceptance.audit.judged_again import archive_of, judge_runs
+from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.folder import PDF, RENDERER, dumped, rendered
+from pytest_pveha.acceptance.inputs import FIRST_RULES, INPUTS, RecordInputs
+from pytest_pveha.acceptance.status import Archive, without_garbage_collection
+from pytest_pveha.build import build
+from pytest_pveha.errors import EvidenceError
+from pytest_pveha.judge.records import mapping
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.manifest import (
+    RECORD,
+    SIGNATURE,
+    SIMULATED,
+    SOURCES,
+    UNLISTED,
+    is_plain_file,
+)
+from pytest_pveha.logbook.evidence.verify import Recomputation, sources_of
+from pytest_pveha.logbook.rules import RULES, rules_of
+from pytest_pveha.results.history.entry import HistoryEntry
+from pytest_pveha.results.history.folder import CantJudgeHere
+from pytest_pveha.results.report.words import count
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.sealed import JOURNAL
+
+_MOST_ROWS: Final = 20
+_NOT_COMPUTED: Final = "the record was not computed again"
+_OF_ONE_PRINT: Final = re.compile(rb"\(D:\d{14}[-+]\d\d'\d\d'\)|\[<[0-9a-f]{32}><[0-9a-f]{32}>\]")
+"""A PDF's dates and its id, which differ each time that it is drawn."""
+
+
+@without_garbage_collection()
+def recompute(folder: Path) -> Recomputation:
+    """Return what computing the record in that folder again has shown. Its defects are findings, not errors."""
+    site, result = folder.resolve().parent.parent, Recomputation()
+    sealed, data = _json_in(folder / RECORD), _json_in(folder / INPUTS)
+    rules = data.get("rules")
+    if not isinstance(rules, int) or rules < FIRST_RULES:
+        return _without_inputs(folder, site, sealed)
+    if rules != RULES and _is_our_code(sealed.get("build")):
+        return result.fails(INPUTS, f"names rules {rules}, but the code that wrote the record has rules {RULES}")
+    try:
+        inputs = RecordInputs.from_json(data, Path(INPUTS))
+        _compare(folder, site, inputs, result)
+    except Exception as error:  # edited inputs may cause any error, and that is a finding
+        result.fails(INPUTS, f"gives no record: {error}")
+    if result.findings and rules != RULES:
+        return _under_other_rules(folder, site, rules)
+    return result
+
+
+def _json_in(path: Path) -> Mapping[str, Any]:
+    """Return the file's object; empty if it has none."""
+    with suppress(OSError, ValueError, RecursionError):
+        if is_plain_file(path):
+            return mapping(json.loads(path.read_bytes()))
+    return {}
+
+
+def _is_our_code(writers_build: object) -> bool:
+    """Return whether that build has this code's checksum. Its commit may be unknown, or another one."""
+    return str(writers_build).rpartition(" ")[2] == build().rpartition(" ")[2]
+
+
+def _without_inputs(folder: Path, site: Path, sealed: Mapping[str, Any]) -> Recomputation:
+    """Return the result for a record without usable inputs. Only one of an earlier version may lack them."""
+    if (folder / INPUTS).exists() or _is_our_code(sealed.get("build")):
+        return Recomputation().fails(INPUTS, "is missing or damaged, although the record's version has sealed it")
+    return _under_other_rules(folder, site, FIRST_RULES - 1)
+
+
+def _under_other_rules(folder: Path, site: Path, rules: int) -> Recomputation:
+    """Return the result for a record that this version can't compute. Newer rules than its own leave a doubt."""
+    result = Recomputation(limit=_NOT_COMPUTED)
+    newest = rules
+    for name in sources_of(folder):
+        with suppress(EvidenceError):  # it isn't here, or it is an incident
+            newest = max(newest, rules_of(site / name / JOURNAL))
+    if newest > rules:
+        return result.cant_tell(f"it claims older rules than its runs have ({newest}). Ask for a new record")
+    if rules > RULES:
+        return result.cant_tell(f"it has rules {rules}, and this version has {RULES}. Update pytest-pveha")
+    if rules < FIRST_RULES:
+        return result.says("record", "NOT COMPUTED AGAIN: the version that wrote it didn't seal its inputs")
+    return result.says("record", f"NOT COMPUTED AGAIN: it has rules {rules}. Use the version that wrote it")
+
+
+def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputation) -> None:
+    """Add to the result all that can be checked with the folders that are here."""
+    _check_names(folder, inputs, result)
+    archive = _judged_again(site, inputs, result)
+    if archive is None:
+        result.limit = _NOT_COMPUTED
+        return
+    record = inputs.record(inputs.status(archive))
+    if _is_same(folder / RECORD, dumped(record)):
+        result.says("record", f"the inputs and the runs give {RECORD} byte for byte")
+        _compare_files(folder, rendered(site, record), inputs, result)
+    else:  # the pages have its checksum, so they differ too
+        _report_rows(folder, dumped(record), inputs, result)
+    uncounted = inputs_check.uncounted_runs(site, inputs)
+    result.findings += inputs_check.contradictions(site, inputs, archive, uncounted)
+    for remark in inputs_check.remarks(site, inputs, uncounted):
+        result.says("archive", remark)
+    result.says("inputs", "the inventory's facts, the look at the site, the exceptions and the date are the signer's")
+    for row in record.relaxed:
+        if row.run is None:
+            result.says("inputs", f"{row.objective} was relaxed after the last run, from {row.old} to {row.new}")
+    summary = document(record, grouped=True).summary
+    result.says("answer", summary.answer.lead if summary.answer else summary.sentence)
+    result.says("verdict", f"{summary.title}, computed for {inputs.at.date()}: {record.verdict}")
+
+
+def _check_names(folder: Path, inputs: RecordInputs, result: Recomputation) -> None:
+    """Compare the inputs' folders with SOURCES, and their key with the signature. Neither needs a run."""
+    named = {*(run.folder for run in inputs.runs), *inputs.incidents}
+    if differing := sorted(named ^ sources_of(folder).keys()):
+        result.fails(SOURCES, f"doesn't agree with {INPUTS} about {listed(differing)}")
+    key = None
+    with suppress(OSError, ValueError, EvidenceError):  # the check of the seal reports a damaged signature
+        key = sshsig.parse((folder / SIGNATURE).read_text(encoding="utf-8")).fingerprint
+    if inputs.writer.key not in (None, key):  # an unsigned record may be signed later
+        result.fails(RECORD, f"key is {inputs.writer.key}, but the folder is signed with {key or 'none'}")
+
+
+def _judged_again(site: Path, inputs: RecordInputs, result: Recomputation) -> Archive | None:
+    """Judge the runs that are here. Return the archive, or None if a folder of it is absent or can't be used."""
+    lacking = [f"{name} is not here" for name in inputs.folders if not (site / name).is_dir()]
+    entries: dict[str, HistoryEntry] = {}
+    runs = {site / run.folder for run in inputs.runs}
+    for name, judged in sorted(judge_runs([run for run in runs if run.is_dir()]).items()):
+        if isinstance(judged, CantJudgeHere):
+            lacking.append(f"{name} {judged}")
+        elif isinstance(judged, EvidenceError):
+            result.fails(f"../../{name}", str(judged))
+        else:
+            entries[name] = judged
+    older = sum(rules_of(site / name / JOURNAL) != RULES for name in entries)
+    if len(entries) > older:
+        result.says("runs", f"{len(entries) - older} of {count(len(runs), 'run')}, judged again, give their verdicts")
+    if older:
+        result.says("runs", f"{older} of {count(len(runs), 'run')} had other rules, so their sealed verdicts count")
+    if lacking:
+        result.says("record", f"NOT COMPUTED AGAIN: {listed(lacking)}")
+    return None if lacking or len(entries) < len(runs) else archive_of(site, inputs, entries)
+
+
+def _compare_files(folder: Path, files: Mapping[str, bytes], inputs: RecordInputs, result: Recomputation) -> None:
+    """Compare the folder's files with those that the computed record gives."""
+    differing = [name for name, content in files.items() if not _is_same(folder / name, content)]
+    unchecked = sorted({path.name for path in folder.iterdir()} - {*files, *UNLISTED, INPUTS, SIMULATED})
+    for name in differing:
+        draws_alike = _is_our_code(inputs.writer.build) and (name != PDF or inputs.writer.renderer == RENDERER)
+        if draws_alike or name == SOURCES or not is_plain_file(folder / name):
+            result.fails(name, "differs from what the computed record gives")
+        else:
+            unchecked.append(name)
+    if not differing:
+        result.says("pages", "the PDF and the page, drawn again, are the same")
+    if unchecked:
+        names = listed(unchecked, len(unchecked))
+        result.says("pages", f"NOT CHECKED, because this installation doesn't write them alike: {names}")
+        result.limit = "not all pages were checked, so compare the answer and the verdict above with the paper"
+
+
+def _is_same(path: Path, content: bytes) -> bool:
+    if not is_plain_file(path):
+        return False
+    if path.name == PDF:
+        return _OF_ONE_PRINT.sub(b"?", path.read_bytes()) == _OF_ONE_PRINT.sub(b"?", content)
+    return path.read_bytes() == content
+
+
+def _report_rows(folder: Path, content: bytes, inputs: RecordInputs, result: Recomputation) -> None:
+    """Add a finding for each row that differs. A site's own checks take part in the rules, so their lack excuses it."""
+    rows = list(differences(dict(_json_in(folder / RECORD)), json.loads(content)))
+    rows = rows or ["has the computed values, but is written in another way"]
+    if lacking := sorted(set(inputs.writer.extensions) - set(extensions.usable().values())):
+        result.cant_tell(f"{rows[0]}. Install {listed(lacking)}, as the record's writer had")
+        return
+    for text in rows[:_MOST_ROWS]:
+        result.fails(RECORD, text)
+    if further := rows[_MOST_ROWS:]:
+        result.fails(RECORD, f"has {count(len(further), 'more difference')}")
