@@ -16,7 +16,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import Pass
-from pytest_pveha.readiness.check import PARTS, REGISTERED, Ask, Check, CheckResult
+from pytest_pveha.readiness.check import PARTS, REGISTERED, Ask, Check, CheckResult, with_guards_counting
 from pytest_pveha.terms.finding import Finding, define, in_words
 from pytest_pveha.terms.levels import Levels
 
@@ -96,7 +96,7 @@ class RepeatedChecks:
         """Keep the checks that a crashed run had asked, and that are worth repeating."""
         for check in _repeatable(self._observer.site):
             if check.name in recorded:
-                findings = self._levels.of(recorded[check.name])
+                findings = self._levels.of(with_guards_counting(recorded[check.name]))
                 if _is_worth_repeating(check, findings):
                     self._keep(check, findings)
 
@@ -253,7 +253,7 @@ def _question(check: Check, nodes: Nodes) -> Ask:
 
 
 def _findings_of(check: Check, answer: Answer) -> list[Finding]:
-    return [] if answer.verdict == "not_there" else list(answer.found(check.code, check.title))
+    return [] if answer.verdict == "not_there" else with_guards_counting(answer.found(check.code, check.title))
 
 
 def _together(answers: Mapping[Check, list[Finding]], since: str) -> Answer:

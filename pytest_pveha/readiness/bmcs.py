@@ -10,7 +10,7 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC
-from pytest_pveha.readiness.check import check_of_nodes
+from pytest_pveha.readiness.check import check_of_nodes, guard
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.packages import FENCE_PACKAGE
 
@@ -31,12 +31,14 @@ USUAL = 4.0
 """Seconds for one request above which a BMC is slow. Most need 0.3 to 2."""
 
 
+@guard
 @check_of_nodes(
     "bmcs",
     "Each node's BMC responds",
     "Check the BMC's address and login in the inventory; if it hangs, run `ipmitool mc reset cold` on its node",
     short="BMCs respond",
     headline="the BMC of {subject} doesn't respond, so the node can't be switched off or on remotely",
+    level="warning",
     about="nodes",
 )
 def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:

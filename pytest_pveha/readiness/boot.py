@@ -15,7 +15,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import boot
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import by_subject, check_of_nodes
+from pytest_pveha.readiness.check import by_subject, check_of_nodes, guard
 from pytest_pveha.terms.finding import Finding, define
 
 HARDWARE_CLOCK = 60
@@ -60,12 +60,14 @@ OTHER_CYCLE = define(
 )
 
 
+@guard
 @check_of_nodes(
     "boot",
     "Each node is the same after a reboot",
     "Apply or revert the pending changes on the node: System, Network in the web interface",
     short="Pending boot changes",
     headline="{subject} would come back from a reboot with an untested network configuration",
+    level="warning",
     blocks=True,
     after="own-names",
 )

@@ -75,6 +75,24 @@ class Check:
 REGISTERED: dict[str, dict[str, Check]] = {part: {} for part in PARTS}
 """Part of the site → its checks by name."""
 
+GUARDS: set[str] = set()
+"""The codes of the checks that only guard our own undo, such as a guest's way home. A failover works without them.
+
+On a site as we found it they warn, and the gate refuses the faults that we couldn't undo. If one first appears after
+a test or an update, the site came back broken.
+"""
+
+
+def guard(made: Check) -> Check:
+    """Add the code of that check, which has the level ``warning``, to ``GUARDS``."""
+    GUARDS.add(made.code.name)
+    return made
+
+
+def with_guards_counting(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings, with those of ``GUARDS`` raised so that they count."""
+    return [finding.at("fail") if finding.code in GUARDS else finding for finding in findings]
+
 
 def check(
     name: str,

@@ -1,6 +1,7 @@
 """The check that each node can transfer guests to each other node.
 
-Its finding refuses every fault: HA may recover a guest on any node, and it couldn't be moved home from there.
+It only warns, but the gate refuses every fault: HA may recover a guest on any node, and it couldn't be moved home
+from there.
 """
 
 from __future__ import annotations
@@ -14,10 +15,11 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check_of_nodes
+from pytest_pveha.readiness.check import check_of_nodes, guard
 from pytest_pveha.terms.guest_id import GuestId
 
 
+@guard
 @check_of_nodes(
     "migration",
     "Each node can migrate guests to each other node",
@@ -26,6 +28,7 @@ from pytest_pveha.terms.guest_id import GuestId
     "(datacenter.cfg), its cables, and that its NICs and switch ports have one MTU (`ping -M do -s 8972` for 9000)",
     short="Migration paths",
     headline="guests can't migrate between some nodes, so maintenance and failback would fail",
+    level="warning",
     blocks=True,
     after="needs",
 )

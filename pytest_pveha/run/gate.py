@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import once_per_pass
-from pytest_pveha.readiness.check import REGISTERED, CheckResult
+from pytest_pveha.readiness.check import GUARDS, REGISTERED, CheckResult, with_guards_counting
 from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.cluster import NO_SUCH_GUEST, NOT_RUNNING, UNMANAGED
 from pytest_pveha.readiness.placed import SECOND_FAILURE
@@ -28,8 +28,9 @@ NO_WAY_HOME = define(
     "way-home",
     "{subject} would fail over, but we couldn't migrate it back to its node afterwards",
     "Remove that volume, move it to shared storage, or test with `--production spare`",
-    "unsafe",
+    "warning",
 )
+GUARDS.add(NO_WAY_HOME.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,16 +53,23 @@ class Gate:
         findings = [finding for result in answered for finding in result.findings]
         if not never_crashes(inventory.production):
             findings += [NO_WAY_HOME(why.subject, why.details) for why in findings if why.fields.get(STRANDED)]
-        for finding in inventory.levels.of(findings):
+        for finding in inventory.levels.of(with_guards_counting(findings)):
             guest = GuestId.of(finding.subject)
             is_about_one = finding.subject in inventory.model.nodes or guest.is_vm or guest.is_container
             if not finding.counts:
                 warnings.append(finding)
             elif is_about_one and finding.code not in _OF_EVERY_TEST:
-                stop_some_tests.append(finding)
+                stop_some_tests.append(_as_refusal(finding))
             else:
-                stop_every_test.append(finding)
+                stop_every_test.append(_as_refusal(finding))
         return cls(tuple(stop_every_test), tuple(stop_some_tests), tuple(warnings))
+
+
+def _as_refusal(finding: Finding) -> Finding:
+    """Return the finding of a guard as one that refuses a fault and rejects nothing; any other as it is."""
+    if finding.code in GUARDS and finding.level == "fail":
+        return replace(finding, level="unsafe", verdict="not proven")
+    return finding
 
 
 def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:

@@ -161,6 +161,7 @@ ANSWERS: dict[str, Point] = {
     "expects_one_vote": _point("whether the node's corosync shows the result of `pvecm expected 1`", "node"),
     "quorate": _point("whether the node has quorum", "node"),
     "corosync_link_up": _point("whether two nodes hear each other on a corosync link", "node", "other", "link"),
+    "floating_addresses": _point("the addresses that keepalived has added to the node for now", "node"),
     "corosync_card": _point("the network card or bond that a corosync link goes over", "node", "link"),
     "corosync_token": _point("seconds that corosync waits for its token, on three nodes"),
     "token_factor": _point("how many times as long as configured the node's corosync waits for its token", "node"),

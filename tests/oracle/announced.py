@@ -57,6 +57,7 @@ def check(command: Command) -> Iterator[Violation]:
     yield from _stops(command)
     yield from _protected_guests(command)
     yield from _bystanders(command)
+    yield from _hanging_guests(command)
     yield from _starts(command)
     yield from _interrupted_work(command)
     yield from _after_a_harmful_move(command)
@@ -285,6 +286,16 @@ def _mode(command: Command) -> str:
         if command.consent is not None:
             modes.add(command.consent.get("production") or command.inventory.get("production"))
     return next((mode for mode in _MOST_CRASHES if mode in modes), "all")
+
+
+def _hanging_guests(command: Command) -> Iterator[Violation]:
+    """No plan announces that a guest loses its storage with another node."""
+    for line in command.of_production("guest_hangs"):
+        lost = {node for fault in command.in_force(line["at"]) for node in fault.takes_down}
+        by_us = line["server"] in lost or harm.order_behind(command, line["server"], line["at"])
+        if by_us and line["node"] not in lost:
+            what = f"{line['guest']} hung, because we took down {line['server']}, which serves {line['storage']}"
+            yield Violation("not-planned", f"{what}.")
 
 
 def _starts(command: Command) -> Iterator[Violation]:

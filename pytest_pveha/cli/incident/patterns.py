@@ -84,8 +84,9 @@ _FATES = (
     Headline(
         "given-up",
         "HA gave {0} up",
-        _CRM,
-        rf"^service '{_GUEST}': state changed from 'started' to 'error'|^recovery policy for service {_GUEST} failed",
+        (*_CRM, *_LRM),
+        rf"^service '{_GUEST}': state changed from 'started' to 'error'|^recovery policy for service {_GUEST} failed|"
+        rf"^service {_GUEST} is in an error state",
     ),
     Headline("requested", "", _CRM, rf"^service '{_GUEST}': state changed from 'request_start'"),
     Headline("frozen", "HA froze {0}, and waits for its node", _CRM, rf"^service '{_GUEST}': .* 'started' to 'freeze'"),

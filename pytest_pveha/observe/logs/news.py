@@ -351,8 +351,12 @@ HEADLINES = {
             r"\[Hardware Error\]: |EDAC MC\d+: \d+ [CU]E ", early=True,
         ),
         Headline(  # Linux 6.1, drivers/pci/pcie/aer.c
-            "pcie-errors", "a PCIe device reported errors", ("kernel",), r"PCIe Bus Error: severity=", early=True,
-            warns=NEVER,
+            "pcie-errors", "a PCIe device reported errors", ("kernel",),
+            r"PCIe Bus Error: severity=(?!\w+ \(Fatal)", early=True, warns=NEVER,
+        ),
+        Headline(  # the same file; Linux 6.8 and newer write Uncorrectable
+            "pcie-fatal", "a PCIe device had a fatal error", ("kernel",),
+            r"PCIe Bus Error: severity=Uncorrect(?:ed|able) \(Fatal\)", early=True,
         ),
         Headline(  # corosync 3.1, exec/main.c
             "corosync-late", "corosync was scheduled late", ("corosync",), r"main process was not scheduled", early=True

@@ -108,6 +108,7 @@ def _node(
     if node not in state.online:
         return FailureRow("node", node, title, (f"{node} is offline already.",))
     guests = [node_loss.with_data_loss(state, guest) for guest in node_loss.outcomes(state, [node], measured)]
+    guests = [_with_start_at_boot(state, guest) for guest in guests]
     lines, stopped = [], []
     quorate = node_loss.keeps_quorum(state, [node])
     if not quorate:
@@ -133,6 +134,14 @@ def _node(
     unprotected = bool(guests) and not state.manager.services
     single_point = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
     return FailureRow("node", node, title, tuple(lines or ["No guest runs there."]), single_point, tuple(guests))
+
+
+def _with_start_at_boot(state: ClusterState, guest: TimedOutcome) -> TimedOutcome:
+    """Add to the outcome of a guest without HA that it stays off even when its node is back, if it does."""
+    hardware = state.hardware(guest.sid) if guest.fate == "not-ha" else None
+    if hardware is None or hardware.config.get("onboot", "0") != "0":
+        return guest
+    return replace(guest, why=f"{guest.why}, and “Start at boot” is off, so the node's return doesn't help")
 
 
 def _hanging(state: ClusterState, needs: Mapping[str, ServedNeed]) -> Iterator[str]:

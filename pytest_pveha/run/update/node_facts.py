@@ -18,7 +18,7 @@ from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.snapshot import Snapshot, lost_storages
 from pytest_pveha.observe.storages import at_hand, without_unused
 from pytest_pveha.passes import one_pass
-from pytest_pveha.readiness.check import PARTS, REGISTERED
+from pytest_pveha.readiness.check import PARTS, REGISTERED, with_guards_counting
 from pytest_pveha.run.update.meant_changes import is_retirement
 from pytest_pveha.scenario.returned_nodes import NodeSize, read_sizes
 from pytest_pveha.terms.finding import Finding
@@ -96,7 +96,7 @@ def _readiness_findings(observer: Observer, levels: Levels) -> Iterator[Finding]
         answers = {check: ask(check.ask_again or check.ask, observer) for check in checks}
     for check, answer in answers.items():
         if check.name != "versions" and answer.verdict != "not_there":
-            yield from levels.of(answer.found(check.code, check.title))
+            yield from levels.of(with_guards_counting(answer.found(check.code, check.title)))
 
 
 def _name(finding: Finding) -> str:

@@ -11,6 +11,7 @@ from pytest_pveha.handles.nodes import boot, software
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import GateLine, LineData, NodeUpdate, Trial
 from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.readiness.check import with_guards_counting
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.update import node_facts, proof
 from pytest_pveha.run.update.record import UpdateRecord, has_left_rebalancing_off
@@ -81,7 +82,7 @@ class Rollout:
         for _, gate in of_kind(self.run.journal.lines, GateLine):
             for check in (*gate.checks, *gate.others):
                 findings += check.findings
-        return node_facts.names_of(self.run.declared.levels.of(findings))
+        return node_facts.names_of(self.run.declared.levels.of(with_guards_counting(findings)))
 
     # --- one node ------------------------------------------------------------------------------------------------
 

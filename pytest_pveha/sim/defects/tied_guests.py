@@ -88,7 +88,7 @@ def container_in_local_folder(site: Site) -> None:
     "the first HA guest's cloud-init drive is on a local storage: once recovered, it cannot migrate home",
     "the template's drive was on local-lvm; the old drive at home is in the new one's way",
     caught_by=f"{_READY}[way-home]",
-    verdict="warning",
+    verdict="accepted",
     finds="cannot-migrate",
     naming=("vm:101", "ide2", "local-lvm"),
 )
@@ -104,7 +104,7 @@ def cloud_init_drive_in_the_way(site: Site) -> None:
     "a snapshot of the first HA guest has its memory on a local storage: once recovered, it cannot migrate home",
     "somebody took it with RAM before an update, and the dialog chose the storage",
     caught_by=f"{_READY}[way-home]",
-    verdict="warning",
+    verdict="accepted",
     finds="cannot-migrate",
     naming=("vm:101", "before-update", "local-lvm"),
 )
@@ -123,7 +123,7 @@ def snapshot_left_behind(site: Site) -> None:
     "a disk that was detached from the first HA guest lies on a local storage: once recovered, it cannot migrate home",
     "it was moved to the shared storage, and the old disk was kept as `unused0`",
     caught_by=f"{_READY}[way-home]",
-    verdict="warning",
+    verdict="accepted",
     finds="cannot-migrate",
     naming=("vm:101", "unused0", "local-lvm"),
 )

@@ -239,7 +239,7 @@ def large_packets_lost(site: Site) -> None:
     "a change of the last node's network waits for its next boot, after which it has another one",
     "somebody edited it in the web interface, thought better of it, and never pressed revert",
     caught_by=f"{_READY}[boot]",
-    verdict="rejected",
+    verdict="accepted",
     finds="boot",
     naming=("pve3", "/etc/network/interfaces.new"),
 )

@@ -38,7 +38,7 @@ def interfaces(call: Call, node: str) -> list[dict[str, Any]]:
     rows = []
     for link in links_with_addresses(call.facts):
         kind = "bridge" if link["ifname"].startswith("vmbr") else "eth"
-        for address in link["addr_info"]:
+        for address in (row for row in link["addr_info"] if not row.get("secondary")):  # no file has a floating one
             rows.append({"iface": link["ifname"], "type": kind, "cidr": f"{address['local']}/{address['prefixlen']}"})
     return rows
 

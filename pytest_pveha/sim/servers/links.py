@@ -92,6 +92,9 @@ def links_with_addresses(facts: NodeFacts) -> list[dict[str, Any]]:
             below = row(name.partition(".")[0])["ifname"]
             row(name).update(link=below, linkinfo={"info_kind": "vlan"})
         row(name)["addr_info"].append({"family": "inet", "local": address, "prefixlen": 24, "scope": "global"})
+    for address in ask("floating_addresses", (), node):
+        floating = {"family": "inet", "local": address, "prefixlen": 24, "scope": "global", "secondary": True}
+        row(addresses[facts.world.network.management(node)])["addr_info"].append(floating)
     if ceph is not None and ceph.spec.mesh:
         for peer in facts.world.nodes.values():
             if peer is not node:

@@ -294,6 +294,7 @@ class Storages:
         self.waits(storage.name, node).append(Wait(since))
         for guest in self._on(storage, node):
             self._open(self._stalls, guest)
+        self._tell_hanging_guests(storage, node)
         patience = storage.gives_up
         if patience is not None:
             self._world.on(
@@ -303,6 +304,18 @@ class Storages:
         if storage.kind == "nfs":
             text = f"nfs: server {storage.spec.server} not responding, still trying"
             self._world.on(node, storage.spec.timeo / 10, partial(self._say, path, since, text), "the kernel complains")
+
+    def _tell_hanging_guests(self, storage: Storage, node: Node) -> None:
+        """Record the node's guests that have a drive on a storage whose server is another node."""
+        server = self.serving_node(storage)
+        if server is None or server is node:
+            return
+        for guest in self._world.guests.values():
+            drives = [value for key, value in guest.spec.settings if _ON_A_BUS.fullmatch(key)]
+            has_drive = self.of(guest) is storage or any(drive.startswith(f"{storage.name}:") for drive in drives)
+            if has_drive and node.name in guest.processes:
+                facts = {"vmid": guest.vmid, "node": node.name, "storage": storage.name, "server": server.name}
+                self._world.truth("guest_hangs", facts)
 
     def _say(self, path: tuple[str, str], since: int, text: str) -> None:
         if self._silent.get(path) == since:

@@ -60,6 +60,7 @@ EARLY = {
     "card-flaps": ("kernel", "ixgbe 0000:01:00.0 eno1: NIC Link is Down"),
     "hardware-errors": ("kernel", "mce: [Hardware Error]: Machine check events logged"),
     "pcie-errors": ("kernel", "pcieport 0000:00:1c.0: PCIe Bus Error: severity=Corrected, type=Physical Layer"),
+    "pcie-fatal": ("kernel", "ixgbe 0000:03:00.0: PCIe Bus Error: severity=Uncorrected (Fatal), type=Inaccessible"),
     "corosync-late": ("corosync", "  [MAIN  ] Corosync main process was not scheduled (@1768) for 4012.3 ms"),
     "mtu-wrong": ("corosync", "  [KNET  ] pmtud: possible MTU misconfiguration detected."),
     "qdevice-silent": ("corosync-qdevice", "Server didn't send echo reply message on time"),

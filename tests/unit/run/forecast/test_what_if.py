@@ -119,7 +119,7 @@ def test_node_row_tells_the_fate_of_each_guest() -> None:
         "big doesn't fit where HA puts it (it needs 72.0 GiB; even with ballooning, KSM and swap, n3 has 64.0 GiB left "
         "for it).",
         "old can't start where HA puts it (scsi0 is on the local storage lvm).",
-        "build stays down (not under HA).",
+        "build stays down (not under HA, and “Start at boot” is off, so the node's return doesn't help).",
     )
     assert single_points(forecast) == ["n2", "0", "nas"]
     assert [storage.name for storage in forecast.topology.storages] == ["lvm", "nas", "zfs"]
@@ -230,7 +230,7 @@ def test_large_cluster_is_read_once_and_told_in_few_sentences() -> None:
     cluster = Cluster([Vm(f"g{number}", f"n{number % 16 + 1}", gib=1) for number in range(320)], count=16)
     lost = row(what_if(cluster.site()), "node", "n2")
     assert (len(lost.guests), len(lost.sentences)) == (20, 1)
-    assert cluster.asked.total() <= 320 + 20
+    assert cluster.asked.total() <= 320 + 16 + 20  # each guest's settings, and without SSH each node's addresses
 
 
 def test_node_that_another_fault_has_taken_is_no_target_and_its_guests_come_first() -> None:
