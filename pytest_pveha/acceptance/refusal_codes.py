@@ -32,7 +32,9 @@ OBSTACLES: Final = frozenset({
 """Why a test can't run until somebody changes the site. Neither can one that lacks a need of its target."""
 TOO_COSTLY: Final = frozenset({"clean-stops-not-granted", "downtime-not-granted", "moves-not-granted"})
 """Why a node can't be emptied under the present consent."""
-CANNOT_BE_EMPTIED: Final = TOO_COSTLY | {"guest-did-not-shut-down", "guest-must-not-stop", "no-room-to-evacuate"}
+CANNOT_BE_EMPTIED: Final = TOO_COSTLY | {
+    "guest-did-not-shut-down", "guest-must-not-stop", "no-room-to-evacuate", "node-serves-storage",
+}  # fmt: skip
 """Why a node can't be emptied until somebody changes the site or the consent."""
 
 

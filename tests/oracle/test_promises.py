@@ -237,6 +237,13 @@ def test_one_fault_takes_a_whole_node_down_only_once(records, damage, broken):
     assert records.broken() == broken
 
 
+@pytest.mark.parametrize(("server", "broken"), [("pve3", {"not-planned"}), ("pve2", set())])
+def test_no_fault_takes_the_storage_of_another_nodes_guest(records, server, broken):
+    records.fault(100, 600, "power-cut", "pve3")
+    records.event(101, "guest_hangs", guest="vm:101", node="pve1", storage="share", server=server)
+    assert records.broken() == broken
+
+
 def test_a_guest_that_stops_with_our_reboot_needs_consent(records):
     records.fault(100, 400, "clean-reboot", "pve2")
     records.event(102, "going_down", node="pve2")

@@ -67,6 +67,7 @@ def draw(seed: int) -> LivedInSite:
         if not guest["ha"] and guest["id"].startswith("vm:") and chance.random() < 0.15:
             guest["settings"] |= chance.choice(_DEVICES)
     _mount_points(site, Random(f"mount points {seed}"))
+    _image_on_a_node(site, Random(f"image on a node {seed}"))
     disks = {}
     for guest in site.guests:
         sizes = (250, 500, 1000, 2000) if guest["name"] == DATABASE else (8, 16, 16, 32, 32, 64, 100)
@@ -195,6 +196,14 @@ def _mount_points(site: Site, chance: Random) -> None:
         if kind == "ct" and guest["storage"] in on_ceph and chance.random() < 0.3:
             mount_point = f"{guest['storage']}:vm-{number}-disk-1,mp=/srv,backup=1,size=8G"
             guest["settings"] = {**guest.get("settings", {}), "mp0": mount_point}
+
+
+def _image_on_a_node(site: Site, chance: Random) -> None:
+    """Leave an ISO image from the first node's own NFS share in the drive of a VM without HA."""
+    vms = [guest for guest in site.running if guest["id"].startswith("vm:") and not guest["ha"]]
+    if vms and chance.random() < 0.05:
+        site.simulator["storages"]["node-share"] = {"type": "nfs", "server": "10.99.0.11"}
+        chance.choice(vms)["settings"]["sata5"] = "node-share:iso/installer.iso,media=cdrom"
 
 
 def _windows(guest: Block, chance: Random) -> None:

@@ -15,6 +15,7 @@ from pytest_pveha.sim.world.balancer import imbalance
 from pytest_pveha.sim.world.manager import Manager
 from pytest_pveha.sim.world.model import Refused
 from pytest_pveha.sim.world.replacement import replace_guest
+from tests.proof.generated.healthy_site import ZFS
 
 if TYPE_CHECKING:
     from tests.proof.generated.cases import Case
@@ -130,6 +131,30 @@ def _chain_volumes(simulator: dict[str, Any]) -> None:
     old["settings"]["machine"] = "pc-q35-9.0"
 
 
+def _export_from_a_node(simulator: dict[str, Any]) -> None:
+    """The first node exports a share that no guest uses."""
+    simulator["storages"]["node-share"] = {"type": "nfs", "server": "10.99.0.11"}
+
+
+def _has_two_plain_links(case: Case) -> bool:
+    return case.site.simulator["links"] == 2 and "bonds" not in case.site.simulator
+
+
+def _share_a_cable(site) -> None:
+    site.replace("corosync_card", lambda card, node, link: ("enp1s0", "enp1s0.4094")[link])
+
+
+def _spares_replicated_vms(case: Case) -> bool:
+    """A run that may crash such a VM refuses its node."""
+    return case.production == "spare" and any(guest["storage"] == ZFS for guest in _vms(case.site.simulator))
+
+
+def _clone_with_cloud_init(simulator: dict[str, Any]) -> None:
+    for guest in _vms(simulator):
+        if guest["storage"] == ZFS:
+            guest["settings"]["ide2"] = f"{ZFS}:vm-{guest['id'].removeprefix('vm:')}-cloudinit,media=cdrom"
+
+
 NEIGHBOURS = {
     "replaced VM": Neighbour(0.25, describe=_add_worker, act=_replace_worker),
     "unused storage off": Neighbour(0.5, _has_guests_on_nfs, _add_archive, _switch_archive_off),
@@ -140,6 +165,9 @@ NEIGHBOURS = {
     "slow freezes": Neighbour(0.5, _freezes_guests, _freeze_slowly),
     "agents without programs": Neighbour(0.25, _restores_nothing, _forbid_programs),
     "volume chains": Neighbour(0.6, _has_vms_on_a_san, _chain_volumes),
+    "share on a node": Neighbour(0.3, _has_guests_on_nfs, _export_from_a_node),
+    "two links on one NIC": Neighbour(0.15, _has_two_plain_links, act=_share_a_cable),
+    "cloud-init on ZFS": Neighbour(0.5, _spares_replicated_vms, _clone_with_cloud_init),
 }
 
 

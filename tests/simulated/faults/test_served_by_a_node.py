@@ -30,13 +30,7 @@ def played(server=PVE2, kind="nfs", storage="share", settings=(), server_name=""
         {"name": "nas", "kind": "nfs", "server": "10.99.8.8"},
     ]
     guests = [
-        {
-            "vmid": 100 + n,
-            "name": f"g{n}",
-            "node": f"pve{n}",
-            "storage": storage,
-            "settings": [*(settings or {}).items()],
-        }
+        {"vmid": 100 + n, "name": f"g{n}", "node": f"pve{n}", "storage": storage, "settings": list(settings)}
         for n in (1, 2)
     ]
     kit = Played(storages=storages, guests=guests, **spec)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,10 @@ from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.safety.objections import manager, ourselves
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, wrong
+from pytest_pveha.readiness.boot import comes_back
 from pytest_pveha.readiness.check import Check, CheckResult
+from pytest_pveha.readiness.migration import ways
+from pytest_pveha.readiness.way_home import way_home
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.interlock_check import answer_of
 from pytest_pveha.terms.finding import Code, carried_by
@@ -35,6 +39,22 @@ BACKUP = manager.TASK("pve1", task="vzdump")
 def test_only_a_finding_about_a_guest_or_node_is_narrow(answer: Answer, shut: int, narrow: int, warnings: int) -> None:
     gate = Gate.of([CheckResult(Check("check", "Title", "", lambda observer: answer), answer)], INVENTORY)
     assert (len(gate.shut), len(gate.narrow), len(gate.warnings)) == (shut, narrow, warnings)
+
+
+@pytest.mark.parametrize(("check", "subject"), [(ways, ""), (comes_back, "pve2")])
+def test_a_guard_of_our_undo_warns_and_refuses_faults(check: Check, subject: str) -> None:
+    result = CheckResult(check, wrong(check.code(subject)))
+    gate = Gate.of([result], INVENTORY)
+    assert [finding.level for finding in result.findings] == ["warning"]
+    assert [finding.level for finding in (gate.narrow if subject else gate.shut)] == ["unsafe"]
+    assert Gate.of([CheckResult(check, cant_tell("silent"))], INVENTORY).shut
+
+
+@pytest.mark.parametrize(("mode", "refused"), [("spare", []), ("once", ["unsafe"]), ("all", ["unsafe"])])
+def test_a_guest_without_a_way_home_must_not_crash(mode: str, refused: list[str]) -> None:
+    answer = wrong(way_home.code("vm:101", stranded=True), way_home.code("vm:102"))
+    gate = Gate.of([CheckResult(way_home, answer)], replace(INVENTORY, chosen=mode))
+    assert ([finding.level for finding in gate.narrow], len(gate.warnings)) == (refused, 2)
 
 
 def test_work_that_passes_leaves_readiness_green() -> None:

@@ -105,6 +105,12 @@ def test_a_text_that_ends_in_trouble_cannot_tell(line: str, kind: str, paste: Pa
     assert "journalctl --since 2026-12-11 " in text.notes(result)[-1]
 
 
+def test_the_lrms_word_shows_that_a_guest_is_down(paste: Paste) -> None:
+    lines = [f"02:3{minute}:00 pve-ha-lrm: service vm:7 is in an error state and needs manual" for minute in (1, 2)]
+    (outage,) = paste(CRON, *lines).outages
+    assert [guest.sid for guest in outage.guests] == ["vm:7"]
+
+
 @pytest.mark.parametrize("line", ["[ 81.5] Out of memory: Killed process 14 (x)", "? hv1 pmxcfs[1]: node lost quorum"])
 def test_a_bad_line_counts_without_its_date(line: str, paste: Paste) -> None:
     assert paste(CRON, line).verdict == "unknown"
