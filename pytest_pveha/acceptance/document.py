@@ -44,10 +44,11 @@ BEFORE_YOU_SIGN: Final = "Before you sign"
 STILL_NEEDED: Final = "What has no proof"
 WITHOUT_HA: Final = "Guests without HA"
 NODE_TIMES: Final = "Each node's times"
-STEPS: Final = "Steps around the tests"
 NOT_TESTED: Final = "What wasn't tested"
 WHO_ALLOWED: Final = "Who allowed the faults"
 HOW_TO_CHECK: Final = "How to check this record"
+FACTS: Final = {"Fact": 16, "Value": 84}
+"""The columns of a table that needs no headings on paper."""
 
 _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-manager", "corosync", "ceph-osd")))
 _OF_NODES: Final = {"power-cut": "Power cut", "network-loss": "Network loss", "reboot": "Clean reboot"}
@@ -168,28 +169,27 @@ def _about(record: Record) -> RecordTable:
         "Written": f"{words.moment(record.at)}, by pytest-pveha {record.pveha} ({record.build})",
     }
     cells = [list(row) for row in facts.items()]
-    return RecordTable("About this record", {"Fact": 19, "Value": 81}, cells, background=True)
+    return RecordTable("About this record", FACTS, cells, background=True)
 
 
 def _how_to_check(record: Record) -> RecordTable:
     """Return the key's fingerprint, and the commands with which a third party checks the record."""
-    verify = "pveha verify ."
-    rows = [["Key", "None. Checksums show damage, but not who wrote the record."]]
-    by_hand = [
-        f"sha256sum --strict -c {MANIFEST} {SOURCES}\nThis checks the record's files, and each run's list of files.",
-        f"sha256sum {RECORD}\nThis must print the checksum at the foot of the page.",
-    ]
+    key, verify, by_hand = "None. Checksums show damage, but not who wrote the record.", "pveha verify .", []
     if record.key:
+        key = f"{record.key}\nHave the signer confirm this fingerprint. The check of the signature must print it too."
         verify += f" --allowed-signers {ALLOWED_SIGNERS}"
-        advice = "Have the signer confirm this fingerprint. The check of the signature must print the same one."
-        rows = [["Key", _lines(record.key, advice)]]
         signer = shlex.quote(record.signer or "")
-        by_hand.insert(
-            0, f"ssh-keygen -Y verify -f {ALLOWED_SIGNERS} -I {signer} -n {NAMESPACE} -s {SIGNATURE} < {MANIFEST}"
-        )
-    rows.append(["With pytest-pveha", f"{verify}\nThis also computes the record again from the runs beside it."])
-    rows += [["Without it" if not number else "", command] for number, command in enumerate(by_hand)]
-    return RecordTable(HOW_TO_CHECK, {"Check": 15, "In the record's folder": 85}, rows, background=True, whole=True)
+        by_hand = [f"ssh-keygen -Y verify -f {ALLOWED_SIGNERS} -I {signer} -n {NAMESPACE} -s {SIGNATURE} < {MANIFEST}"]
+    by_hand.append(
+        f"sha256sum --strict -c {MANIFEST} {SOURCES} && sha256sum {RECORD}\n"
+        "This checks the record's files and each run's list of files. The last checksum is at the foot of this page."
+    )
+    rows = [
+        ["Key", key],
+        ["With pytest-pveha", f"{verify}\nType it in the record's folder. It computes the record again from its runs."],
+        *(["Without it", command] for command in by_hand),
+    ]
+    return RecordTable(HOW_TO_CHECK, FACTS, rows, background=True, whole=True)
 
 
 def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -266,8 +266,8 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
     passed = [row for row in record.results if row.verdict is Outcome.ACCEPTED]
     steps = [row for row in passed if not is_test(row.id) and word(row) == results.PROVEN]
-    yield _passed(record, [row for row in passed if row not in steps], grouped=grouped)
-    yield _steps(steps)
+    cells = [*_passed(record, [row for row in passed if row not in steps], grouped), *_steps(steps)]
+    yield RecordTable("Tests", {"Test": 59, RESULT: 22, "Date and run": 19}, cells, background=True)
 
 
 def _background(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -295,14 +295,10 @@ def _warnings(warnings: Sequence[WarningRow], grouped: bool) -> Iterator[list[st
             yield [_lines(f"{words.as_sentence(first.headline)} ({about})", similar), _since(first)]
 
 
-def _passed(record: Record, passed: list[ResultRow], *, grouped: bool) -> RecordTable:
-    """Return the table of passed tests. Those with a fault come first."""
-    cells = []
+def _passed(record: Record, passed: list[ResultRow], grouped: bool) -> Iterator[list[str]]:
+    """Yield the rows of passed tests. Those with a fault come first."""
     for rows in sorted(_groups(passed, grouped, _remark), key=lambda rows: not rows[0].targets):
-        cells.append(
-            [_tests(record, rows, _without_promise(rows[0])), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)]
-        )
-    return RecordTable("Tests", {"Test": 59, RESULT: 22, "Date and run": 19}, cells, background=True)
+        yield [_tests(record, rows, _without_promise(rows[0])), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)]
 
 
 def _without_promise(row: ResultRow) -> str:
@@ -313,17 +309,15 @@ def _without_promise(row: ResultRow) -> str:
     return f"The test “{name}” found no failure."
 
 
-def _steps(passed: Sequence[ResultRow]) -> RecordTable:
-    """Return one sentence about the passed steps. Those for several nodes are named once."""
+def _steps(passed: Sequence[ResultRow]) -> Iterator[list[str]]:
+    """Yield one row for all passed steps. A step for several nodes is named once."""
     nodes_by_step: dict[str, list[str]] = {}
     for row in passed:
         nodes_by_step.setdefault(without_target(row.id), []).append(target_of(row.id))
-    names = []
-    for step, nodes in nodes_by_step.items():
-        names.append(results.name(f"{step}[{listed(nodes)}]"))
-    newest_first = sorted(passed, key=lambda row: row.at or "", reverse=True)
-    cells = [[f"These steps passed: {'; '.join(names)}.", _when(*newest_first)]] if passed else []
-    return RecordTable(STEPS, {"Steps": 81, "Date and run": 19}, cells, background=True)
+    names = [results.name(f"{step}[{listed(nodes)}]") for step, nodes in nodes_by_step.items()]
+    if names:
+        newest_first = sorted(passed, key=lambda row: row.at or "", reverse=True)
+        yield [f"The steps around the tests passed: {'; '.join(names)}.", results.PROVEN, _when(*newest_first)]
 
 
 def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:

@@ -17,7 +17,7 @@ from reportlab.lib.pagesizes import A4
 from reportlab.lib.styles import ParagraphStyle
 from reportlab.pdfbase import pdfmetrics, ttfonts
 
-from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, RESULT, SIMULATED, AcceptanceDocument, RecordTable
+from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS, RESULT, SIMULATED, AcceptanceDocument, RecordTable
 from pytest_pveha.results.report import picture, results, words
 from pytest_pveha.results.report.summary import COVERS, NEXT, OPTIONAL, Summary
 from pytest_pveha.terms.completeness import NextStep
@@ -233,7 +233,10 @@ def _heading(title: str) -> Any:
 def _table(table: RecordTable, rows: Sequence[Sequence[str]], size: float, padding: float) -> Any:
     heads = [_text(column, size - 0.5, _SOFT, bold=True) for column in table.columns]
     body = [_cells(table, row, size) for row in rows]
-    return _grid([heads, *body], list(table.columns.values()), padding, _RULED)
+    has_heads = table.columns != FACTS or not body
+    grid = _grid([heads, *body] if has_heads else body, list(table.columns.values()), padding, _RULED)
+    grid.repeatRows = int(has_heads)
+    return grid
 
 
 def _cells(table: RecordTable, row: Sequence[str], size: float) -> list[Any]:
@@ -254,7 +257,7 @@ def _grid(cells: Sequence[Any], percents: Sequence[int], padding: float, *lines:
     everywhere = {"FONTNAME": _FONT, "VALIGN": "TOP", "LEFTPADDING": 0, "TOPPADDING": padding, "BOTTOMPADDING": padding}
     style = [*((name, (0, 0), (-1, -1), value) for name, value in everywhere.items()), *lines]
     widths = [_WIDTH * percent / 100 for percent in percents]
-    return platypus.Table(cells, widths, style=style, repeatRows=1, hAlign="LEFT")
+    return platypus.Table(cells, widths, style=style, hAlign="LEFT")
 
 
 def _colour(verdict: str) -> str:

@@ -11,6 +11,7 @@ from math import ceil
 from pathlib import Path
 from xml.etree import ElementTree
 
+from tests.oracle import page_one
 from tests.oracle.records import seconds_of
 from tests.oracle.violation import Violation
 
@@ -41,6 +42,7 @@ def check(sealed: Collection[Path], words: Sequence[str], output: str, *, health
         yield from _within_a_run(run)
     for record in records:
         yield from _covers_whom_it_says(record)
+        yield from page_one.check(record, has_looked="--no-connect" not in words)
     if len(runs) != 1 or not _SECTION.search(output) or "\nverdict: " not in output:
         return
     link = re.search(r'href="(\.\./acceptance/[^"]+)"', _read(runs[0] / "report.html"))

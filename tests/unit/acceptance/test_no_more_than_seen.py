@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.acceptance import untested
-from pytest_pveha.acceptance.document import NOT_TESTED, STEPS, WHO_ALLOWED, document
+from pytest_pveha.acceptance.document import NOT_TESTED, WHO_ALLOWED, document
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
 from pytest_pveha.judge.classic import RESTORE
@@ -100,7 +100,7 @@ def test_passed_steps_share_a_sentence_and_a_stale_one_keeps_its_row(lab: Lab) -
     lab.run()
     steps = [ResultRow(f"evacuation[{node}]", Outcome.ACCEPTED, "") for node in ("pve1", "pve2", "pve3")]
     record = replace(lab.combined(), results=[*steps[:2], replace(steps[2], stale="Updated since.")])
-    ((sentence, _),), ((stale, result, _),) = table(record, STEPS), table(record, "Tests")
+    (stale, result, _), (sentence, _, _) = table(record, "Tests")
     assert (re.findall(r"pve\d", sentence), "pve3" in stale) == (["pve1", "pve2"], True)
     assert result.startswith("not proven yet")
 

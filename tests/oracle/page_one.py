@@ -1,0 +1,191 @@
+"""A record says no more than its evidence: page one agrees with the rows behind it, and no warning is lost."""
+
+from __future__ import annotations
+
+import html
+import json
+import re
+from collections import Counter
+from collections.abc import Iterator
+from math import ceil
+from pathlib import Path
+
+from tests.oracle.records import Line, seconds_of
+from tests.oracle.violation import Violation
+
+_TIME = r"((?:[\d.]+ (?:h|min|s)\b ?)+)"
+_SHARE = r"(?:the (one)|(both)|all (\d+)|(\d+) of (\d+))"
+_ATTESTED = {
+    "test": f"It has passed {_SHARE} applicable classic test",
+    "node": f"It has survived the loss of {_SHARE} node",
+    "guest": f"It would bring back {_SHARE} HA guest",
+}
+_HARMS = {"crashes": "crash", "restarts": "clean restart", "migrations": "live migration"}
+
+
+class _Record:
+    """A record's page beside its JSON file."""
+
+    def __init__(self, folder: Path) -> None:
+        self.site = folder.parents[1]
+        self.stored: Line = json.loads((folder / "acceptance.json").read_bytes())
+        self.top, _, self.rest = (folder / "acceptance.html").read_text(encoding="utf-8").partition("</header>")
+        self.text = _plain(self.top)
+
+    def requirements(self, kind: str) -> list[Line]:
+        return [row for row in self.stored["completeness"]["requirements"] if row["kind"] == kind]
+
+    def share(self, kind: str, *states: str) -> tuple[int, int]:
+        rows = self.requirements(kind)
+        return sum(row["state"] in states for row in rows), len(rows)
+
+    @property
+    def booted(self) -> list[Line]:
+        """The forecasts of the HA guests whose boot was timed, each with the guest's name on the page."""
+        names = {row["id"]: row["name"] for row in self.requirements("guest")}
+        guests = (self.stored["come_back"] or {}).get("guests", ())
+        return [row | {"name": names[row["guest"]]} for row in guests if row["guest"] in names and row["boot"]]
+
+    def table(self, title: str) -> str:
+        return self.rest.partition(f"<h2>{title}</h2>")[2].partition("</table>")[0]
+
+    def counted_tests(self) -> Iterator[Line]:
+        """Yield what the sealed verdicts say about the results that count."""
+        folders = {run["run"]: run["folder"] for run in self.stored["runs"]}
+        fresh = [row for row in self.stored["results"] if not row["stale"]]
+        for run in dict.fromkeys(row["run"] for row in fresh):
+            ids = {row["id"] for row in fresh if row["run"] == run}
+            for test in json.loads((self.site / folders[run] / "verdict.json").read_bytes())["tests"]:
+                if test["id"].removeprefix("pytest_pveha/") in ids and not test.get("without_fault"):
+                    yield test
+
+
+def check(folder: Path, *, has_looked: bool) -> Iterator[Violation]:
+    """Judge the record in that folder. If it ``has_looked`` at the site, today's checks replace the gate's warnings."""
+    record = _Record(folder)
+    for rule in (_counts, _boots, _chart, _worst_figures, _harm):
+        yield from (Violation("untrue-answer", text) for text in rule(record))
+    if not record.stored["relaxed"]:  # otherwise the record judges its runs by other limits than they did
+        tests = [test for test in record.counted_tests() if not (has_looked and test["id"] == "gate")]
+        yield from (Violation("lost-warning", text) for text in _warnings(record, tests))
+        yield from (Violation("untrue-answer", text) for text in _titles(record, tests))
+
+
+def _plain(markup: str) -> str:
+    return " ".join(html.unescape(re.sub("<[^>]+>", " ", markup)).split())
+
+
+def _counts(record: _Record) -> Iterator[str]:
+    """Each "3 of 4", "both" and "all" is that of the requirements."""
+    shares = {
+        r"Nodes tested (\d+) of (\d+)": record.share("node", "proven", "failed"),
+        r"Guests proven to return (\d+) of (\d+)": record.share("guest", "proven"),
+    }
+    for pattern, share in shares.items():
+        if (said := re.search(pattern, record.text)) and (int(said[1]), int(said[2])) != share:
+            yield f"The rows have {share}, and page one says: {said[0]}"
+    for kind, pattern in _ATTESTED.items():
+        if said := re.search(pattern, record.text):
+            one, both, every, some, total = said.groups()
+            count = 1 if one else 2 if both else int(every or some)
+            if (count, int(total or count)) != record.share(kind, "proven"):
+                yield f"The rows have {record.share(kind, 'proven')}, and the attestation says: {said[0]}"
+    proven, total = record.share("guest", "proven")
+    said = re.search(r"If a node fails, (?:(\d+) of )?your (\d+) HA guests are", record.text)
+    if said and (int(said[1] or said[2]) > proven or int(said[2]) != total):
+        yield f"{proven} of {total} guests are proven, and page one says: {said[0]}"
+    states = {row["state"] for row in record.requirements("test")}
+    said = re.search(r"The \w+ (applicable )?classic tests? passed", record.text)
+    if said and states - {"proven", "accepted without proof"}:
+        yield f"The classic tests are {sorted(states)}, and page one says: {said[0]}"
+
+
+def _boots(record: _Record) -> Iterator[str]:
+    """The longest failover and boot cover all that was measured, and "each guest" leaves none out."""
+    if said := re.search(rf"until HA restarted a (?:test )?guest \(up to {_TIME}\)", record.text):
+        failovers = (record.stored["come_back"] or {}).get("failovers", {})
+        longest = max((timed["high"] for timed in failovers.values()), default=0)
+        if seconds_of(said[1]) < longest:
+            yield f"A failover took {longest} s, and page one says: {said[0]}"
+    said = re.search(rf"\) and (the boot of [^(]*|each guest's boot )\(up to {_TIME}(?:, for (.*?))?\)\.", record.text)
+    if not said:
+        return
+    longest = max(guest["boot"]["high"] for guest in record.booted)
+    slowest = [guest["name"] for guest in record.booted if guest["boot"]["high"] == longest]
+    if seconds_of(said[2]) != ceil(longest) or said[3] not in slowest:
+        yield f"{slowest} booted in {longest} s, and page one says: {said[0]}"
+    if "each guest" in said[1] and len(record.booted) < len(record.requirements("guest")):
+        yield f"Only {len(record.booted)} boots were timed, and page one says: {said[0]}"
+
+
+def _chart(record: _Record) -> Iterator[str]:
+    """A chart beside a promised time has a lane for the guest that may take longest."""
+    chart = record.top.partition('<svg class="first-failover"')[2].partition("</svg>")[0]
+    guests = [guest for guest in record.booted if guest["expected"]]
+    if not chart or not guests or " back within " not in record.text.partition(" You allow")[0]:
+        return
+    latest = max(ceil(guest["expected"][1]) for guest in guests)
+    slowest = [guest["name"] for guest in guests if ceil(guest["expected"][1]) == latest]
+    lanes = [html.unescape(label).removesuffix("…") for label in re.findall(">([^<]+)</text>", chart)]
+    if not any(name.startswith(lane) for name in slowest for lane in lanes):
+        yield f"{slowest} may take {latest} s, and the chart has only {lanes}."
+
+
+def _worst_figures(record: _Record) -> Iterator[str]:
+    """A proven classic test shows the worst figure of its proofs, and says how many there are."""
+    for row in record.stored["classic"]:
+        shown = _plain(record.top.partition(f'<span class="first-name">{row["name"]}</span>')[2].partition("</li>")[0])
+        claim = row["claim"]
+        if row["shown"] != "accepted" or claim is None or claim["verdict"] != "accepted" or claim["high"] is None:
+            continue
+        proofs = [proof for proof in record.stored["proofs"] if proof["requirement"] == row["id"]]
+        alike = [proof["claim"] for proof in proofs if (proof["claim"] or {}).get("measure") == claim["measure"]]
+        if worse := [other["high"] for other in alike if (other["high"] or 0) > claim["high"]]:
+            yield f"{row['name']} has proofs with {worse}, and shows {claim['high']}."
+        if (said := re.search(r"the worst of (\d+) results", shown)) and int(said[1]) != len(proofs):
+            yield f"{row['name']} has {len(proofs)} proofs, and page one says: {said[0]}"
+        said = re.search(f"(?:back after|restored in|writes stalled for) {_TIME}", shown)
+        rounding = 1 if claim["high"] < 3600 else 60
+        if said and not claim["low"] - rounding <= seconds_of(said[1]) <= claim["high"] + rounding:
+            yield f"{row['name']} took {claim['low']} to {claim['high']} s, and page one says: {said[0]}"
+
+
+def _harm(record: _Record) -> Iterator[str]:
+    """The crashes, restarts and migrations of production are the sums of the runs' rows."""
+    line = re.search(r"<dt>Production during the tests</dt><dd><strong>(.*?)</strong>", record.top)
+    for key, noun in _HARMS.items():
+        total = sum(row[key] - (row.get("by_others") or {}).get(key, 0) for row in record.stored["stops"])
+        said = re.search(rf"(\d+) {noun}", line[1]) if line else None
+        if (int(said[1]) if said else 0) != total:
+            yield f"The runs have {total} {key}, and page one says: {line and line[1]}"
+
+
+def _warnings(record: _Record, tests: list[Line]) -> Iterator[str]:
+    """Each warning of a result that counts is in the file and on the page, with its subject."""
+    kept = {(row["code"], row["subject"] or row["headline"]) for row in record.stored["warnings"]}
+    printed = _plain(record.table("Warnings"))
+    for test in tests:
+        for found in test["findings"]:
+            if found["level"] != "warning":
+                continue
+            names = re.findall(r"^[\w:.-]+$", found["subject"])  # the page rewords anything but a plain name
+            is_printed = all(word in printed for word in (found["code"], *names))
+            if (found["code"], found["subject"] or found["headline"]) not in kept or not is_printed:
+                yield f"{test['id']} warns, and the record doesn't: {found['headline']}"
+
+
+def _titles(record: _Record, tests: list[Line]) -> Iterator[str]:
+    """The title of a test that warned, or that had a figure without a limit, isn't printed as its result."""
+    passed = [test for test in tests if "::" in test["id"] and test["verdict"] == "accepted" and test["title"]]
+    printed = [_plain(cell) for cell in re.findall('<th scope="row">([^<]*)', record.table("Tests"))]
+    titles = Counter(test["title"] for test in passed if not _has_held(test))
+    for title, doubtful in titles.items():
+        function = next(test["id"] for test in passed if test["title"] == title).partition("::")[2].partition("[")[0]
+        rows = [row for row in record.stored["results"] if f"::{function}[" in f"{row['id']}["]
+        if printed.count(title) > len(rows) - doubtful:
+            yield f"A test warned or had no limit, and the record attests: {title}"
+
+
+def _has_held(test: Line) -> bool:
+    lacks_a_limit = any(claim["low"] is not None and claim["objective"] is None for claim in test["claims"])
+    return not lacks_a_limit and all(found["level"] != "warning" for found in test["findings"])
