@@ -186,11 +186,13 @@ def _boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tupl
     """Yield the guest and its boot time for each cold start in the test, unless a fault may have hindered the boot."""
     if any(fault.proves not in _RESTARTS for fault in test.faults):
         return
+    main_fault = test.fault()
+    has_effect = main_fault is not None and main_fault.bounds is not None  # an evacuation has no fault
     for sid in test.scene.guests:
         guest = guests.get(sid, GuestOutlook())
         # the outlook records the probes only of HA guests, and a move watches a guest by its probe
         is_serving = guest.ha and guest.serves
-        failover = reassigned(test, sid) if guest.late_mounts else None
+        failover = reassigned(test, sid) if has_effect and guest.late_mounts else None
         former_node = None
         for node, stay in stays_of(test, sid):
             if _is_cold_start(test, sid, stay) and (boot := _boot(test, sid, stay, is_serving=is_serving)):
