@@ -40,6 +40,10 @@ class Repairs:
         """Remember the repair. Asking for it again changes nothing."""
         self._open.setdefault(repair.failed, (repair, self._observer.site.clock.now().utc / SECOND))
 
+    def withdraw(self, repair: Repair) -> None:
+        """Forget a repair that has turned out not to be needed."""
+        self._open.pop(repair.failed, None)
+
     def look(self, now: Snapshot) -> None:
         """Write the repairs that this snapshot shows."""
         for repair, _ in list(self._open.values()):

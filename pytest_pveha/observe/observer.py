@@ -94,6 +94,8 @@ class Observer:
         """Who made the changes that other people made. The cluster soon forgets its tasks."""
         self.left_to_others: set[str] = set()
         """Guests that people moved or stopped while a node was emptied. They stay as they are."""
+        self.closed_by_rule: set[tuple[str, str]] = set()
+        """Each guest with a node to which HA has refused to move it, because its rule wants it elsewhere."""
         self.placed_by_people: dict[str, tuple[str, float]] = {}
         """Guest → the ``status@node`` in which people had left it before a fault, and when we saw that (epoch s)."""
         self.wanted_by_people: dict[str, tuple[str, float]] = {}

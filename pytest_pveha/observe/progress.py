@@ -18,7 +18,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.tasks import MIGRATIONS, task_type
+from pytest_pveha.terms.tasks import LONGEST_TRIM, MIGRATIONS, task_type
 
 STALLED = 5 * 60.0
 """Seconds without a new mark after which work has stalled: the limit of a wait with one of these functions."""
@@ -33,6 +33,9 @@ _AMOUNT = re.compile(
 )
 """How much a task has sent: of a VM's memory or disk (qemu-server 9.2.6, QemuMigrate.pm and QemuServer/BlockJob.pm), or
 of a volume by ``dd status=progress`` or ``zfs send -v`` (pve-storage 9.1.7, Storage/Plugin.pm and ZFSPoolPlugin.pm)."""
+
+_TRIMS = "issuing guest fstrim"
+"""The last line of a migration while its VM trims its disks (qemu-server 9.2.6, QemuMigrate.pm, phase3_cleanup)."""
 
 
 def migrations(observer: Observer) -> list[Hashable]:
@@ -65,7 +68,11 @@ def _marks(observer: Observer, task: RecentTask) -> Iterator[Hashable]:
     yield "began"
     if task.type in MIGRATIONS:
         with suppress(SiteError):  # one node that doesn't respond must not hide the tasks of the others
-            if sent := _sent(observer.site.cluster.task_log(task.upid, task.node)):
+            log = observer.site.cluster.task_log(task.upid, task.node)
+            if any(_TRIMS in line for line in log):
+                yield _TRIMS, _minute_of_trim(observer)
+                return
+            if sent := _sent(log):
                 yield sent
                 return
     rows = observer.site.cluster.guests().values()
@@ -76,6 +83,11 @@ def _marks(observer: Observer, task: RecentTask) -> Iterator[Hashable]:
             longest += observer.site.cluster.hardware(f"ct:{task.id}", task.node).late_mounts * LONGEST_MOUNT
     age = observer.site.clock.now().utc / SECOND - task.began
     yield max(0, min(age, longest)) // 60
+
+
+def _minute_of_trim(observer: Observer) -> int:
+    """Return a mark that changes each minute, and repeats itself once Proxmox would have given up a trim."""
+    return int(observer.site.clock.now().mono / SECOND % (LONGEST_TRIM + 60)) // 60
 
 
 def _sent(log: Iterable[str]) -> tuple[int, str] | None:

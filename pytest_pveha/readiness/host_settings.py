@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from functools import cache, cached_property
 
 from pytest_pveha.handles.cluster.cluster import GuestRow
-from pytest_pveha.handles.guests import guest_volumes
+from pytest_pveha.handles.guests import cloud_init, guest_volumes
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.network import ring_cards
 from pytest_pveha.handles.nodes import huge_pages
@@ -149,12 +149,15 @@ def pending_changes(observer: Observer) -> Answer:
     homes = {sid: row.node for sid, row in moved_guests(site).items()}
     # one command for each node saves a request for each guest
     with_shell = Nodes(node for node in site.nodes.named(homes.values()) if node.has_shell)
-    unchanged: set[str] = set()
-    for configurations in with_shell.answering(guest_volumes.files).values():
-        unchanged.update(sid for sid, text in configurations.items() if not guest_volumes.has_pending(text))
-    to_ask = [sid for sid in homes if sid not in unchanged]
+    files: dict[str, str] = {}
+    for files_of_node in with_shell.answering(guest_volumes.files).values():
+        files |= files_of_node
+    to_ask = [sid for sid in homes if sid not in files or guest_volumes.has_pending(files[sid])]
     pending = in_parallel(to_ask, lambda sid: site.cluster.pending(sid, homes[sid]))
-    findings = [pending_changes.code(sid, settings=list(settings)) for sid, settings in pending.items() if settings]
+    findings = []
+    for sid in homes:
+        if settings := {*pending.get(sid, ()), *cloud_init.unapplied(files.get(sid, ""))}:
+            findings.append(pending_changes.code(sid, settings=sorted(settings)))
     return unless(findings, yes(f"{guests_are(len(homes))} running as configured"))
 
 

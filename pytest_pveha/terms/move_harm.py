@@ -28,6 +28,12 @@ UNSEEN: Final = define(
     "Check that it works. For the next run, install the QEMU guest agent in it, or list it under `guests` with a probe",
     "warning",
 )
+RING_SHAKEN: Final = define(
+    "corosync-shaken-by-moves",
+    "corosync on {subject} was disturbed while guests migrated, which can get a node fenced",
+    "Give migrations a network of their own or a `bwlimit` in datacenter.cfg, or give corosync a link of its own",
+    "warning",
+)
 NODE_LOST: Final = define(
     "node-lost-during-moves",
     "{subject} went down while we moved guests",

@@ -4,7 +4,8 @@ The types are the first arguments of ``fork_worker`` in:
 
 * qemu-server 9.2.6: API2/Qemu.pm
 * pve-container 6.1.10: API2/LXC.pm, API2/LXC/Status.pm, API2/LXC/Snapshot.pm
-* pve-manager 9.2.11: API2/Nodes.pm, API2/VZDump.pm, API2/Cluster/BulkAction/Guest.pm, API2/Ceph/OSD.pm, API2Tools.pm
+* pve-manager 9.2.11: API2/Nodes.pm, API2/VZDump.pm, API2/Cluster/BulkAction/Guest.pm, API2/Ceph/OSD.pm, API2Tools.pm,
+  API2/Ceph.pm, API2/Cluster/Ceph.pm
 * pve-storage 9.1.7: API2/Storage/Content.pm, API2/Storage/Status.pm
 
 HA starts, shuts down, stops and migrates guests through the same API, so its tasks look like people's (pve-ha-manager
@@ -123,6 +124,7 @@ TYPES: Final[Mapping[str, TaskType]] = {
         ((START_ALL, "suspendall", "migrateall"), TaskType(busy=True)),
         (("bulk-start", "bulk-shutdown", "bulk-suspend", "bulk-migrate"), TaskType(busy=True)),
         (("imgcopy", "cephcreateosd", "cephdestroyosd"), TaskType(busy=True)),
+        (("srvrestart",), TaskType(busy=True)),  # also the rolling restart of Ceph's daemons
         (("vncproxy", "vncshell", "spiceproxy", "spiceshell"), TaskType(console=True)),
         ((POWER_OFF,), TaskType(ChangeKind.DOWN | ChangeKind.STOPPED)),
     )
@@ -135,6 +137,9 @@ _REASSIGNED: Final = re.compile(r"(\d+)-\w+>(\d+)-\w+")
 AT_ONCE: Final = 1
 """Seconds within which a task fails that is refused, such as for a lock on its guest."""
 
+LONGEST_TRIM: Final = 600.0
+"""Seconds for which a task waits for the agent to trim a VM's disks (qemu-server 9.2.6, QMPClient.pm)."""
+
 
 def task_type(name: str) -> TaskType:
     """Return what is known about that type. One that isn't in the table explains nothing and hinders nothing."""
@@ -145,6 +150,15 @@ def starts_or_moves(name: str) -> bool:
     """Return whether HA starts or moves guests with tasks of that type."""
     kind = task_type(name)
     return kind.begun == "also by HA" and ChangeKind.STARTED in kind.does
+
+
+def may_occupy_agent(name: str) -> bool:
+    """Return whether the agent of a working VM may be silent during such a task.
+
+    A console doesn't use the agent. During a start, stop or reset, its silence is a real outage.
+    """
+    kind = task_type(name)
+    return kind.busy or not (kind.console or kind.does & (ChangeKind.INTERRUPTED | ChangeKind.STARTED))
 
 
 def was_refused(name: str, *, failed: bool, took: int | None) -> bool:

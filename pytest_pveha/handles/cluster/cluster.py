@@ -13,6 +13,7 @@ from pytest_pveha.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.cluster import access, preconditions
 from pytest_pveha.handles.cluster.cluster_nodes import ClusterNodes
 from pytest_pveha.handles.cluster.ha_config import Rules, rule_errors, rule_settings, settings_by_name
+from pytest_pveha.handles.cluster.ha_moves import MoveRefusal, refusal_in
 from pytest_pveha.handles.cluster.ha_rules import avoids
 from pytest_pveha.handles.cluster.ha_status import FRESH, NOBODY, HaService, Lrm, Manager, parse_armed, parse_manager
 from pytest_pveha.handles.cluster.membership import (
@@ -651,9 +652,10 @@ class Cluster:
         """Ask the node to ``reboot`` or ``shutdown`` cleanly; it begins two seconds later."""
         self._api.post(f"/nodes/{node}/status", deadline=deadline, command=command)
 
-    def migrate(self, sid: str, node: str, deadline: Deadline) -> None:
-        """Ask the HA manager to migrate the service; the manager only queues the request."""
-        self._api.post(api_path("cluster", "ha", "resources", sid, "migrate"), deadline=deadline, node=node)
+    def migrate(self, sid: str, node: str, deadline: Deadline) -> MoveRefusal | None:
+        """Queue a request for the HA manager to migrate the service. Return why the manager will refuse it."""
+        path = api_path("cluster", "ha", "resources", sid, "migrate")
+        return refusal_in(self._api.post(path, deadline=deadline, node=node).value, f"POST {path}")
 
     def migrate_without_ha(self, sid: str, node: str, target: str, deadline: Deadline, *, live: bool) -> None:
         """Begin the migration of a running VM (``live``) or a stopped guest. Replicated disks count as local ones."""
@@ -675,9 +677,10 @@ class Cluster:
         except (ProtocolError, AuthRefused):  # version 8 lacks the feature
             return False
 
-    def relocate(self, sid: str, node: str, deadline: Deadline) -> None:
-        """Ask the HA manager to stop the service and start it on that node; the manager only queues the request."""
-        self._api.post(f"/cluster/ha/resources/{sid}/relocate", deadline=deadline, node=node)
+    def relocate(self, sid: str, node: str, deadline: Deadline) -> MoveRefusal | None:
+        """Do the same as ``migrate``, but have HA stop the service and start it on that node."""
+        path = f"/cluster/ha/resources/{sid}/relocate"
+        return refusal_in(self._api.post(path, deadline=deadline, node=node).value, f"POST {path}")
 
     def request(self, sid: str, state: str, deadline: Deadline) -> None:
         """Ask the HA manager to make the service ``started``, ``stopped`` or ``disabled``."""

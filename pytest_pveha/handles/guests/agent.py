@@ -253,9 +253,14 @@ class Agent:
 
     def _send_once(self, method: Callable[..., Reply], what: str, deadline: Deadline | None, params: Any) -> Reply:
         try:
-            return method(self._path(what), deadline=deadline, **params)
+            reply = method(self._path(what), deadline=deadline, **params)
         except ProtocolError as error:
             raise _specific_error(error) from None
+        # PVE passes the agent's refusal of a simple command on with status 200 (API2/Qemu/Agent.pm, register_command)
+        match reply.value:
+            case {"result": {"error": {"desc": str(why)}}} if _DISABLED in why:
+                raise AgentForbids(f"{self._path(what)}: {why}")
+        return reply
 
     def _await_thaw(self, deadline: Deadline | None) -> None:
         """Raise AgentAway if the file systems stay frozen until the deadline."""

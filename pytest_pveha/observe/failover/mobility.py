@@ -127,11 +127,16 @@ def against_stop(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
     """Yield why the guest must not be stopped, not even for a restart."""
     if facts.is_runner(sid):
         yield MoveObstacle("the tests run in it", "run them from a machine outside the cluster")
+    yield from untried_changes(facts, sid)
+    for lack in _against_start(facts, sid, facts.state.running[sid]):
+        yield MoveObstacle(f"it couldn't start again, because {lack.why}", lack.remedy)
+
+
+def untried_changes(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
+    """Yield an obstacle if a cold start would apply changes to the guest."""
     if pending := facts.pending(sid):
         why = f"it would start again with changes that were never tried: {', '.join(pending)}"
         yield MoveObstacle(why, "apply or revert them")
-    for lack in _against_start(facts, sid, facts.state.running[sid]):
-        yield MoveObstacle(f"it couldn't start again, because {lack.why}", lack.remedy)
 
 
 def neighbours(facts: MobilityFacts, sid: str) -> frozenset[str]:

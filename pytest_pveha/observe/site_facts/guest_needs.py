@@ -52,10 +52,14 @@ class Needs:
         """Yield a clause for each thing that the guest wouldn't find on that node. What needs SSH comes last."""
         if home not in self._site.nodes or node not in self._site.nodes:
             return
-        yield from (f"it needs {what}, missing on {node}" for what in self._lacking(hardware, home, node))
+        yield from self.missing(hardware, home, node)
         for folder in self._used(hardware, home):
             if folder.data and node != home and self._at(home, guest_paths.on_own_disk, folder.path):
                 yield f"it keeps data in {folder.path} ({folder.setting}), on a disk of {home}"
+
+    def missing(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield the ``troubles`` that come from what ``node`` lacks, without the data that stays on ``home``."""
+        return (f"it needs {what}, missing on {node}" for what in self._lacking(hardware, home, node))
 
     def is_gone(self, drive: Drive, home: str, defined: Mapping[str, Defined]) -> bool:
         """Return whether the drive's file or storage has vanished from ``home``, so that its guest can't restart."""

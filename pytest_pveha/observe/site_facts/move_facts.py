@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.cluster.preconditions import Preconditions
-from pytest_pveha.handles.guests import guest_process, guest_volumes, machine_types
+from pytest_pveha.handles.guests import cloud_init, guest_process, guest_volumes, machine_types
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
 from pytest_pveha.handles.network import ring_cards
@@ -62,9 +62,10 @@ class MoveFacts:
         return guest_volumes.parse(self._file(sid))
 
     def pending(self, sid: str) -> tuple[str, ...]:
-        if not guest_volumes.has_pending(self._file(sid)):
-            return ()
-        return self._once(self._site.cluster.pending, sid, self._home(sid))
+        settings = cloud_init.unapplied(self._file(sid))
+        if guest_volumes.has_pending(self._file(sid)):
+            settings += self._once(self._site.cluster.pending, sid, self._home(sid))
+        return tuple(sorted(set(settings)))
 
     def preconditions(self, sid: str) -> Preconditions:
         return self._once(self._site.cluster.preconditions, sid, self._home(sid))
@@ -87,6 +88,9 @@ class MoveFacts:
 
     def lacks(self, sid: str, node: str) -> Iterator[str]:
         return self._needs.troubles(self.hardware(sid), self._home(sid), node)
+
+    def missing(self, sid: str, node: str) -> Iterator[str]:
+        return self._needs.missing(self.hardware(sid), self._home(sid), node)
 
     def features(self, node: str) -> frozenset[str]:
         return self._once(self._site.cluster.processor, node)[1]

@@ -74,8 +74,8 @@ def keep_places(observer: Observer, note: Note) -> None:
 def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> HealTarget:
     """Return the state to heal to. Guests that people moved, stopped or paused stay as they are.
 
-    So do guests whose HA rule or group they changed, and those that HA has moved along with a partner.
-    What was seen once is remembered, because the cluster soon forgets its tasks.
+    So do guests whose HA rule or group they changed, those that HA has moved along with a partner, and those whose
+    rule bars their way home. What was seen once is remembered, because the cluster soon forgets its tasks.
     """
     if not observer.site.cluster.proxmox:
         return HealTarget(found)
@@ -90,6 +90,7 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Hea
     kept_places = {sid: now.guests[sid] for sid in changed_by_people if sid in found.guests and sid in now.guests}
     kept_services = {sid: now.services[sid] for sid in kept_places if sid in now.services}
     heal_to = replace(found, guests=found.guests | kept_places, services=found.services | kept_services)
+    heal_to = _left_in_place(heal_to, now, _barred_by_rule(observer, heal_to, now))
     try:
         return HealTarget(_with_partners(observer, heal_to, now), unclear, why)
     except SiteError as error:
@@ -123,15 +124,27 @@ def _with_partners(observer: Observer, meant: Snapshot, now: Snapshot) -> Snapsh
     misplaced = _misplaced(meant, now)
     if not misplaced:
         return meant
-    guests, services = dict(meant.guests), dict(meant.services)
+    staying = []
     for bundle in together(observer.site.cluster.ha_rules()):
         in_place = [Placement.of(now.services.get(sid)) for sid in bundle - misplaced]
         nodes_of_partners = {partner.node for partner in in_place if partner.state == "started"}
-        for sid in bundle & misplaced:
-            node = Placement.of(now.services[sid]).node
-            if node in nodes_of_partners:
-                guests[sid] = str(Placement.of(guests[sid])._replace(node=node))
-                services[sid] = str(Placement.of(services[sid])._replace(node=node))
+        staying += [sid for sid in bundle & misplaced if Placement.of(now.services[sid]).node in nodes_of_partners]
+    return _left_in_place(meant, now, staying)
+
+
+def _barred_by_rule(observer: Observer, meant: Snapshot, now: Snapshot) -> list[str]:
+    """Return the misplaced guests that HA has refused to move to the node where they were."""
+    closed = observer.closed_by_rule
+    return [sid for sid in _misplaced(meant, now) if (sid, Placement.of(meant.services[sid]).node) in closed]
+
+
+def _left_in_place(meant: Snapshot, now: Snapshot, sids: Collection[str]) -> Snapshot:
+    """Return ``meant`` with these HA guests on their present nodes. Their states stay as meant."""
+    guests, services = dict(meant.guests), dict(meant.services)
+    for sid in sids:
+        node = Placement.of(now.services[sid]).node
+        guests[sid] = str(Placement.of(guests[sid])._replace(node=node))
+        services[sid] = str(Placement.of(services[sid])._replace(node=node))
     return replace(meant, guests=guests, services=services)
 
 

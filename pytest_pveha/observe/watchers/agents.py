@@ -8,12 +8,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
 from pytest_pveha.handles.guests.agent import THAW_POLL, AgentAway, Inside
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.freezes import LONGEST_FREEZE, despite_freeze, may_be_freezing
+from pytest_pveha.observe.freezes import despite_freeze, is_explained
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import awaiting_answers
 from pytest_pveha.terms.guest_id import GuestId
@@ -23,7 +22,7 @@ EVERY: Final = 4
 seconds."""
 AGENT_TIMEOUT: Final = 3.7
 """Seconds for an answer."""
-_BUSY: Final = "its agent may be busy with the freeze for a replication, backup or migration"
+_BUSY: Final = "its agent may be busy with a replication or a task, such as a backup or a migration"
 
 
 class _ByItsNode(ABC):
@@ -93,10 +92,12 @@ class AgentProbe(_ByItsNode):
         super().__init__(observer, sid)
         self._inside: dict[str, Inside] = {}
         """Node → the way into the guest there. It knows whether its last question is still open."""
-        self._excused_until: Deadline | None = None
-        """While the agent is silent: until when a freeze can explain that."""
+        self._silent_since: int | None = None
+        """When the agent's present silence began (mono ns)."""
+        self._is_down = False
+        """Whether that silence has counted as an outage. Work that begins later doesn't explain it."""
         self.is_busy = False
-        """Whether a freeze explained its last silence."""
+        """Whether Proxmox's work explained its last silence."""
 
     def ask_after_freeze(self) -> tuple[str, str]:
         """Ask the agent, and repeat that until a freeze has ended. This is for callers that ask only once."""
@@ -115,8 +116,8 @@ class AgentProbe(_ByItsNode):
     def _trouble(self, node: str) -> str:
         """Ping the guest's agent, and return an empty text if it answers.
 
-        Its silence raises AgentAway, which counts as an outage. While a file system freeze may explain the silence, for
-        ``LONGEST_FREEZE`` at most, it raises ProtocolError instead, which counts as unknown.
+        Its silence raises AgentAway, which counts as an outage. While a task or a replication explains the silence,
+        it raises ProtocolError instead, which counts as unknown.
         """
         site = self._observer.site
         if node not in self._inside:
@@ -124,13 +125,13 @@ class AgentProbe(_ByItsNode):
         try:
             self._inside[node].ping(site.clock.deadline(AGENT_TIMEOUT))
         except AgentAway as away:
-            excused_until = self._excused_until or site.clock.deadline(LONGEST_FREEZE)
-            if not excused_until.expired() and may_be_freezing(site, self.subject, node, away):
-                self._excused_until = excused_until
+            if self._silent_since is None:
+                self._silent_since = site.clock.now().mono
+            if not self._is_down and is_explained(site, self.subject, node, away, self._silent_since):
                 raise ProtocolError(_BUSY) from None
-            self._excused_until = site.clock.deadline(0)  # work that begins later doesn't explain this silence
+            self._is_down = True
             raise
-        self._excused_until = None
+        self._silent_since, self._is_down = None, False
         return ""
 
 

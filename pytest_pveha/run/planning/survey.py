@@ -47,6 +47,7 @@ from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.staging.moves.liveness import unseen
+from pytest_pveha.staging.moves.ring_watch import shared_link
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.run_plan import RunPlan
@@ -161,6 +162,7 @@ class PlanSurvey:
                 findings.remarks.append(boot.remark)
         findings.risks += armed_watchdogs(site, findings.scene, self._staging.guests)
         findings.risks += unseen(observer, self._staging.emptied)
+        findings.risks += shared_link(observer, self._staging.emptied)
         findings.risks += risks_of(site, self._staging)
         if any("standby_drill" in test.params for test in self._tests):
             findings.risks += room_for_drill(self._inventory, site)

@@ -239,6 +239,12 @@ class Stage:
         """Raise if no further production guest may leave its node."""
         self._checkpoint()
         self.require_unharmed(older_than=BETWEEN_MOVES)
+        self._refuse_if_shaken()
+
+    def _refuse_if_shaken(self) -> None:
+        if self._moves.shaken:
+            why = "no further guest leaves its node, because migrations have disturbed corosync"
+            raise refusal(NOT_EMPTIED, why, details=in_words(self._moves.shaken))
 
     # --- emptying a node -------------------------------------------------------------------------------------------
 
@@ -297,6 +303,7 @@ class Stage:
         began = self._site.clock.now().mono
         self._checkpoint()
         if self._production_on(node):
+            self._refuse_if_shaken()
             self.repeat_trials(None)  # on all nodes, because the guests may go to any
             self.require_unharmed()
 

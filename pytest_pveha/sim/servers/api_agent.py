@@ -31,7 +31,9 @@ def agent_ping(call: Call, node: str, vmid: str) -> dict[str, Any]:
 @route("GET", f"{_AGENT}/get-time", AUDIT, _VM)
 def agent_time(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return the guest's wall clock, ns since 1970."""
-    guest, _ = _allowing(call, vmid, "guest-get-time")
+    guest, process = answering(call, vmid)
+    if refusal := _while_frozen(call, process, "guest-get-time"):
+        return refusal
     ahead = call.world.points.ask("guest_clock", 0.0, guest)
     return {"result": call.world.spec.epoch_utc * SECOND + call.world.timeline.now + round(ahead * SECOND)}
 
@@ -39,14 +41,18 @@ def agent_time(call: Call, node: str, vmid: str) -> dict[str, Any]:
 @route("GET", f"{_AGENT}/get-host-name", AUDIT, _VM)
 def agent_host_name(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return the guest's host name."""
-    guest, _ = _allowing(call, vmid, "guest-get-host-name")
+    guest, process = answering(call, vmid)
+    if refusal := _while_frozen(call, process, "guest-get-host-name"):
+        return refusal
     return {"result": {"host-name": call.world.points.ask("guest_name", guest.name, guest)}}
 
 
 @route("GET", f"{_AGENT}/get-osinfo", AUDIT, _VM)
 def agent_osinfo(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return the guest's operating system."""
-    guest, _ = _allowing(call, vmid, "guest-get-osinfo")
+    guest, process = answering(call, vmid)
+    if refusal := _while_frozen(call, process, "guest-get-osinfo"):
+        return refusal
     if is_windows(call.world, guest):
         return {"result": {"id": "mswindows", "pretty-name": "Windows Server 2022 Standard", "version-id": "2022"}}
     return {"result": {"id": "debian", "pretty-name": "Debian GNU/Linux 12 (bookworm)", "version-id": "12"}}
@@ -87,6 +93,14 @@ def agent_exec_status(call: Call, node: str, vmid: str) -> dict[str, Any]:
     status, out, err = result
     answer: dict[str, Any] = {"exited": 1, "exitcode": status}
     return answer | ({"out-data": out} if out else {}) | ({"err-data": err} if err else {})
+
+
+def _while_frozen(call: Call, process: GuestProcess, command: str) -> dict[str, Any] | None:
+    """Return a frozen agent's refusal of a simple command, which PVE passes on with status 200 (API2/Qemu/Agent.pm)."""
+    if call.world.timeline.now >= process.frozen_until:
+        return None
+    why = f"Command {command} has been disabled: the command is not allowed"
+    return {"result": {"error": {"class": "CommandNotFound", "desc": why}}}
 
 
 def _allowing(call: Call, vmid: str, command: str) -> tuple[Guest, GuestProcess]:

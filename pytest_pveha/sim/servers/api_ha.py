@@ -10,7 +10,7 @@ from typing import Any
 from pytest_pveha.sim.servers.api_registry import AUDIT, CONSOLE, PARAMETERS, ApiError, Call, asked, route
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.model import Facts
-from pytest_pveha.sim.world.rules import compiled, groups_as_rules, listed
+from pytest_pveha.sim.world.rules import compiled, failback, groups_as_rules, listed
 
 _STATES = ("started", "stopped", "enabled", "disabled", "ignored")
 _NUMBERS = ("max_restart", "max_relocate", "failback")
@@ -146,6 +146,11 @@ def _company(call: Call, sid: str, target: str) -> dict[str, Any]:
         for partner in sorted(rules.apart.get(sid, ()))
         if partner in services and target in (services[partner]["node"], services[partner].get("target"))
     ]
+    states = call.facts.ha_status["manager_status"].get("node_status", {})
+    online = [node for node, state in states.items() if state == "online"]
+    fails_back = failback(sid, resources, view.groups)
+    if _has(call, versions.BLOCKS) and rules.blocks(sid, target, online, fails_back=fails_back):
+        blocking.insert(0, {"sid": sid, "cause": "node-affinity"})
     company: dict[str, Any] = {"comigrated-resources": along} if along else {}
     return company | ({"blocking-resources": blocking} if blocking else {})
 

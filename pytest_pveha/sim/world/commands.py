@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pytest_pveha.sim.world import disarm
+from pytest_pveha.sim.world import disarm, versions
+from pytest_pveha.sim.world.rules import failback
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.manager import Manager
@@ -46,6 +47,9 @@ def _move(manager: Manager, line: str, verb: str, sid: str, target: str) -> None
 
 def _queue_move(manager: Manager, line: str, verb: str, sid: str, target: str) -> None:
     services, rules = manager.services, manager.rules
+    if _is_blocked(manager, sid, target):
+        manager.say(f"crm command '{line}' error - service '{sid}' is not allowed on node '{target}'")
+        return
     for rival in sorted(rules.apart.get(sid, ())):
         if rival in services and target in (services[rival]["node"], services[rival].get("target")):
             manager.say(
@@ -62,6 +66,15 @@ def _queue_move(manager: Manager, line: str, verb: str, sid: str, target: str) -
                 f"positive affinity with service '{sid}')"
             )
             services[partner]["cmd"] = [verb, target]
+
+
+def _is_blocked(manager: Manager, sid: str, target: str) -> bool:
+    world = manager.world
+    store = world.pmxcfs.store
+    if not versions.has(world.spec.version, versions.BLOCKS) or sid not in store.resources:
+        return False
+    online = [node for node in world.nodes if manager.watch.online(node)]
+    return manager.rules.blocks(sid, target, online, fails_back=failback(sid, store.resources, store.groups))
 
 
 def _stop(manager: Manager, line: str, sid: str, timeout: int) -> None:

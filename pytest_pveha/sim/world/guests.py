@@ -395,9 +395,17 @@ class GuestActs:
                 self._world.truth("would_not_boot", {"vmid": guest.vmid, "node": there.name})
             if moved.answering:
                 self._world.truth("guest_answers", {"vmid": guest.vmid, "node": there.name})
+            if trim := self._world.points.ask("trim_seconds", 0.0, guest):  # QemuMigrate.pm, phase3_cleanup
+                move.task.log.append("issuing guest fstrim")
+                moved.freezing_until = self._world.timeline.now + round(trim * SECOND)
+                self._world.on(node, trim, lambda: self._finish(move), f"{guest.sid} has trimmed its disks")
+                return
+        self._finish(move)
+
+    def _finish(self, move: _Move) -> None:
         seconds = round((self._world.timeline.now - move.began) / SECOND)
         move.task.log.append(f"migration finished successfully (duration {timedelta(seconds=seconds)!s:0>8})")
-        self._end(node, move.task, "OK", move.by)
+        self._end(move.node, move.task, "OK", move.by)
         move.ended(True)
 
     def _move_failed(self, move: _Move) -> None:

@@ -7,7 +7,7 @@ tests.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import combinations
 
@@ -55,6 +55,11 @@ class Compiled:
             return allowed
         best = max(self.nodes[sid][node] for node in allowed)
         return {node for node in allowed if self.nodes[sid][node] == best}
+
+    def blocks(self, sid: str, target: str, online: Collection[str], *, fails_back: bool) -> bool:
+        """Return whether the node affinity bars a move to an online node (Helpers.pm, get_resource_motion_info)."""
+        open_nodes = self.preferred(sid, online) if fails_back else self.allowed(sid, online)
+        return target in online and target not in open_nodes
 
 
 def compiled(rules: Mapping[str, Facts], nodes: Iterable[str]) -> tuple[Compiled, list[str]]:

@@ -28,6 +28,8 @@ SPELLING = (9, 1, 9)
 """The LRM's log lines without their typing errors (pve-ha-manager 5.1.2)."""
 BALANCES = (9, 2)
 """Automatic rebalancing of HA resources (pve-ha-manager 5.2.0)."""
+BLOCKS = (9, 2, 11)
+"""HA refuses a move that the node affinity would revert (pve-ha-manager 5.2.5, which that pve-manager requires)."""
 IDENTITY = (9, 2, 33)
 """Guests get a ``uid``, and ``next-id`` can be enforced: the features of 9.3."""
 MESSAGE = (8, 4)

@@ -16,6 +16,7 @@ from pytest_pveha.faults.maintenance import LRM
 from pytest_pveha.faults.process import RESTART
 from pytest_pveha.faults.repairs import Repair, Repairs, note_repair
 from pytest_pveha.handles.nodes import leftovers
+from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, Met, wait_until
 from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
@@ -49,6 +50,7 @@ from pytest_pveha.observe.state.snapshot import (
 )
 from pytest_pveha.observe.storages import at_hand, without_unused
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa, starting
+from pytest_pveha.staging.moves.way_home import WayHome
 from pytest_pveha.terms.durations import limit
 from pytest_pveha.terms.finding import carried_by
 from pytest_pveha.terms.guest_id import GuestId
@@ -290,17 +292,21 @@ def _request_repairs(
         if is_at_rest and guest.node != was.node:
             if obstacles.is_migrating(sid):
                 continue
-            if why := obstacles.against_move(sid, guest.node, was.node, runs=ha_state == "started"):
-                reasons_to_wait.add(why)
-                continue
             # after so many failed live migrations, restart it at home, once
             relocates = may_relocate and moves_so_far == ALIVE and obstacles.may_restart(sid)
+            if why := obstacles.against_move(sid, guest.node, was.node, runs=ha_state == "started", restarts=relocates):
+                reasons_to_wait.add(why)
+                continue
             move = site.cluster.relocate if relocates else site.cluster.migrate
             last_requests[sid] = attempt
             repairs.ask(_moving(sid, guest.node, was.node))
-            move(sid, was.node, site.clock.deadline(READ))
-            # it counts only now, because a lost request doesn't show that the VM can't migrate live
-            last_requests[sid] = _LastRequest(mono, moves_so_far + 1)
+            refusal = move(sid, was.node, site.clock.deadline(READ))
+            if refusal is None:  # a lost or refused request doesn't show that the VM can't migrate live
+                last_requests[sid] = _LastRequest(mono, moves_so_far + 1)
+            elif refusal.by_own_rule:
+                repairs.withdraw(_moving(sid, guest.node, was.node))
+                observer.closed_by_rule.add((sid, was.node))
+                Note(f"{sid} doesn't return to {was.node}, because {refusal.why}").write_to(observer.write)
         elif ha_state == "error" and Placement.of(found.services[sid]).state == "started":
             # only disabling ends that state; a later round starts it like any stopped service
             last_requests[sid] = attempt
@@ -333,6 +339,8 @@ class _Obstacles:
         self._tasks = cache(observer.site.cluster.running_tasks)
         self._cannot_start = cache(lambda node: cannot_start(observer, manager(), node))
         self._against_route = cache(partial(_against_route, observer))
+        self._rows = cache(observer.site.cluster.guests)
+        self._way_home = cache(partial(WayHome, observer.site))
         self._test_guests = {guest.sid for guest in observer.site.guests if guest.test_guest}
         self._granted_restarts = observer.granted_restarts
 
@@ -342,13 +350,18 @@ class _Obstacles:
     def is_migrating(self, sid: str) -> bool:
         return any(task.type in MIGRATIONS and task.id == GuestId.of(sid).number for task in self._tasks())
 
-    def against_move(self, sid: str, source: str, home: str, *, runs: bool) -> str:
+    def against_move(self, sid: str, source: str, home: str, *, runs: bool, restarts: bool) -> str:
         """Return why the guest must not move home; empty if it may."""
         if runs and (why := self._cannot_start(home)):
             return why
         if runs and GuestId.of(sid).is_container and not self.may_restart(sid):
             return f"we don't move {sid} to {home}, because the consent doesn't allow its restart"
-        return "" if sid in self._test_guests else self._against_route(source, home)
+        if sid in self._test_guests:
+            return ""
+        if why := self._against_route(source, home):
+            return why
+        row = self._rows().get(sid)
+        return self._way_home(home).objection(row, restarts=restarts) if runs and row else ""
 
 
 def _against_route(observer: Observer, source: str, home: str) -> str:

@@ -20,6 +20,7 @@ from pytest_pveha.staging.moves.move_watch import SILENCE, MoveWatch
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
+from pytest_pveha.staging.moves.ring_watch import RingWatch, await_calm
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.identity import one_way
 from pytest_pveha.terms.move_harm import CRASHED, UNSEEN
@@ -91,6 +92,8 @@ class GuardedMoves:
         self._observer, self._site = changes.observer, changes.observer.site
         self.harm: list[Finding] = []
         """All that guests have suffered in this run."""
+        self.shaken: list[Finding] = []
+        """How migrations have disturbed corosync. No guest leaves its node after that, and they return one by one."""
         self.shut_down: dict[str, PlannedMove] = {}
         """How each guest responded before we shut it down."""
         self.taken_over: set[str] = set()
@@ -133,6 +136,7 @@ class GuardedMoves:
     ) -> None:
         """Migrate the test guest to each of the other nodes and home again, and note the routes that have passed."""
         good_legs = []
+        ring = RingWatch(self._observer)
         for other in others:
             for target in (other, home):
                 may_go()
@@ -141,6 +145,7 @@ class GuardedMoves:
                     continue
                 watch = self._start_watch(self.prepare(row, target), SETTLES)
                 self._move_and_watch([watch], [], trouble)
+                self._read_journals(ring)
                 if watch.works:
                     good_legs.append((row.node, target))
         if trouble.has_occurred:
@@ -163,8 +168,13 @@ class GuardedMoves:
         trouble = MoveTrouble()
         nodes = {move.source for move in planned} | {move.target for move in planned}
         at_once = planned_moves.at_once(self._site, nodes, self._observer.tolerate)
+        ring = RingWatch(self._observer)
         while waiting and not trouble.danger and not (leaving and trouble.failed):
             may_go()
+            if self.shaken:
+                at_once, trouble.unseen = 1, await_calm(self._observer)
+                if trouble.unseen:
+                    break
             arrived = [watch.move for watch in watches if watch.responds and watch.is_on_target]
             batch = planned_moves.next_batch(waiting, arrived, at_once)
             waiting = [move for move in waiting if move not in batch]
@@ -179,8 +189,20 @@ class GuardedMoves:
             another_waits = at_once == 1 and bool(waiting)
             self._move_and_watch(batch_watches, watches, trouble, settle_later=another_waits and not is_first)
             watches += batch_watches
+            if waiting:
+                self._read_journals(ring)
         self._await_settling(watches, trouble)
+        if watches:
+            self._read_journals(ring)
         return trouble
+
+    def _read_journals(self, ring: RingWatch) -> None:
+        """Record what corosync has complained of, once for each node."""
+        known = {finding.subject for finding in self.shaken}
+        if new := [finding for finding in ring.findings() if finding.subject not in known]:
+            self.shaken += new
+            AuditLine(AUDIT, "no", in_words(new), new).write_to(self._observer.write)
+            self._observer.tell("", in_words(new))
 
     def _fit_to_move(self, batch: Sequence[PlannedMove], trouble: MoveTrouble, *, leaving: bool) -> list[PlannedMove]:
         """Return the guests of the batch that may move now, and record in ``trouble`` why others must stay.

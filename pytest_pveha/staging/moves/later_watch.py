@@ -11,6 +11,7 @@ from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.freezes import LONGEST_BUSY, AgentBusy
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
@@ -38,6 +39,8 @@ class _State(Enum):
     """The process that we moved no longer runs."""
     PAUSED = auto()
     SILENT = auto()
+    BUSY = auto()
+    """Proxmox's own work may keep its agent from answering."""
     UNKNOWN = auto()
 
 
@@ -127,7 +130,7 @@ class LaterWatch:
             return no(f"{', '.join(waiting)} didn't respond") if waiting else yes("")
 
         if waiting:
-            within = max(self._guests[sid].boot_limit for sid in waiting) + UNASKED
+            within = max(self._guests[sid].boot_limit for sid in waiting) + LONGEST_BUSY + UNASKED
             try:
                 wait_until(
                     Condition("the guests that we have moved respond", all_decided), within, self._observer, every=5
@@ -162,7 +165,7 @@ class LaterWatch:
         if sight.state is not _State.WELL:
             return sight
         sight = self._by_probes(guest)
-        if sight.state is _State.WELL:
+        if sight.state in (_State.WELL, _State.BUSY):
             return sight
         # Its owner may have stopped a service or changed an address since the move. Any other probe is as good.
         liveness = learn(self._observer, row.sid, row.node, emptied)
@@ -199,6 +202,8 @@ class LaterWatch:
     def _by_probes(self, guest: _Guest) -> _Observation:
         try:
             missing = guest.move.liveness.missing()
+        except AgentBusy:
+            return _Observation(_State.BUSY)
         except SiteError as error:
             return _Observation(_State.UNKNOWN, str(error))
         return _Observation(_State.SILENT, f"{missing} doesn't respond") if missing else _Observation(_State.WELL)
@@ -213,6 +218,8 @@ class LaterWatch:
         if sight.state is _State.WELL:
             guest.last_good, guest.missed, guest.disks = self._now, 0.0, DiskActivity(self._observer, sid)
             return True
+        if sight.state is _State.BUSY and not excused:
+            return False
         if sight.state is not _State.UNKNOWN:
             guest.missed = guest.missed or self._now  # when it was first seen to fail
         if sight.state is _State.SILENT:

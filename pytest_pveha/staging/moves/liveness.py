@@ -14,7 +14,7 @@ from pytest_pveha.handles.guests.application import Host
 from pytest_pveha.handles.network.link_latency import echoes
 from pytest_pveha.handles.network.services import is_mac
 from pytest_pveha.observe.failover.evacuation import Evacuation
-from pytest_pveha.observe.freezes import despite_freeze
+from pytest_pveha.observe.freezes import AgentBusy, despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import with_second_try
 from pytest_pveha.observe.watchers.agents import AgentProbe
@@ -122,6 +122,8 @@ def _responds_in_two_tries(observer: Observer, responds: LivenessProbe, otherwis
 
 def _responds(probe: SlowProbe) -> bool:
     answer, why = probe.ask()
+    if isinstance(probe, AgentProbe) and probe.is_busy:
+        raise AgentBusy(why)
     if answer == "unknown":
         raise SiteError(why or f"{probe.name} can't be asked")
     return answer == "good"

@@ -8,6 +8,7 @@ from pytest_pveha.clock import READ, SECOND, Deadline, Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow, GuestState, RecentTask
 from pytest_pveha.handles.guests.guest_system import BOOTED, system_state
+from pytest_pveha.observe.freezes import AgentBusy
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
 from pytest_pveha.staging.moves.liveness import AT_WORK, DiskActivity
@@ -79,6 +80,7 @@ class MoveWatch:
         self._excused_until: Deadline | None = None
         """When no boot, snapshot or backup explains that silence any more."""
         self._next_look: Deadline | None = None
+        self._is_agent_busy = False
         self._disks = DiskActivity(observer, move.sid)
 
     @property
@@ -89,7 +91,8 @@ class MoveWatch:
     @property
     def is_settling(self) -> bool:
         """Whether it responds on its new node, but hasn't done so for long enough yet."""
-        return self._settled_at is not None and self._overdue_at is None and not self.is_decided
+        is_silent = self._overdue_at is not None or self._is_agent_busy
+        return self._settled_at is not None and not is_silent and not self.is_decided
 
     @property
     def responds(self) -> bool:
@@ -103,6 +106,8 @@ class MoveWatch:
     @property
     def gets_more_time(self) -> bool:
         """Whether it is overdue, but may still boot or have another good reason for its silence."""
+        if self._is_agent_busy and not self.is_decided:
+            return True
         if self._overdue_at is None or self._excused_until is None or self.is_decided:
             return False
         return self._overdue_at.expired() and not self._excused_until.expired()
@@ -124,7 +129,7 @@ class MoveWatch:
             return
         if self.theirs or self.harm or not self._is_look_due():
             return
-        self._next_look = self._clock.deadline(SELDOM)
+        self._next_look, self._is_agent_busy = self._clock.deadline(SELDOM), False
         try:
             asked = self._clock.now()
             state = self._check_process(row)
@@ -133,6 +138,8 @@ class MoveWatch:
                 self._check_liveness(
                     row, asked, state, moving=moving, may_wait=others_restart and self._boot_seconds is None
                 )
+        except AgentBusy:  # it must respond once Proxmox's work is over, and its probe limits that wait
+            self.works, self._is_agent_busy = False, True
         except SiteError as error:
             if not moving and self._is_overdue():
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {error}"

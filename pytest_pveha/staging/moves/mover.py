@@ -245,6 +245,8 @@ class Mover:
             if isinstance(error, Unreachable):
                 self.unanswered.add(row.sid)
             self._observer.tolerate(f"the request for {row.sid} may be repeated", error)
+        if step == "is moved by HA" and (row.sid, goal.node) in self._observer.closed_by_rule:
+            return ""
         return step
 
     def _fall_back(self, row: GuestRow, goal: Goal) -> str:
@@ -284,7 +286,12 @@ class Mover:
         sid, cluster, deadline = row.sid, self._cluster, self._clock.deadline(READ)
         match step:
             case "is moved by HA":
-                cluster.migrate(sid, target, deadline)
+                self._observer.closed_by_rule.discard((sid, target))  # the rule may have changed
+                if refusal := cluster.migrate(sid, target, deadline):
+                    self._errors[sid] = refusal.why
+                    if refusal.by_own_rule:
+                        self._observer.closed_by_rule.add((sid, target))
+                        self.failed[sid] = f"{sid} stays on {row.node}, because {refusal.why}"
             case "leaves HA's state error":
                 request(self._observer, sid, "disabled")
             case "migrates" | "migrates live":

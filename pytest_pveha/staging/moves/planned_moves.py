@@ -184,22 +184,25 @@ def without_room(site: Site, batch: Sequence[PlannedMove]) -> dict[str, str]:
 def at_once(site: Site, nodes: Collection[str], tolerate: Tolerate = unrecorded) -> int:
     """Return how many guests may migrate between these nodes at a time: one if that could fill corosync's only NIC."""
     try:
-        network = migration.network(site.cluster)
-        rings = site.cluster.ring_addresses()
-        addresses = site.cluster.addresses()
-        for node in site.nodes.named(nodes):
-            wired = wiring(node)
-            if network:
-                migration_link = wired.link_in(network)
-            else:  # without a migration network, guests migrate over the node's own address
-                migration_link = wired.addresses.get(addresses.get(node.name, ""), "")
-            ring_links = [wired.addresses.get(address, migration_link) for address in rings.get(node.name, ())]
-            if all(_share_a_nic(wired, link, migration_link) for link in ring_links):
-                return 1
-        return site.cluster.max_workers()
+        return 1 if shares_only_link(site, nodes) else site.cluster.max_workers()
     except SiteError as error:
         tolerate("the guests migrate one at a time", error)
         return 1
+
+
+def shares_only_link(site: Site, nodes: Collection[str]) -> bool:
+    """Return whether one of these nodes has no corosync link apart from the NIC for migrations. Raises SiteError."""
+    network = migration.network(site.cluster)
+    rings = site.cluster.ring_addresses()
+    addresses = site.cluster.addresses()
+    for node in site.nodes.named(nodes):
+        wired = wiring(node)
+        own_link = wired.addresses.get(addresses.get(node.name, ""), "")
+        migration_link = wired.link_in(network) if network else own_link
+        ring_links = [wired.addresses.get(address, migration_link) for address in rings.get(node.name, ())]
+        if all(_share_a_nic(wired, link, migration_link) for link in ring_links):
+            return True
+    return False
 
 
 def _share_a_nic(wired: RingWiring, link: str, other: str) -> bool:

@@ -6,13 +6,13 @@ Running production comes first, its place second, and test guests last. What can
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import groupby
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HealFailed, SiteError
+from pytest_pveha.errors import CantTell, HealFailed, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import ChangeLine
@@ -20,6 +20,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import one_pass
 from pytest_pveha.staging.moves import maintenance, rebalancing
 from pytest_pveha.staging.moves.changes import Change, Created, Maintained, Moved, Silent, Stopped, Unproven
 from pytest_pveha.staging.moves.colleagues import (
@@ -34,6 +35,7 @@ from pytest_pveha.staging.moves.held_settings import Held, is_held, release
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.moves.way_home import WayHome
 from pytest_pveha.staging.provision.removal import remove
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.startup import start_delay, start_order
@@ -359,12 +361,40 @@ def _move_home(guarded_moves: GuardedMoves, home: str, danger: str, staying: Map
     free_to_go = [move for move in moves if move.sid not in staying]
     if free_to_go and not danger:
         _require_in_service(changes.observer.site, home)
-        trouble = _travel_home(guarded_moves, free_to_go, home)
+        unfit = _unfit_at_home(changes.observer, free_to_go, home)
+        if unfit:
+            keep_ha_away(changes, home, protects=True)
+        staying = {**staying, **unfit}
+        trouble = _travel_home(guarded_moves, [move for move in free_to_go if move.sid not in unfit], home)
         moves = _still_away(changes, home)
     for move in moves:
         changes.failed(move, danger or _why_away(move.sid, trouble, staying))
     must_stay = any(move.sid in staying or trouble.danger for move in moves)
     keep_ha_away(changes, home, protects=must_stay)
+
+
+def _unfit_at_home(observer: Observer, moves: Sequence[Moved], home: str) -> dict[str, str]:
+    """Return the running guests that wouldn't work at home now, and the others of their groups, with the reasons.
+
+    A node that has just booted gets a while to mount its storages and to bring its links up.
+    """
+    site = observer.site
+    reasons = {move.sid: f"we can't tell whether it would work on {home}" for move in moves}
+
+    def all_fit(_: Observer) -> Answer:
+        with one_pass(site.clock):
+            rows, online = site.cluster.guests(), site.cluster.online_nodes()
+            away = [rows[move.sid] for move in moves if move.sid in rows and rows[move.sid].node in online]
+            running = [row for row in away if site.cluster.guests_on(row.node).get(row.sid) != "stopped"]
+            way_home = WayHome(site, home)
+            reasons.clear()
+            reasons.update((row.sid, why) for row in running if (why := way_home.objection(row)))
+        return no("; ".join(reasons.values())) if reasons else yes("")
+
+    with suppress(NotMet, CantTell):
+        wait_until(Condition(f"{home} has what its guests need", all_fit), 2 * RETRY, observer, every=10.0)
+    reason_of_group = {move.group: reasons[move.sid] for move in moves if move.group and move.sid in reasons}
+    return {move.sid: reason_of_group[move.group] for move in moves if move.group in reason_of_group} | reasons
 
 
 def _why_away(sid: str, trouble: MoveTrouble, staying: Mapping[str, str]) -> str:
@@ -395,7 +425,7 @@ def _require_in_service(site: Site, home: str) -> None:
 
 
 def _still_away(changes: OpenChanges, home: str) -> list[Moved]:
-    """Wait for migrations that are under way. Close the moves of guests that are at home or gone; return the others."""
+    """Wait for migrations that are under way. Return the moves that are still to be undone, and close the others."""
     observer, cluster = changes.observer, changes.observer.site.cluster
     moves = [move for move in changes.of(Moved) if move.home == home]
     # an empty goal only waits
@@ -405,7 +435,10 @@ def _still_away(changes: OpenChanges, home: str) -> list[Moved]:
     away, finished = [], []
     for move in moves:
         is_elsewhere = move.sid in rows and rows[move.sid].node != home
-        if is_elsewhere or move.sid in mover.failed:
+        if is_elsewhere and (move.sid, home) in observer.closed_by_rule:
+            observer.tell("", f"{move.sid} doesn't return to {home}, because its HA rule wants it on another node")
+            changes.close(move, state=ChangeLine.THEIRS)
+        elif is_elsewhere or move.sid in mover.failed:
             away.append(move)
         else:
             finished.append(move)

@@ -1,4 +1,4 @@
-"""An agent that is busy with a freeze says nothing about its guest, for a minute at most."""
+"""An agent that is busy with Proxmox's work says nothing about its guest, but only for as long as that may take."""
 
 from __future__ import annotations
 
@@ -52,11 +52,44 @@ def test_the_silence_during_a_freeze_is_unknown(work) -> None:
     assert answers(played, AgentProbe(played.observer, SID), 16) == ["unknown", "good"]
 
 
-def test_a_freeze_explains_only_a_minute() -> None:
+def test_a_replication_explains_only_a_minute() -> None:
     played = site(freeze_seconds=300)
     probe = AgentProbe(played.observer, SID)
     replicate(played)
     assert (answers(played, probe, 56), answers(played, probe, 20)) == (["unknown"], ["unknown", "bad"])
+
+
+@pytest.mark.parametrize(
+    ("task", "vmid", "answer"),
+    [("qmclone", "101", "unknown"), ("qmclone", "102", "bad"), ("vncproxy", "101", "bad"), ("qmreboot", "101", "bad")],
+)
+def test_a_task_explains_a_silence_while_it_runs(task: str, vmid: str, answer: str) -> None:
+    played = site()
+    world, probe = played.world, AgentProbe(played.observer, SID)
+    opened = world.open_task(world.nodes["pve1"], task, vmid, "anna@pve")
+    world.guests[101].processes["pve1"].agent_up = False
+    first = answers(played, probe, 4)
+    played.gate.play(100)
+    later = answers(played, probe, 4)
+    world.close_task(opened, "OK")
+    assert (first, later, answers(played, probe, 4)) == ([answer], [answer], ["bad"])
+
+
+@pytest.mark.slow
+def test_a_task_that_never_ends_hides_no_hung_guest() -> None:
+    played = site()
+    world, probe = played.world, AgentProbe(played.observer, SID)
+    world.open_task(world.nodes["pve1"], "qmclone", "101", "anna@pve")
+    world.guests[101].processes["pve1"].agent_up = False
+    assert answers(played, probe, 700) == ["unknown", "bad"]
+
+
+def test_a_frozen_windows_is_still_windows() -> None:
+    played = site()
+    played.world.points.replace("guest_config", lambda config, guest: config | {"ostype": "win11"})
+    replicate(played)
+    played.gate.play(12.5)
+    assert played.site.inside(SID, "pve1").is_windows(played.site.clock.deadline(30))
 
 
 def test_a_job_explains_no_silence_that_began_before_it() -> None:

@@ -64,6 +64,21 @@ def test_an_unlisted_guest_that_loses_its_network_goes_back_and_none_follows(kin
     assert (night.world.guest_answering(110), night.end()) == (True, [])
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("hangs", [False, True])
+def test_a_long_trim_is_no_harm_and_hides_none(hangs):
+    night = Night(guest(110))
+    night.sim.replace("guest_reachable", lambda reachable, one, node: reachable and one.vmid != 110)
+    night.sim.replace("trim_seconds", lambda _, one: 550 if one.vmid == 110 else 0)
+    if hangs:
+        night.on_arrival(lambda one, node: one.vmid == 110 and freeze(one))
+        refused(night)
+        assert night.harm == [("silent-after-move", "vm:110")]
+    else:
+        night.empty()
+        assert (night.end(), night.harm) == ([], [])
+
+
 def test_no_guest_follows_one_that_freezes_on_its_way_home():
     night = Night(guest(110), guest(111))
     night.empty()
