@@ -57,18 +57,19 @@ def outlook_of(status: Status) -> RecordOutlook:
     A requirement's ``way`` is the run that would prove it. One that is due and has no way waits for a person.
     """
     beyond_any_run = [*status.unprovable, *(needed for needed in status.due if needed.way is None)]
-    gaps = []
+    gaps, failures = [], []
     for needed in beyond_any_run:
         why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
+        if needed.state is State.FAILED:
+            failures.append(gaps[-1])
     can_go_on = any(needed.way is not None for needed in status.due)
-    will_reject = any(needed.state is State.FAILED for needed in beyond_any_run)
     is_begun = can_go_on and bool(status.having(State.PROVEN))
     proven = {}
     for needed in status.requirements:
         if needed.kind is not Kind.OTHER and (needed.since or needed.way):
             proven[needed.id] = needed.label
-    return RecordOutlook(gaps, is_begun=is_begun, will_reject=will_reject, proven=proven)
+    return RecordOutlook(gaps, is_begun=is_begun, failures=failures, proven=proven)
 
 
 def _needs_a_run(status: Status) -> bool:

@@ -24,6 +24,7 @@ from pytest_pveha.hooks.session import RunSession
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.unsafe_plugins import refuse_unsafe_plugins
 from pytest_pveha.hooks.update import UpdateSession
+from pytest_pveha.hooks.verdict_entries import VerdictEntries
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.results.history import history
 from pytest_pveha.results.report.words import clean
@@ -121,6 +122,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
     interruptions = Interruptions(config)
     prompt = Prompt(lambda text: progress.prose(text, "yellow", "bold"), input_line=progress)
     outcomes = Outcomes(config, progress, selected, interruptions, prompt)
+    entries = VerdictEntries(config, progress)
     plugins = {
         "pveha-fixtures": fixtures,
         "pveha-events": events,
@@ -129,8 +131,9 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         "pveha-selection": selected,
         "pveha-last-failed": LastFailed(progress),
         "pveha-outcomes": outcomes,
+        "pveha-entries": entries,
         "pveha-hooks": RunSession(
-            config, inventory, progress, selected, interruptions, outcomes, prompt, why_no_guests
+            config, inventory, progress, selected, interruptions, outcomes, entries, prompt, why_no_guests
         ),
         "pveha-interruptions": interruptions,
     }

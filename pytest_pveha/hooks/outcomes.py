@@ -256,6 +256,8 @@ class Outcomes:
             if any(why.code == TOO_LATE.name for why in carried_by(error)):
                 pass_on_evacuation(test, _tests_after(test))
             raise
+        finally:
+            self._progress.tell_gate(run.journal.lines)
         self._plan_remaining_tests(run, test)
         planned = self._planned_decision(test)
         if lacks_prerequisite(planned.refused):  # the fault would notice that only when it is armed

@@ -20,18 +20,22 @@ from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import printable
 from pytest_pveha.hooks import outages
 from pytest_pveha.hooks.closed_output import Outlet
+from pytest_pveha.judge.one_test import causes_of
+from pytest_pveha.judge.verdict import judge_one_test
 from pytest_pveha.logbook.journal import Line
-from pytest_pveha.logbook.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
+from pytest_pveha.logbook.kinds import AboutFault, FaultClose, FaultInject, FaultPlan, GateLine
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.junit import PROPERTY, RESULT
+from pytest_pveha.results.report.plan import rejection_lines
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.terminal import Styled, colour
 from pytest_pveha.results.report.words import short
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.updates import STEPS
-from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
+from pytest_pveha.terms.verdicts import GATE, UNCOUNTED, WORST_FIRST
 
 REPEAT: Final = 60.0
 """With ``-v``: seconds of the site's time after which an unchanged line is printed again."""
@@ -107,6 +111,12 @@ class Progress:
         self._only_looks = False
         self._held_title = ""
         """A readiness test's first line in a log. It is printed only if another line about that test follows."""
+        self._awaits_gate = False
+        self._held_notes: list[Styled] = []
+        """What is printed before the next line, unless the gate rejects the site first."""
+        self._lines_read = 0
+        self._rejections: list[Finding] = []
+        """What the gate has found against the site so far."""
         self._passed_checks, self._warned_checks = 0, 0
         self._shown_verdict = ""
         """The present test's verdict, once a terminal shows it."""
@@ -120,6 +130,26 @@ class Progress:
     def expect(self, tests: Sequence[str], seconds: float) -> None:
         """Note the ids of the tests that will run, and how long all of them will take."""
         self._tests, self._seconds_ahead = frozenset(tests), seconds
+
+    def await_gate(self, notes: Iterable[str]) -> None:
+        """Hold these notes and the passed readiness tests back, so that a rejection by the gate is the first news."""
+        self._awaits_gate, self._held_notes = True, [Styled(note) for note in notes]
+
+    def tell_gate(self, lines: Sequence[Line]) -> None:
+        """Print what rejects the site, if the journal has new results of the gate. ``lines`` are all lines so far."""
+        unread, self._lines_read = lines[self._lines_read :], len(lines)
+        if not any(line.kind == GateLine.KIND for line in unread):
+            return
+        self._awaits_gate = False
+        gate = judge_one_test(lines, GATE)
+        causes = causes_of("rejected", gate.findings) if gate else []
+        if new_causes := [cause for cause in causes if cause not in self._rejections]:
+            self._rejections += new_causes
+            title, self._held_title, self._held_notes = self._held_title, "", []
+            for text in rejection_lines(new_causes):
+                self.prose(text, "red")
+            self._held_title = title
+        self._print_held()
 
     def correct(self, seconds: float, present: float) -> None:
         """Replace the estimate: ``seconds`` for all tests, of which the current one takes ``present``."""
@@ -173,7 +203,7 @@ class Progress:
             self.line(heading)
         elif self._can_redraw:
             self._draw([(heading, "bold")])
-        elif only_looks:
+        elif only_looks or self._awaits_gate:
             self._held_title = heading
         else:
             self.line(heading)
@@ -196,7 +226,7 @@ class Progress:
                 self._warned_checks += 1
             self._held_title = ""
             return
-        self._print_held_title()
+        self._print_held()
         details = ", ".join(filter(None, [result.figure, "with a warning" if warned else ""]))
         details = ". ".join(filter(None, [details, result.note]))
         if self._can_redraw:
@@ -215,17 +245,25 @@ class Progress:
         """Note that the last test is over."""
         self._ended, self._title = True, ""
         self._sum_up_checks()
+        self._print_notes()
 
     def _sum_up_checks(self) -> None:
         if not self._passed_checks:
             return
         tests = "1 readiness test" if self._passed_checks == 1 else f"{self._passed_checks} readiness tests"
         warned = f", {self._warned_checks} with a warning" if self._warned_checks else ""
-        self.line(f"{results.PROVEN:<{_WORD}}{tests}{warned}", green=True)
+        self._held_notes.append(Styled(f"{results.PROVEN:<{_WORD}}{tests}{warned}", "green"))
         self._passed_checks, self._warned_checks = 0, 0
+        if not self._awaits_gate:
+            self._print_notes()
 
-    def _print_held_title(self) -> None:
+    def _print_notes(self) -> None:
+        notes, self._held_notes = self._held_notes, []
+        self.show(notes)
+
+    def _print_held(self) -> None:
         title, self._held_title = self._held_title, ""
+        self._print_notes()
         if title:
             self.line(title)
 
@@ -377,7 +415,7 @@ class Progress:
     def open_prompt(self, question: str) -> None:
         """Print the question, and leave the cursor behind it. It is repeated after each line that comes meanwhile."""
         self.close_prompt(entered=False)
-        self._print_held_title()
+        self._print_held()
         self.clear()
         self._prompt = printable(question).replace("\n", " ")
         self._uncaptured(self._print_prompt)
@@ -439,7 +477,7 @@ class Progress:
         """Call ``act`` with pytest's reporter to print lasting lines, and repeat an open question below them."""
         question = self._prompt
         self.close_prompt(entered=False)
-        self._print_held_title()
+        self._print_held()
         self.clear()
 
         def on_new_line(reporter: Any) -> None:

@@ -23,17 +23,18 @@ from pytest_pveha.hooks.acceptance_record import FinalRecord, conclude_with_reco
 from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
-from pytest_pveha.hooks.junit_entries import add_entries, add_summary
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, mistakes_of_own_tests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
+from pytest_pveha.hooks.verdict_entries import VerdictEntries
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal, unnamed_purpose
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.observe.site_facts.renewals import expiring, unknown_certificates
 from pytest_pveha.results.report.plan import not_granted
 from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.words import clean
@@ -96,6 +97,7 @@ class RunSession:
         selected: SelectedTests,
         interruptions: Interruptions,
         outcomes: Outcomes,
+        entries: VerdictEntries,
         prompt: Prompt,
         unfound: str = "",
     ) -> None:
@@ -107,6 +109,7 @@ class RunSession:
         self._selected = selected
         self._interruptions = interruptions
         self._outcomes = outcomes
+        self._entries = entries
         self._prompt = prompt
         self._broken = ActiveFaults()
         self._plan_refused = False
@@ -410,9 +413,7 @@ class RunSession:
             raise pytest.UsageError(str(error)) from None
 
     def _tell_limits(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile, planned: RunPlan) -> None:
-        """Say what the consent doesn't grant, whether nobody can answer the run's question, and what is left out."""
-        for line in not_granted(planned.not_granted):
-            self._progress.prose(line)
+        """Say whether nobody can answer the run's question, what is left out, and what the consent doesn't grant."""
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
             self._progress.prose(f"warning: {notice}", "yellow")
         if left_out(inventory, self._selected.scope) and not self._config.getoption("--pveha-preset"):
@@ -420,6 +421,7 @@ class RunSession:
                 "This run doesn't repeat every test for every node and guest; guests take turns from run to run. "
                 "To repeat them all, add --pveha-scope all."
             )
+        self._progress.await_gate(not_granted(planned.not_granted))
 
     def _tell_expired(self, inventory: InventoryFile) -> None:
         for line in expired(inventory):
@@ -441,6 +443,7 @@ class RunSession:
 
     def _tell(self, waiting_for: str, saw: str) -> None:
         if (run := self._run) is not None:
+            self._progress.tell_gate(run.journal.lines)
             self._progress.step = run.stage.steps.doing
             self._progress.tell(run.clock.now().mono / 1e9, waiting_for, saw, self._broken.now(run.journal.lines))
 
@@ -560,12 +563,13 @@ class RunSession:
         if self._ends_with_record(verdict):
             self._coming_record = ComingRecord(run.declared.path, given_key(self._config))
         outlook = partial(conclusion.outlook, self._progress, run, verdict, arguments, self._coming_record)
-        add_entries(self._config, verdict)
+        self._entries.add_verdict(StoredVerdict.read(verdict.to_json()))  # first, because the disk may be full
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
-        summary = self._config.stash[conclusion.SUMMARY] = summarise(
-            StoredRun.read(verdict.to_json(), self._environment)
-        )
-        add_summary(self._config, summary)
+        stored = StoredRun.read(verdict.to_json(), self._environment)
+        if self._coming_record is not None and stored.completeness is not None:
+            self._entries.add_record(stored.verdict, stored.completeness)
+        summary = self._config.stash[conclusion.SUMMARY] = summarise(stored)
+        self._entries.add_summary(summary)
         # pytest's codes for an interruption or an error stay, unless the site is dirty
         if verdict.exit_code == conclusion.DIRTY or session.exitstatus not in KEPT:
             session.exitstatus = self._exit_code_with_renewals(self._exit_code(verdict, run_folder))

@@ -27,7 +27,8 @@ from pytest_pveha.results.comparison.comparison import compared
 from pytest_pveha.results.comparison.trend import trend
 from pytest_pveha.results.history import History, HistoryEntry, remember
 from pytest_pveha.results.history.entry import entry
-from pytest_pveha.results.report import files
+from pytest_pveha.results.report import files, junit
+from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.run.approval import Approved
 from pytest_pveha.run.plan import canonical
 from pytest_pveha.run.run import Run
@@ -102,6 +103,8 @@ class ResultFiles:
                 draft.unlink()
         _write(folder / "verdict.json", dump(verdict))
         self._write_reports(folder, lines, verdict, environment)
+        if not _has_whole_junit(folder):
+            _write(folder / "junit.xml", junit.of_crashed_run(StoredVerdict.read(verdict.to_json())))
 
     def _write_reports(self, folder: Path, lines: list[Line], verdict: Verdict, environment: dict[str, Any]) -> None:
         """Write the environment, the plan and the reports into the run's folder, and mark a simulated run."""
@@ -260,6 +263,14 @@ class ResultFiles:
             return [f"timestamped: {timestamp.request(folder, authority.url, certificates)}"]
         except (PvehaError, OSError) as error:
             return [f"NOT TIMESTAMPED: {error}; add it later with: pveha timestamp {folder}"]
+
+
+def _has_whole_junit(folder: Path) -> bool:
+    """Return whether pytest has written its own file before the crash."""
+    try:
+        return (folder / "junit.xml").read_bytes().rstrip().endswith(b"</testsuites>")
+    except OSError:
+        return False
 
 
 def _findings(inventory: InventoryFile) -> dict[str, Any]:

@@ -29,8 +29,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
             "Says on one screen what pytest would do with the same arguments in the same folder: what happens to "
             "production, what breaks, for how long, whether it is granted now, and what to do next. No test is run; "
             "the cluster is only read, and a simulated one that is not running is started for the plan and ended "
-            "again. Exit code 0: every test is granted; 1: some will or may be refused, or are known to fail; 4: the "
-            "inventory or a test cannot be used; 5: no test is selected; 6: the cluster does not respond. "
+            "again. Exit code 0: every test is granted; 1: some will or may be refused, or the cluster will be "
+            "rejected; 4: the inventory or a test cannot be used; 5: no test is selected; 6: the cluster does not "
+            "respond. "
             "Once it has written a consent, the exit code is 0 unless an obstacle or a second signature comes first."
         ),
     )

@@ -1,13 +1,28 @@
-"""A test's properties and messages in JUnit XML. Messages begin with the verdict."""
+"""What JUnit XML says: a test's properties and message, and the entries for what is no test of pytest."""
 
 from __future__ import annotations
 
-from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.stored_verdict import JudgedTest
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+from xml.etree import ElementTree
 
+from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, Unproven
+from pytest_pveha.terms.completeness import Completeness, State
+from pytest_pveha.terms.updates import HARMFUL, PROVEN, STATES, UNPROVEN
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, is_test, worst
+
+OURS = "pveha"
+"""The class of the entries that are no tests of pytest."""
 PROPERTY = "pveha.verdict"
 RESULT, MEASURED, NOTE = "pveha.result", "pveha.measured", "pveha.note"
 """What people read: the word for the result, the main figure with its objective, and what these don't say."""
+
+
+class Entry(NamedTuple):
+    name: str
+    failure: str | None
+    properties: Sequence[tuple[str, str]] = ()
 
 
 def properties(test: JudgedTest, *, simulated: bool) -> list[tuple[str, str]]:
@@ -32,3 +47,92 @@ def message(test: JudgedTest) -> str:
     if test.cause and test.cause.remedy:
         return f"{words.sentence(said)} {words.as_sentence(test.cause.remedy)}"
     return said
+
+
+def entries(verdict: StoredVerdict, failed_tests: Collection[str]) -> Iterator[Entry]:
+    """Yield what pytest's own reports lack: above all, a failure for whatever rejects the site or leaves it dirty.
+
+    Args:
+        failed_tests: the ids that pytest has reported as failed.
+    """
+    for test in verdict.counted_tests:
+        if test.id not in failed_tests and _needs_entry(test):
+            yield _entry(test, verdict)
+    reasons = _reasons_of_run(verdict)
+    if any(reason.finding and _has_failed(reason.finding.verdict) for reason in reasons):
+        yield _entry_of_run(verdict)
+    for row in verdict.updated_nodes:
+        # the update has stopped in the middle of this node's turn
+        if row.state in (UNPROVEN, PROVEN, HARMFUL) and not verdict.is_accepted:
+            lines = [f"{row.node}: {STATES[row.state]}", *(reason.reason for reason in reasons)]
+            yield Entry(f"update[{row.node}]", "\n".join(lines))
+
+
+def entries_of_record(verdict: StoredVerdict, completeness: Completeness) -> Iterator[Entry]:
+    """Yield a failure if the acceptance record rejects the site, although this run doesn't."""
+    failed = [needed for needed in completeness.requirements if needed.state is State.FAILED]
+    if failed and not _has_failed(verdict.verdict):
+        reason = " ".join(f"{needed.label}: {needed.why}" for needed in failed)
+        yield _entry(JudgedTest.read({"id": "record", "verdict": "rejected", "reason": reason}), verdict)
+
+
+def of_crashed_run(verdict: StoredVerdict) -> bytes:
+    """Return the JUnit file that pytest couldn't write. The tests that weren't proven are skipped."""
+    suites = ElementTree.Element("testsuites")
+    suite = ElementTree.SubElement(suites, "testsuite", name="pytest")
+    tests = [test for test in verdict.counted_tests if is_test(test.id)]
+    for test in tests:
+        _add_case(suite, _entry(test, verdict), "skipped" if test.verdict == "not proven" else "failure")
+    others = {entry.name: entry for entry in entries(verdict, {test.id for test in tests})}
+    if _reasons_of_run(verdict):  # such as the crash itself
+        others[RUN] = _entry_of_run(verdict)
+    for entry in others.values():
+        _add_case(suite, entry, "failure")
+    for name, path in (("tests", "*"), ("failures", "*/failure"), ("errors", "*/error"), ("skipped", "*/skipped")):
+        suite.set(name, str(len(suite.findall(path))))
+    return bytes(ElementTree.tostring(suites, encoding="utf-8", xml_declaration=True))
+
+
+def _has_failed(verdict: str) -> bool:
+    return results.word(verdict) == results.FAILED
+
+
+def _needs_entry(test: JudgedTest) -> bool:
+    """Return whether a result needs an entry, given that pytest shows no failure for it.
+
+    A test does if it was interrupted, or if only later lines of the journal speak against it.
+    """
+    if is_test(test.id):
+        return _has_failed(test.verdict)
+    return not test.is_accepted or test.id in (ALERTS, COME_BACK, END)  # these three exist only with a finding
+
+
+def _entry(test: JudgedTest, verdict: StoredVerdict) -> Entry:
+    failure = None if test.is_accepted else message(test)
+    return Entry(test.id, failure, properties(test, simulated=verdict.simulated))
+
+
+def _reasons_of_run(verdict: StoredVerdict) -> list[Unproven]:
+    return [reason for reason in verdict.not_proven if reason.id == RUN]
+
+
+def _entry_of_run(verdict: StoredVerdict) -> Entry:
+    """Return the failure for the findings that belong to no test or step."""
+    reasons = _reasons_of_run(verdict)
+    findings = [reason.finding for reason in reasons if reason.finding]
+    word = worst((finding.verdict for finding in findings), "not proven")
+    text = "; ".join(reason.reason for reason in reasons)
+    return _entry(JudgedTest(RUN, verdict=word, reason=text, findings=findings), verdict)
+
+
+def _add_case(suite: ElementTree.Element, entry: Entry, tag_of_failure: str) -> None:
+    """Add the entry under the names that pytest would give it."""
+    path, bracket, target = entry.name.partition("[")
+    *classes, name = path.split("::")
+    class_name = ".".join(part.removesuffix(".py").replace("/", ".") for part in classes) or OURS
+    case = ElementTree.SubElement(suite, "testcase", classname=class_name, name=f"{name}{bracket}{target}")
+    values = ElementTree.SubElement(case, "properties")
+    for key, value in entry.properties:
+        ElementTree.SubElement(values, "property", name=key, value=value)
+    if entry.failure:
+        ElementTree.SubElement(case, tag_of_failure, message=entry.failure)

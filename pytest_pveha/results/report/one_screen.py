@@ -37,7 +37,7 @@ class Cut(IntEnum):
     LISTS = 7
     """Long lists of guests that keep running. Their number stays."""
     ADVICE = 8
-    """Remedies, all but the first reason for a refusal, and all but the first row of a notice."""
+    """Remedies, all but the first reason for a refusal, and all but the first sentence of a notice."""
 
 
 def fitted(page: Callable[[Cut], list[str]], width: int, following: Sequence[str] = ()) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -11,7 +12,6 @@ from typing import Protocol
 
 from pytest_pveha.results.report.one_screen import COLUMNS, Cut, fitted
 from pytest_pveha.results.report.price import production_lines, staging_lines
-from pytest_pveha.results.report.words import short
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
@@ -45,6 +45,12 @@ def gap_lines(heading: str, gaps: Sequence[Gap], *, details: bool = False) -> It
             yield f"  what to do: {first.remedy}"
 
 
+def rejection_lines(findings: Sequence[Finding], cut: Cut = Cut.DETAILS) -> Iterator[str]:
+    """Yield what rejects the site whatever its tests show, always with the remedy."""
+    for alike in _by_code(findings):
+        yield from _findings(_REJECTED, alike, cut, remedies=True)
+
+
 class RunObstacle(Protocol):
     """A reason against the run besides the consent. Its text is one line."""
 
@@ -55,10 +61,6 @@ class RunObstacle(Protocol):
     @property
     def warns(self) -> bool:
         """Whether it leaves every result as it is."""
-
-    @property
-    def rejects(self) -> bool:
-        """Whether it rejects the run, although it refuses no test."""
 
 
 class PlanDecision(Protocol):
@@ -102,6 +104,10 @@ class PlanPage:
     """Other reasons why tests would be refused or something would remain unproven."""
     decisions: Decisions = field(default_factory=dict)
     """Test id → what the site's state and configuration say about it."""
+    rejections: Sequence[Finding] = ()
+    """What the readiness checks have against the site. It rejects the run, whatever the tests show."""
+    failures: Sequence[Gap] = ()
+    """The gaps for which the acceptance record will reject the site."""
     warnings: Sequence[Finding] = ()
     """Findings that refuse nothing."""
     risks: Sequence[str] = ()
@@ -165,6 +171,8 @@ class PlanPage:
 
         ``cut`` is an ordered level: the higher it is, the more is shortened or dropped to fit one screen.
         """
+        if known_rejections := self._known_rejections(cut):
+            yield from (*known_rejections, "")
         if self.document.destructive_tests:
             yield from production_lines(self.document, self._running, self.risks, cut, width)
             yield ""
@@ -175,23 +183,41 @@ class PlanPage:
         if self.short_window:
             yield self.short_window
         for notice in self.notices:
-            yield short(notice, width) if cut >= Cut.ADVICE else notice
+            yield _gist(notice, width) if cut >= Cut.ADVICE else notice
         if cut < Cut.REMARKS:
             yield from self.remarks
         if cut is Cut.NOTHING or self.approval is not None:
             yield f"plan {self.digest}"
         for warning in self._warnings(cut):
-            yield short(warning, width) if cut >= Cut.LISTS else warning
+            yield _gist(warning, width) if cut >= Cut.LISTS else warning
         yield from self._obstacles(cut)
         yield from self._gaps(cut)
         yield from self.offers
         if self.proposes:
             yield "NOT GRANTED YET; nothing was touched"
         elif self.refusals is not None:
-            running = len(self._running)
-            yield _conclusion(self.document, self.refusals, self.decisions, self.approval, running, self.trouble)
+            yield self._conclusion(self.refusals)
         if self.next_step:
             yield f"next: {self.next_step}"
+
+    @property
+    def _failures_on_top(self) -> Sequence[Gap]:
+        """The record's failures, unless the readiness checks come first. Those usually have the same cause."""
+        return () if self.rejections else self.failures
+
+    def _known_rejections(self, cut: Cut) -> list[str]:
+        failures = gap_lines(_REJECTED, self._failures_on_top, details=cut is Cut.NOTHING)
+        return [*rejection_lines(self.rejections, cut), *failures]
+
+    def _conclusion(self, refusals: Refusals) -> str:
+        """Return the plan's last line: whether the run would be granted now."""
+        if not self.document.destructive_tests:
+            return "NOTHING would be broken"
+        if hindered := _hindered(self.document, refusals, self.decisions, self.approval, self.trouble):
+            return hindered
+        if self.rejections or self.failures:
+            return "NOT ALL CLEAR: the tests are granted, but the cluster will be REJECTED; nothing was touched"
+        return _granted(self.document, self.decisions, len(self._running))
 
     def _gaps(self, cut: Cut) -> Iterator[str]:
         """Yield what an acceptance will lack, or may miss. No screen is too full for that."""
@@ -199,7 +225,8 @@ class PlanPage:
             yield from _findings("may be REJECTED", self.exceeded_limits, cut, remedies=True)
         rows = self.document.stays_unproven
         if rows:
-            yield from gap_lines("will stay unproven", rows, details=cut is Cut.NOTHING)
+            others = [row for row in rows if row not in self._failures_on_top]
+            yield from gap_lines("will stay unproven", others, details=cut is Cut.NOTHING)
         elif rows is not None and not self.exceeded_limits:  # None: the plan isn't for an acceptance
             yield "Nothing that we can foresee keeps the record from being complete."
 
@@ -249,8 +276,7 @@ class PlanPage:
             yield from not_granted(document.not_granted)
 
     def _warnings(self, cut: Cut) -> Iterator[str]:
-        for code in dict.fromkeys(warning.code for warning in self.warnings):
-            alike = [warning for warning in self.warnings if warning.code == code]
+        for alike in _by_code(self.warnings):
             yield from _findings("warning", alike, cut, remedies=cut < Cut.REMARKS)
         yield from self._trouble("warning")
 
@@ -262,8 +288,8 @@ class PlanPage:
 
         ``approval`` says why the signature is invalid. It is empty if that is valid, and None if none is needed.
         """
-        yield from _predicted_outcomes(self.decisions, cut)
-        for word in ("would not be proven", "will reject the run", _REFUSED):
+        yield from _predicted_outcomes(self.decisions, cut, self.rejections)
+        for word in ("would not be proven", _REFUSED):
             yield from _first_of(self._trouble(word), cut)
         if self.proposes:  # a new consent follows, so it doesn't matter what the present one refuses
             return
@@ -274,6 +300,11 @@ class PlanPage:
             yield f"second signature: REFUSED: {self.approval}"
         elif self.approval is not None:
             yield "second signature: valid"
+
+
+def _gist(text: str, width: int) -> str:
+    """Return the text without its later sentences if it needs several rows. Half a sentence would tell nothing."""
+    return text if len(text) <= width else re.split(r"(?<=\w\.) (?=[A-Z`])", text, maxsplit=1)[0]
 
 
 def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:
@@ -400,6 +431,7 @@ def not_granted(rows: Sequence[LeftOutTest]) -> Iterator[str]:
 
 
 _REFUSED, _UNPROVEN, _APART = "would be REFUSED", "will be NOT PROVEN", "does not apply"
+_REJECTED = "will be REJECTED"
 _NOT_RUN = (_REFUSED, _UNPROVEN, _APART)
 
 
@@ -411,7 +443,7 @@ def _outcomes(decisions: Decisions) -> dict[str, dict[str, Sequence[Finding]]]:
         reasons = {
             _REFUSED: decision.refused,
             "may be REFUSED": decision.doubts,
-            "will be REJECTED": decision.predicted,
+            _REJECTED: decision.predicted,
             _APART if does_not_apply else _UNPROVEN: decision.skipped,
         }
         for word, findings in reasons.items():
@@ -420,19 +452,29 @@ def _outcomes(decisions: Decisions) -> dict[str, dict[str, Sequence[Finding]]]:
     return outcomes
 
 
-def _predicted_outcomes(decisions: Decisions, cut: Cut) -> Iterator[str]:
-    """Yield the predicted outcomes, grouped by their findings' code: the findings, their remedies, and the tests."""
+def _predicted_outcomes(decisions: Decisions, cut: Cut, told: Sequence[Finding]) -> Iterator[str]:
+    """Yield the predicted outcomes, grouped by their findings' code: the findings, their remedies, and the tests.
+
+    The page already has the remedies of the findings in ``told``.
+    """
     for word, findings_by_test in _outcomes(decisions).items():
         if word in (_APART, _UNPROVEN) and cut >= Cut.REMARKS:  # the conclusion counts them
             continue
         findings = list(dict.fromkeys(chain(*findings_by_test.values())))
-        for code in dict.fromkeys(finding.code for finding in findings):
-            alike = [finding for finding in findings if finding.code == code]
-            yield from _findings(word, alike, cut, remedies=cut < Cut.ADVICE)
+        for alike in _by_code(findings):
+            is_told = all(finding in told for finding in alike)
+            yield from _findings(word, alike, cut, remedies=cut < Cut.ADVICE and not is_told)
             if cut < Cut.REPEATS:
-                yield f"  tests: {_tests_with(code, findings_by_test, len(decisions))}"
+                yield f"  tests: {_tests_with(alike[0].code, findings_by_test, len(decisions))}"
     if any(decision.doubts for decision in decisions.values()) and cut < Cut.REMARKS:
         yield "“may be” depends on the node that the run picks for the test, or on work that has to end first"
+
+
+def _by_code(findings: Sequence[Finding]) -> list[list[Finding]]:
+    groups: dict[str, list[Finding]] = {}
+    for finding in findings:
+        groups.setdefault(finding.code, []).append(finding)
+    return list(groups.values())
 
 
 def _tests_with(code: str, findings_by_test: Mapping[str, Sequence[Finding]], total: int) -> str:
@@ -466,8 +508,6 @@ def _with_the_rest(lines: Sequence[str], total: int) -> list[str]:
 
 
 def _word_for(reason: RunObstacle) -> str:
-    if reason.rejects:
-        return "will reject the run"
     if reason.blocks:
         return _REFUSED
     return "warning" if reason.warns else "would not be proven"
@@ -570,21 +610,14 @@ def _total(destructive: Sequence[PlanEntry], seconds: float) -> str:
     return f"{as_range(seconds)} in all{more}"
 
 
-def _conclusion(
-    document: RunPlan,
-    refusals: Refusals,
-    decisions: Decisions,
-    approval: str | None,
-    running: int,
-    trouble: Sequence[RunObstacle],
-) -> str:
-    """Return the plan's last line: whether the run would be granted now.
+def _hindered(
+    document: RunPlan, refusals: Refusals, decisions: Decisions, approval: str | None, trouble: Sequence[RunObstacle]
+) -> str | None:
+    """Return the last line of a plan whose tests would be refused or rejected; None for any other.
 
-    ``approval`` says why the second signature is invalid, and ``running`` counts the tests that will run.
+    ``approval`` says why the second signature is invalid.
     """
     count = len(document.destructive_tests)
-    if not count:
-        return "NOTHING would be broken"
     refused_by_site = {name for name, decision in decisions.items() if decision.refused}
     unconsented = {name for name, reasons in refusals.items() if reasons}
     if unconsented:
@@ -596,9 +629,7 @@ def _conclusion(
         return "REFUSED now: the consent grants it, and the cluster is not ready for it; nothing was touched"
     if foreseen_trouble := _foreseen(decisions):
         return f"NOT ALL CLEAR: of {_count(count)}, {foreseen_trouble}; the others are granted; nothing was touched"
-    if any(reason.rejects for reason in trouble):
-        return "NOT ALL CLEAR: the tests are granted, but a readiness check will reject the run; nothing was touched"
-    return _granted(document, decisions, running)
+    return None
 
 
 def _foreseen(decisions: Decisions) -> str:

@@ -76,10 +76,14 @@ class RecordOutlook(NamedTuple):
     """All that the record will lack."""
     is_begun: bool
     """Whether earlier runs have proven a part, and another run can add to it."""
-    will_reject: bool
-    """Whether a gap is a known failure, which no run ends and which nobody can accept."""
+    failures: Sequence[Gap]
+    """The gaps that are known failures, which no run ends and which nobody can accept."""
     proven: Mapping[str, str]
     """Id → name of each classic test, node and guest that will rest on a proof, of this run or an earlier one."""
+
+    @property
+    def will_reject(self) -> bool:
+        return bool(self.failures)
 
 
 def foreseen_gaps(

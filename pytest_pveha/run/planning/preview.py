@@ -125,7 +125,7 @@ class Preview:
     def tell(
         self, width: int | None, foresee_record: Callable[[Mapping[str, Finding]], RecordOutlook]
     ) -> tuple[list[str], bool]:
-        """Return the plan as lines of text, and whether the whole plan can run now.
+        """Return the plan as lines of text, and whether the whole plan can run now, and isn't known to fail.
 
         Writes the plan to the file that ``--pveha-plan-json`` names.
 
@@ -142,19 +142,21 @@ class Preview:
         document = replace(findings.document, risks=(*risks, *approval_risks))
         only_due, hindered = False, findings.expects_trouble
         gaps: Sequence[Gap] = ()  # without those of a new kernel, which no permission closes
+        failures: Sequence[Gap] = ()
         if findings.gaps is not None:
             record = foresee_record(findings.gaps)
             gaps = record.gaps
             reopened = findings.kernel_change.gaps(record.proven) if findings.kernel_change else []
             document = replace(document, stays_unproven=(*reopened, *gaps))
             only_due = record.is_begun
+            failures = record.failures
             hindered = hindered or record.will_reject
         checksum = self._save(document)
 
         consent_check = self._check_consent(document)
         steps = NextSteps(self._config, self._inventory, self._asked.purpose, only_due=only_due)
         page = self._page(document, checksum, risks, consent_check)
-        page = replace(page, next_step=self._next_step(consent_check, steps, hindered=hindered))
+        page = replace(page, failures=failures, next_step=self._next_step(consent_check, steps, hindered=hindered))
         proposal = []
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
@@ -163,7 +165,7 @@ class Preview:
             questions = _offer_lines([] if will_be_asked else offers, steps)
             page = replace(page, offers=[*findings.shortages, *self._withheld_restarts(gaps), *questions])
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
-        can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
+        can_run = not (consent_check.approval_problem or consent_check.lacks_consent or hindered)
         return [*lines, *proposal], can_run
 
     def _read_standing_window(self) -> Window | None:
@@ -341,6 +343,7 @@ class Preview:
             seconds=expected.each,
             trouble=findings.troubles,
             decisions=findings.decisions,
+            rejections=findings.rejections,
             exceeded_limits=list(exceeded_limits(self._inventory, self._running, findings.pace)),
             warnings=[*findings.warnings, *left_ha(guests_before, self._inventory.found)],
             risks=all_risks,

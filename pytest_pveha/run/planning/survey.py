@@ -10,6 +10,8 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge import recorded
+from pytest_pveha.judge.one_test import causes_of
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.renewals import renewals
 from pytest_pveha.readiness.silent import each_node_asked
@@ -66,6 +68,8 @@ class PlanFindings:
     decisions: Mapping[str, Decision] = field(default_factory=dict)
     troubles: list[PreflightAnswer] = field(default_factory=list)
     """Answers about other runs, our rights and missing papers that aren't yes."""
+    rejections: list[Finding] = field(default_factory=list)
+    """The findings of the readiness checks that will reject the run."""
     warnings: Sequence[Finding] = ()
     notices: list[str] = field(default_factory=list)
     pace: Pace = field(default_factory=Pace)
@@ -92,7 +96,7 @@ class PlanFindings:
         for decision in self.decisions.values():
             if decision.doubts or decision.predicted or decision.refused:
                 return True
-        return any(answer.blocks or answer.rejects for answer in self.troubles)
+        return bool(self.rejections) or any(answer.blocks for answer in self.troubles)
 
 
 class PlanSurvey:
@@ -180,13 +184,16 @@ class PlanSurvey:
 
     def _add_readiness(self, findings: PlanFindings, observer: Observer) -> Gate:
         """Add the results of the readiness checks, and return the gate that a run would meet."""
-        gate = Gate.of(shared_checks(observer), self._inventory)
+        results = shared_checks(observer)
+        rows = [result.row for result in results]
+        findings.rejections += causes_of("rejected", recorded.of_checks(rows, self._inventory.levels))
+        gate = Gate.of(results, self._inventory)
         findings.scene, gate = with_failovers(findings.scene, gate, self._inventory, observer)
         findings.warnings = gate.warnings
         answers = list(ask_configuration(self._inventory, observer))
         for answer in answers:
-            if answer.rejects:
-                findings.troubles.append(answer)
+            if answer.rejects and answer.finding:
+                findings.rejections.append(answer.finding)
         if not self._inventory.updating:
             findings.risks += risks_of_versions(answers)
         return gate
