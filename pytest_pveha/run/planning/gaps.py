@@ -176,11 +176,14 @@ def _nodes(
     power_losses = [test for test in tests if EVENT in test.fixtures]
     not_emptied = {why.subject: why for why in staging.without_turn}
     unfit = {why.subject: why for why in unfit_nodes(known, tests)}
+    # what a readiness check has found comes first, because no consent removes it
+    of_the_gate = {why.code for why in known.gate.narrow}
+    not_ready = {node: why for node, why in unfit.items() if why.code in of_the_gate}
     for node in known.inventory.model.nodes:
         tests_for_node = [test for test in power_losses if test.pin.node in ("", node)]
         if not grants(known.inventory, target=node):
             yield node, left_out.NODE_NOT_GRANTED(node=node)
-        elif why := not_emptied.get(node) or unfit.get(node):
+        elif why := not_ready.get(node) or not_emptied.get(node) or unfit.get(node):
             yield node, why
         elif not tests_for_node:
             yield node, NOT_LOST(node)

@@ -302,10 +302,16 @@ class Preview:
         return True
 
     def _useful_offers(self, gaps: Sequence[Gap]) -> list[Offer]:
-        """Return the offers, without restarts that neither save time nor close a gap of the acceptance record."""
+        """Return the offers, without restarts that neither save time nor close a gap of the acceptance record.
+
+        A guest that rejects the site needs its repair, and no permission.
+        """
         unproven = {gap.id for gap in gaps}
+        rejected = {finding.subject for finding in self._findings.rejections}
         useful = []
         for offer in self._findings.offers:
+            if offer.guests and rejected.issuperset(offer.guests):
+                continue
             if offer.option != MAY_RESTART or offer.saves_time or unproven.intersection(offer.guests):
                 useful.append(offer)
         return useful
