@@ -13,6 +13,7 @@ from tests.oracle import (
     accepted,
     announced,
     claims,
+    failed_entries,
     figures,
     one_story,
     pages,
@@ -88,7 +89,9 @@ class Watch:
             found = [Violation("no-record", str(missing))]
         now_sealed = sealed.folders(self._folder)
         found += sealed.check(self._sealed, now_sealed)
-        found += pages.check(sorted(now_sealed.keys() - self._sealed.keys()), words, output, healthy=healthy)
+        newly_sealed = sorted(now_sealed.keys() - self._sealed.keys())
+        found += pages.check(newly_sealed, words, output, healthy=healthy)
+        found += failed_entries.check(newly_sealed, exit_code, output)
         if _has_crashed(exit_code, output):
             found.append(Violation("crashed", f"The command ended with an internal error, and exit code {exit_code}."))
         if healthy and exit_code != 0:

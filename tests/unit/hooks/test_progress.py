@@ -13,7 +13,9 @@ import pytest
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.judge.caveats import NO_CONTENT
 from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import GateCheck, GateLine
 from pytest_pveha.results.report.junit import PROPERTY, properties
+from pytest_pveha.results.report.plan import rejection_lines
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.terms.finding import Finding
 
@@ -331,3 +333,22 @@ def test_a_trial_replaces_the_title_of_the_test_that_waits_for_it() -> None:
     shown.step = ""
     shown.tell(2.0, "waiting", "")
     assert screen.lines[0] == "test 1 of 2: A restore works."
+
+
+@pytest.mark.parametrize("isatty", [False, True])
+@pytest.mark.parametrize("answer", ["yes", "no"])
+def test_a_rejection_by_the_gate_replaces_the_first_good_news(*, isatty: bool, answer: str) -> None:
+    screen = Screen(isatty=isatty)
+    shown = progress(screen)
+    shown.await_gate(["not covered"])
+    shown.begin(0, 0, "Policy", only_looks=True)
+    shown.result(judged("accepted"))
+    shown.begin(0, 0, "A node is lost")
+    finding = Finding("disks", "fail", "rejected", "its disk is local", remedy="Move it")
+    check = GateCheck("disks", answer=answer, findings=[finding] if answer == "no" else [])
+    lines = [Line(1, 0, "", 0, "", GateLine.KIND, None, GateLine([check]).to_json())]
+    shown.tell_gate(lines)
+    shown.tell_gate([*lines, *lines])
+    shown.clear()
+    news = ["not covered", "proven          1 readiness test"] if answer == "yes" else list(rejection_lines([finding]))
+    assert screen.lines == news + ([] if isatty else ["test 2 of 2: A node is lost"])

@@ -14,8 +14,9 @@ from pytest_pveha.results.report.price import HEADING, SIDE_EFFECTS
 from pytest_pveha.run.plan import canonical, parse
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.limits import SLOW_RESTORE
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.price import DAMAGE, STOPS
-from pytest_pveha.terms.run_plan import RunPlan
+from pytest_pveha.terms.run_plan import Gap, RunPlan
 
 IDS = [f"vm:{101 + number}" for number in range(40)]
 RESTARTED, SHUT_DOWN, MIGRATED = IDS[:8], IDS[8:11], IDS[11:]
@@ -117,3 +118,29 @@ def test_side_effects_belong_to_faults_that_exist() -> None:
 def test_only_long_lists_of_guests_are_shortened() -> None:
     text = "ct:1 on pve1, vm:2 on pve2, vm:3 on pve1, vm:4 on pve3. Also vm:5, vm:6, vm:7."
     assert with_short_lists(text) == "ct:1 on pve1 and 3 more. Also vm:5, vm:6, vm:7."
+
+
+@pytest.mark.parametrize("kinds", [["power-cut"], list(by_kind())])
+def test_a_known_rejection_comes_first_with_its_remedy_however_full_the_screen(kinds: list[str]) -> None:
+    disk = Finding("disks", "fail", "rejected", "vm:101 has a local disk", remedy="Move the disk")
+    lines = PlanPage(document(SPARED, kinds), "", {}, risks=RISKS, rejections=[disk]).lines()
+    assert (disk.text in lines[0], disk.remedy in lines[1], lines[-1].partition(":")[0]) == (
+        True,
+        True,
+        "NOT ALL CLEAR",
+    )
+
+
+def test_a_failure_of_the_record_comes_first_and_only_once() -> None:
+    failure = Gap("vm:101", "web", "It came back too late.", "Let it boot faster.")
+    planned = replace(document(SPARED[-3:], ["power-cut"]), stays_unproven=(failure,))
+    lines = PlanPage(planned, "", {}, failures=[failure]).lines()
+    assert [number for number, line in enumerate(lines) if failure.why in line] == [0]
+    assert lines[-1].partition(":")[0] == "NOT ALL CLEAR"
+
+
+def test_a_full_screen_shortens_a_notice_only_by_whole_sentences() -> None:
+    first = f"{', '.join(IDS[:12])} have no probe, so nobody measures when they are back."
+    notices = [f"{first} Give them one.", first]
+    lines = PlanPage(document(SPARED, list(by_kind())), "", risks=RISKS * 4, notices=notices).lines()
+    assert lines[-2:] == [first, first]
