@@ -107,6 +107,12 @@ pipeline {
                         }
                     }
                     archiveArtifacts(artifacts: 'pveha-build/**', allowEmptyArchive: true)
+                    script {
+                        // The job's page has a link only if the last successful build has published something.
+                        if (tested in [0, 10] && !wrote('journal.jsonl')) {
+                            sh 'cd "$REPORTS" && ls -t */acceptance/*/acceptance.html 2>/dev/null | head -n 1 | xargs -r dirname | xargs -r cp -r --parents -t "$WORKSPACE/pveha-build"'
+                        }
+                    }
                     publishHTML(target: [
                         reportName: 'HA report', reportDir: 'pveha-build', reportFiles: '*/2*/report.html,*/acceptance/*/acceptance.html',
                         keepAll: true, alwaysLinkToLastBuild: true, allowMissing: true,

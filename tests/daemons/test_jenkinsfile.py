@@ -41,7 +41,7 @@ def mail(subject: str, first_line: str) -> str:
     ("pveha", "noticed"),
     [
         ({"WRITES": "journal record"}, ["run", *BOTH, "passed: accepted"]),
-        ({}, ["run", "passed: nothing was due"]),
+        ({}, ["run", "link: prod/acceptance/2026-old/acceptance.html", "passed: nothing was due"]),
         ({"run": "1", "WRITES": "journal record"}, ["run", *BOTH, mail("REJECTED", "the summary"), "failed"]),
         (
             {"run": "9", "WRITES": "journal record"},
@@ -75,9 +75,11 @@ def test_a_build_tells_what_it_did(tmp_path: Path, pveha: dict[str, str], notice
     if java is None or shutil.which("groovy") is None:
         pytest.skip("groovy and java are not installed: python3 tests/daemons/packages.py")
     older = tmp_path / "pveha-reports" / "ha" / "prod" / "prod" / "2026-old"
-    for folder in (older, tmp_path / "bin", tmp_path / "workspace"):
+    record = older.parent / "acceptance" / older.name
+    for folder in (older, record, tmp_path / "bin", tmp_path / "workspace"):
         folder.mkdir(parents=True)
     (older / "journal.jsonl").touch()
+    (record / "acceptance.html").touch()
     (tmp_path / "bin" / "pveha").write_text(PVEHA)
     (tmp_path / "bin" / "pveha").chmod(0o755)
     places = {
