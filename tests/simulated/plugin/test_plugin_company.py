@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.oracle import failed_entries
 from tests.simulated.plugin.plugin_kit import CALM, SITE, Bench
 
 FOREIGN_CONFTEST = """
@@ -247,6 +248,7 @@ def test_a_missing_guest_of_the_cluster_shuts_the_gate(bench: Bench) -> None:
         (one["code"], one["subject"]) for one in result.test("test_one")["findings"]
     ]
     assert result.test("test_one")["verdict"] == "not proven"
+    assert list(failed_entries.check([result.folder], result.code, result.out)) == []
 
 
 @pytest.mark.slow

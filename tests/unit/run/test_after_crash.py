@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from xml.etree import ElementTree
 
 import pytest
 
@@ -194,6 +195,8 @@ def test_a_heal_seals_the_run_once_and_prints_the_rest(crashed: Crashed) -> None
     assert read(crashed.folder / "journal.jsonl")[-1].data["exit_reason"] == "crashed"
     assert json.loads((crashed.folder / "environment.json").read_bytes())["sealed_by"] == "pveha heal"
     assert "it crashed" in (crashed.folder / "report.html").read_text()
+    failed_cases = ElementTree.parse(crashed.folder / "junit.xml").iterfind(".//*[failure]")
+    assert [case.get("name") for case in failed_cases] == ["run"]
     assert (crashed.heal(), check_manifest(crashed.folder), crash_notice(crashed.inventory)) == ([], [], None)
 
 
