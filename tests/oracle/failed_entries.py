@@ -21,16 +21,15 @@ def check(sealed: Collection[Path], exit_code: int, output: str) -> Iterator[Vio
     """Compare the verdict of each run that the command has sealed with what pytest's reporters show."""
     records = [_json(folder / "acceptance.json") for folder in sealed if (folder / "acceptance.json").is_file()]
     record_has_failed = any(record["verdict"] in _FAILED for record in records)
-    for run in sealed:
-        if not (run / "verdict.json").is_file() or not (run / "environment.json").is_file():
-            continue
+    runs = [folder for folder in sealed if (folder / "verdict.json").is_file()]
+    for run in runs:
         verdict = _json(run / "verdict.json")
         if verdict["scope"] == "watch":  # it runs without pytest
             continue
         has_failed = verdict["verdict"] in _FAILED or record_has_failed
         # pytest may also fail for a test of another project, which has no verdict
         is_accepted = verdict["verdict"].startswith("accepted") and not has_failed and exit_code != 1
-        for place, shows_failure in _places(run, output):
+        for place, shows_failure in _places(run, output if len(runs) == 1 else ""):
             if has_failed and not shows_failure:
                 yield Violation("green-rejection", f"The site is rejected or dirty, and {place} has no failure.")
             elif is_accepted and shows_failure:
