@@ -62,8 +62,8 @@ class NodeShares:
             else:
                 node = self._server_of_path(drive.volume, home, is_shared=drive.shared)
             if node:
-                use = "medium" if drive.medium else "disk"
-                needs.append(ServedNeed(node, drive.key, drive.storage or drive.volume, use))
+                where = drive.storage or drive.volume
+                needs.append(ServedNeed(node, drive.key, where, "medium" if drive.medium else "disk"))
         for path in hardware.paths:
             if not path.optional and (node := self._server_of_path(path.path, home, is_shared=False)):
                 needs.append(ServedNeed(node, path.setting, path.path, "medium"))
