@@ -31,6 +31,7 @@ import measured as on_a_clock  # noqa: E402
 from measured import Outcome, Told  # noqa: E402
 
 from benchmarks import large, presets  # noqa: E402
+from pytest_pveha.acceptance.status import without_garbage_collection  # noqa: E402
 from pytest_pveha.results.comparison.noise import compare  # noqa: E402
 from pytest_pveha.results.history import HistoryEntry, read_runs  # noqa: E402
 from pytest_pveha.results.history.folder import read_folder, stamp  # noqa: E402
@@ -56,6 +57,7 @@ PARTS = (
     "load",
     "history",
     "record",
+    "verify",
     "sites",
     "paths",
     "clock",
@@ -72,6 +74,9 @@ PARTS = (
 EARLIER = 1000
 RECORDED = 200
 SITES = 50
+WEEKS = 13
+LARGE_JOURNAL = 377
+"""The megabytes of the journal of an acceptance with 16 nodes and 300 guests."""
 SHORT = ROOT / "tests" / "support" / "short_suite.py"
 REFERENCE = {"other-1": (120, 155, "127–147 s"), "crm-master": (175, 205, "177 s")}
 """Role → the range the simulated site must stay in (s), and what a PVE 9.1.9 control plane of that shape measured."""
@@ -231,6 +236,36 @@ def record() -> bool:
     seconds = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
     say(f"record: {seconds:.1f} CPU seconds for {counted} stored runs (goal: at most 10)")
     return seconds <= 10 and counted == RECORDED
+
+
+def verify() -> bool:
+    """Wall time of ``pveha verify`` for a quarter's weekly runs. They are copies of a released acceptance."""
+    with whole_run.place() as here:
+        with tarfile.open(ROOT / "tests" / "released" / "2cbc4469" / "run.tar.xz") as archive:
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)
+            archive.extractall(here.folder)
+        (run,) = here.folder.glob("reports/office/2*")
+        megabytes, site = (run / "journal.jsonl").stat().st_size / 1e6, here.folder / "many" / "office"
+        with without_garbage_collection():  # once only, because a process checks the same journal's chain only once
+            begin = time.process_time()
+            entry = read_folder(run)
+            per_megabyte = (time.process_time() - begin) / megabytes
+        for week in range(WEEKS):
+            began = datetime.now(UTC) - timedelta(weeks=week)
+            shutil.copytree(run, site / f"{began:%Y%m%dT%H%M%SZ}-{entry.past.run}", copy_function=os.link)
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", here.folder / "key"], check=True)
+        timed([sys.executable, "-m", "pytest_pveha", "acceptance", "site.yml", "--reports=many", "--no-connect"], here)
+        (written,) = site.glob("acceptance/*/acceptance.json")
+        before = resource.getrusage(resource.RUSAGE_CHILDREN)
+        wall = large.seconds_to_verify(written)
+        after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    cpu = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+    say(
+        f"verify, {WEEKS} runs on 3 nodes with {WEEKS * megabytes:.0f} MB of journals: {wall:.1f} s (goal: under 30), "
+        f"with {cpu:.1f} s of CPU. Judging takes {per_megabyte:.2f} CPU seconds for each MB, which would be "
+        f"{per_megabyte * LARGE_JOURNAL:.0f} s for the {LARGE_JOURNAL} MB of 16 nodes and 300 guests"
+    )
+    return wall < 30
 
 
 def sites() -> bool:
@@ -436,7 +471,8 @@ def acceptance(guests: int) -> bool:
         f"{cost.megabytes:.0f} MB, including the simulator; exit code {cost.exit_code}; the record is complete: "
         f"{'yes' if cost.is_complete else 'NO'}"
     )
-    return cost.is_complete and cost.exit_code == 0
+    say(f"verify of that record: {cost.verify_seconds:.0f} s (goal: under 30)")
+    return cost.is_complete and cost.exit_code == 0 and cost.verify_seconds < 30
 
 
 def incident() -> bool:
@@ -543,6 +579,7 @@ def main() -> int:
         "load": load,
         "history": history,
         "record": record,
+        "verify": verify,
         "sites": sites,
         "paths": paths,
         "world": world,

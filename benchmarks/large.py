@@ -7,6 +7,9 @@ import os
 import resource
 import subprocess
 import sys
+import time
+from math import inf
+from pathlib import Path
 from typing import NamedTuple
 
 from pytest_pveha.clock import SECOND
@@ -39,6 +42,8 @@ class RunCost(NamedTuple):
     cpu: float
     megabytes: float
     """These two are of one process, which plays the run, its simulated site, the judge and the record."""
+    verify_seconds: float
+    """The wall time of ``pveha verify`` for that record; infinite if it fails."""
 
 
 def of_plan(nodes: int, guests: int) -> PlanCost:
@@ -70,7 +75,17 @@ def of_run(nodes: int, guests: int) -> RunCost:
         if not is_complete:
             print(ended.output)
         first, *_, last = read(site.latest / "journal.jsonl")
-    return RunCost(ended.returncode, is_complete, (last.mono - first.mono) / SECOND / 3600, cpu, megabytes)
+        verify_seconds = seconds_to_verify(records[0])
+    hours = (last.mono - first.mono) / SECOND / 3600
+    return RunCost(ended.returncode, is_complete, hours, cpu, megabytes, verify_seconds)
+
+
+def seconds_to_verify(record: Path) -> float:
+    """Return the wall time of ``pveha verify`` in a new process; infinite unless it computes the same record."""
+    begin = time.monotonic()
+    words = [sys.executable, "-m", "pytest_pveha", "verify", str(record)]
+    done = subprocess.run(words, env=os.environ | COLD, capture_output=True, text=True, check=False)
+    return time.monotonic() - begin if done.returncode == 0 and "NOT C" not in done.stdout else inf
 
 
 _USED: list[tuple[float, float]] = []

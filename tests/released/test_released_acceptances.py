@@ -11,6 +11,7 @@ from interface import lost
 from releases import keep_proofs, unpack
 from test_released_suite import shape
 
+from pytest_pveha.acceptance.audit.recompute import recompute
 from tests.simulated.cli.commands.cli_kit import Shell
 
 pytestmark = pytest.mark.slow
@@ -42,6 +43,8 @@ def test_the_run_still_completes_a_record_with_the_same_keys(shell: Shell, site:
     assert run.name in (new / "SOURCES").read_text(encoding="utf-8")
     then, now = (json.loads((folder / "acceptance.json").read_bytes()) for folder in (old, new))
     assert (done.code, now["verdict"]) == (0, then["verdict"]), done.out
+    again = recompute(new)
+    assert (again.findings, again.limit) == ([], "")
     assert shell.pveha("due", "site.yml").code == 0
     # a list that was empty had no keys to lose
     assert [loss for loss in lost(shape(then), shape(now)) if " was None and is " not in loss] == []

@@ -151,9 +151,9 @@ def _judged_again(site: Path, inputs: RecordInputs, result: Recomputation) -> Ar
             entries[name] = judged
     older = sum(rules_of(site / name / JOURNAL) != RULES for name in entries)
     if len(entries) > older:
-        result.says("runs", f"{len(entries) - older} of {count(len(runs), 'run')}, judged again, give their verdicts")
+        result.says("runs", f"judged again, with the same verdict: {len(entries) - older} of {len(runs)}")
     if older:
-        result.says("runs", f"{older} of {count(len(runs), 'run')} had other rules, so their sealed verdicts count")
+        result.says("runs", f"made under other rules, so that the sealed verdict counts: {older} of {len(runs)}")
     if lacking:
         result.says("record", f"NOT COMPUTED AGAIN: {listed(lacking)}")
     return None if lacking or len(entries) < len(runs) else archive_of(site, inputs, entries)

@@ -74,6 +74,7 @@ class Owner:
                 self._log(f"##### {self.step}")
                 name, *arguments = self.step.split()
                 getattr(self, name)(*arguments)
+            self._verify_a_record(Random(str(steps)))
         except Broken as broken:
             self._note(broken.violations)
         if self.violations:
@@ -271,6 +272,13 @@ class Owner:
             self._note(signed_record.check_job(record, reality, is_idle=is_idle, has_run=has_run))
         if self._defects and not record.is_complete and (self.is_thorough or not record.lacking):
             self._note(signed_record.check(self._accept_everything(), reality))
+
+    def _verify_a_record(self, lot: Random) -> None:
+        """Compute one of the records again, beside all that came later. Each would cost seconds."""
+        record = lot.choice(sorted(self.site.reports.glob("*/acceptance/*/acceptance.json")))
+        ended = self.type("verify", str(record))
+        if ended.returncode != 0 or "NOT CHECKED" in ended.output or "NOT COMPUTED" in ended.output:
+            self._note([Violation("false-alarm", f"Nobody has edited {record}, and verify doesn't confirm it.")])
 
     def _write_record(self, *words: str) -> Record:
         pattern = "*/acceptance/*/acceptance.json"

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from pytest_pveha.acceptance.audit.recompute import recompute
 from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.standby import DRILL
 from pytest_pveha.acceptance.status import read_status
@@ -38,7 +39,11 @@ simulator:
 
 
 def record_of(here):
-    return json.loads(max(here.reports.rglob("acceptance.json"), key=lambda path: path.stat().st_mtime).read_text())
+    """Return the newest record, which must follow from its sealed inputs."""
+    newest = max(here.reports.rglob("acceptance.json"), key=lambda path: path.stat().st_mtime)
+    again = recompute(newest.parent)
+    assert (again.findings, again.limit) == ([], "")
+    return json.loads(newest.read_text())
 
 
 def test_init_describes_a_single_node_as_a_standby_that_can_be_planned(tmp_path):
