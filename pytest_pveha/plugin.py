@@ -210,8 +210,10 @@ def _names_site(config: pytest.Config) -> bool:
 
 def _describes_site(path: Path) -> bool:
     """Return whether the file looks like an inventory of ours. Another plugin's ``--inventory`` has another format."""
+    from pytest_pveha.whole_files import read_whole, text_of
+
     try:
-        text = path.read_text(encoding="utf-8", errors="replace")
+        text = text_of(read_whole(path))
     except OSError:
         return False
     return all(re.search(rf"^{block}:", text, re.MULTILINE) for block in ("site", "cluster", "nodes"))

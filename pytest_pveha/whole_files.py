@@ -1,4 +1,7 @@
-"""Write files atomically: after a full disk or a crash, a file has its old content or all of the new one."""
+"""Read the files that users name, and write files atomically.
+
+After a full disk or a crash, a file has its old content or all of the new one.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,33 @@ from pathlib import Path
 from pytest_pveha.terms.sealed import sealed_around
 
 _WRITABLE = stat.S_IWUSR | stat.S_IWGRP | stat.S_IWOTH
+
+LARGEST = 32 * 1024 * 1024
+"""Bytes. No key, list of keys, certificate or plan is larger."""
+
+
+def read_whole(path: Path) -> bytes:
+    """Return a small file's content. Raises OSError, also at once for a huge file that was named by mistake."""
+    with path.open("rb") as file:
+        content = file.read(LARGEST + 1)
+    if len(content) > LARGEST:
+        raise OSError(errno.EFBIG, f"it is larger than {LARGEST >> 20} MiB, so it is the wrong file", str(path))
+    return content
+
+
+def encoding_of(raw: bytes) -> str:
+    """Return the file's codec, which keeps a byte order mark. Editors on Windows may save in UTF-16."""
+    if raw.startswith((b"\xfe\xff", b"\0")):
+        return "utf-16-be"
+    if raw.startswith(b"\xff\xfe") or raw[1:2] == b"\0":
+        return "utf-16-le"
+    return "utf-8"
+
+
+def text_of(raw: bytes) -> str:
+    """Decode UTF-8 or UTF-16 without byte order marks, and with Unix line ends. A wrong byte becomes ``\\xf6``."""
+    text = raw.decode(encoding_of(raw), errors="backslashreplace")
+    return text.replace("\ufeff", "").replace("\r\n", "\n").replace("\r", "\n")
 
 
 def write_whole(path: Path, content: bytes, mode: int = 0o666, *, new: bool = False, of_seal: bool = False) -> None:

@@ -31,6 +31,7 @@ from pytest_pveha.inventory.corrections import (
     split,
 )
 from pytest_pveha.terms.site_size import SUPPORTED
+from pytest_pveha.whole_files import encoding_of
 
 MAX_BYTES = 512 * 1024
 """Largest accepted inventory. One of 32 nodes and 1,000 guests, fully described, has 310 KiB and takes 1.3 s."""
@@ -214,15 +215,6 @@ def _bytes(path: Path) -> bytes:
 
 def _why(error: Exception) -> str:
     return (error.strerror or type(error).__name__) if isinstance(error, OSError) else "not a usable file name"
-
-
-def encoding_of(raw: bytes) -> str:
-    """Return the file's codec, which keeps a byte order mark. Editors on Windows may save in UTF-16."""
-    if raw.startswith((b"\xfe\xff", b"\0")):
-        return "utf-16-be"
-    if raw.startswith(b"\xff\xfe") or raw[1:2] == b"\0":
-        return "utf-16-le"
-    return "utf-8"
 
 
 def _text(document: Document, raw: bytes) -> str:

@@ -191,7 +191,17 @@ _pool = _pattern(_POOL, "the name of a resource pool")
 _version = _pattern(_VERSION, 'a version in quotes, like "9.1" or "9.1.9"')
 _token = _pattern(r"[^\s@!/:]+@[^\s@!/:]+![A-Za-z][A-Za-z0-9._-]+", 'an API token\'s id, like "pveha@pve!run"')
 _digest = _pattern(_DIGEST, "sha256: and 64 hex digits, as `pveha check -v FILE` prints it")
-_label = _pattern(r"\S(.{0,126}\S)?", "a short text on one line")
+_one_line = _matching(r"\S(.{0,126}\S)?", "a short text of at most 128 characters")
+
+
+def _short_text(value: object) -> str:
+    """Join the lines of a text that YAML's ``>`` or ``|`` has left with line breaks."""
+    if isinstance(value, str) and "\n" in value:
+        value = " ".join(filter(None, (line.strip(" ") for line in value.split("\n"))))
+    return _one_line(value)
+
+
+_label = BeforeValidator(_short_text), WithJsonSchema({"type": "string", "pattern": r"^(\S([\s\S]{0,126}\S)?\n*)$"})
 _storage = _pattern(r"[A-Za-z][A-Za-z0-9._-]{1,99}", "a storage id as in /etc/pve/storage.cfg")
 _mac = _pattern(r"[0-9A-Fa-f]{2}([:-][0-9A-Fa-f]{2}){5}", 'a MAC address like "02:00:5e:10:00:01"')
 _guid = _pattern(r"[0-9A-Fa-f]{8}-?([0-9A-Fa-f]{4}-?){3}[0-9A-Fa-f]{12}", "a GUID as `ipmitool mc guid` prints it")

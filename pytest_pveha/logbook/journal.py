@@ -32,6 +32,7 @@ from pytest_pveha.errors import EvidenceError, SiteBusy, Unrecorded
 from pytest_pveha.logbook.kinds import KINDS, LineData, Note, RunOpen
 from pytest_pveha.logbook.kinds import Write as Write
 from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.whole_files import LARGEST
 
 log = logging.getLogger(__name__)
 
@@ -371,7 +372,11 @@ def being_written(path: Path) -> bool:
 
 def _read_bytes(path: Path) -> bytes:
     try:
-        return path.read_bytes()
+        with path.open("rb") as file:
+            is_huge = os.fstat(file.fileno()).st_size > LARGEST
+            if is_huge and not file.peek().startswith(b'{"data":'):  # a wrong file must not fill the memory
+                _refuse(path, 1, "is not a journal line")
+            return file.read()
     except OSError as error:
         raise EvidenceError(f"{path}: cannot read the journal: {error.strerror}") from error
 

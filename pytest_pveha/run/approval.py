@@ -19,6 +19,7 @@ from pytest_pveha.logbook.evidence.approved import NAMESPACE, PLAN, SUFFIX
 from pytest_pveha.logbook.evidence.manifest import write_durably
 from pytest_pveha.run.plan import digest, parse, period_of
 from pytest_pveha.terms.run_plan import ConsentPeriod, PlanEntry, RunPlan
+from pytest_pveha.whole_files import read_whole
 
 _AGAIN = "have the plan made and approved again"
 
@@ -90,7 +91,7 @@ def approved(
         signed = inventory.file(consent.approval.file)
         raw = _read(signed.with_name(signed.name.removesuffix(SUFFIX)), "the plan")
         signature = _read(signed, "the approval").decode("utf-8", errors="replace")
-        allowed = sshsig.allowed_text(_read(inventory.file(consent.approval.allowed_signers), "allowed_signers"))
+        allowed = sshsig.read_allowed(inventory.file(consent.approval.allowed_signers), "allowed_signers")
         approval = _signed(raw, signature, allowed, inventory, sealing_key)
         refused = next(_objections(parse(raw, "the approved plan"), inventory, tests, now), None)
     except (PvehaError, OSError) as error:
@@ -170,7 +171,7 @@ def _span(window: ConsentPeriod | None) -> str:
 
 def _read(path: Path, what: str) -> bytes:
     try:
-        return path.read_bytes()
+        return read_whole(path)
     except OSError as error:
         raise UsageError(
             f"{what}, {path}, cannot be read ({error.strerror}); "

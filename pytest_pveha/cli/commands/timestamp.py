@@ -9,7 +9,7 @@ from pathlib import Path
 from pytest_pveha.cli.commands.judge import folder_of
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import BadSignature, UsageError
-from pytest_pveha.whole_files import rewrite
+from pytest_pveha.whole_files import read_whole, rewrite
 
 STAMPED, NOT_VALID = 0, 1
 
@@ -102,6 +102,6 @@ def _write_query(options: argparse.Namespace, url: str | None, query: bytes, *, 
 
 def _read(path: Path) -> bytes:
     try:
-        return path.read_bytes()
+        return read_whole(path)
     except OSError as error:
         raise UsageError(f"--reply {path}: cannot be read ({error.strerror})") from None

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.values import host_port
+from pytest_pveha.whole_files import read_whole
 
 Place = tuple[str, int]
 """A host and a port."""
@@ -31,7 +32,7 @@ class Forwards:
             UsageError: the file can't be read, or has another line.
         """
         try:
-            lines = path.read_text(encoding="utf-8").splitlines()
+            lines = read_whole(path).decode("utf-8-sig").splitlines()
         except (OSError, UnicodeDecodeError) as error:
             why = error.strerror if isinstance(error, OSError) else "it is no text"
             raise UsageError(f"{path}: cannot be read: {why}") from None

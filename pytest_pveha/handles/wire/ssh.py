@@ -37,6 +37,7 @@ from pytest_pveha.handles.wire.streams import CHUNK, Stream
 from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, Hold, reason
 from pytest_pveha.handles.wire.transport import Caller, DirectTransport, SshConnection, transport_of
 from pytest_pveha.passes import forget, once_per_pass
+from pytest_pveha.whole_files import read_whole
 
 KEEPALIVE_SECONDS = 15
 """Keeps firewalls from dropping an idle connection. Only with live clocks, because it runs in real time."""
@@ -573,7 +574,7 @@ def _private_key(path: Path) -> paramiko.PKey:
 
 def _loaded(path: Path) -> paramiko.PKey:
     """Return the private key in the file. paramiko would take a byte-order mark for part of the first line."""
-    raw = path.read_bytes()
+    raw = read_whole(path)
     if raw.startswith(codecs.BOM_UTF8):
         text = raw.decode("utf-8-sig", errors="replace")
         for kind in paramiko.key_classes:
@@ -610,7 +611,7 @@ def _read_known_hosts(path: Path, target: SshTarget) -> _HostKeys:
     keys_by_marker: dict[str, list[tuple[paramiko.PKey, str]]] = {"": [], _REVOKED: []}  # (key, file:line)
     authorities = []
     try:
-        raw = path.expanduser().read_bytes()
+        raw = read_whole(path.expanduser())
     except OSError as error:
         raise UsageError(f"{path}: known_hosts cannot be read: {error.strerror}") from None
     for number, line in enumerate(raw.removeprefix(codecs.BOM_UTF8).split(b"\n"), 1):

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives import serialization
 
 from pytest_pveha.errors import ProtocolError, UnknownCertificate, UsageError
 from pytest_pveha.handles.wire.tcp import Address, Hold
+from pytest_pveha.whole_files import read_whole
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +50,7 @@ class Trust:
         # PVE's default CA has no key usage extension (RFC 5280 §4.2.1.3), which Python >= 3.13 refuses by default
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         try:
+            read_whole(self.ca_file)  # OpenSSL would search a huge file to its end
             context.load_verify_locations(cafile=self.ca_file)
         except (OSError, ssl.SSLError) as error:
             raise UsageError(f"{self.ca_file}: cannot be read as a CA file in PEM: {error}") from None

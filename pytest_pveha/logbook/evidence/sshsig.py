@@ -7,7 +7,6 @@ OpenSSH PROTOCOL.sshsig and PROTOCOL.key; ssh-keygen(1), ALLOWED SIGNERS.
 from __future__ import annotations
 
 import base64
-import codecs
 import fnmatch
 import hashlib
 import os
@@ -27,6 +26,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa
 
 from pytest_pveha import linux
 from pytest_pveha.errors import BadSignature, EvidenceError
+from pytest_pveha.whole_files import read_whole, text_of
 
 NAMESPACE = "pveha-evidence"
 """The namespace of a run's seal. A signature in one namespace is not valid in another."""
@@ -41,6 +41,7 @@ _WIDTH = 70
 _MINIMUM_RSA_BITS = 2048
 _IDENTITY = re.compile(r"[A-Za-z0-9][A-Za-z0-9@._+-]*")
 _PUBLIC = re.compile(rb"\s*((?:ssh|ecdsa|sk)-[\w@.-]+) +([A-Za-z0-9+/=]+)(\s|$)")
+_ENCODED_KEY = re.compile(r"[ \t](AAAA\S+)")
 _BARE = re.compile(
     r"^[ \t]*(?P<type>(?:ssh|ecdsa|sk)-[\w@.-]+)[ \t]+(?P<key>AAAA[A-Za-z0-9+/=]+)(?P<comment>.*)", re.MULTILINE
 )
@@ -168,7 +169,7 @@ def owner(key_path: Path) -> str:
     key_base64 = base64.b64encode(public_key(key_path)).decode()
     for path in (Path(f"{key_path}.pub"), key_path):
         with suppress(OSError):
-            if (line := _BARE.match(allowed_text(path.read_bytes()))) and line["key"] == key_base64:
+            if (line := _BARE.match(text_of(read_whole(path)))) and line["key"] == key_base64:
                 return _owner(key_base64, line["comment"])
     return _owner(key_base64, "")
 
@@ -295,7 +296,7 @@ def _key(path: Path) -> _Key:
     """
     try:
         mode = path.stat().st_mode
-        raw = path.read_bytes()
+        raw = read_whole(path)
     except OSError as error:
         raise EvidenceError(
             f"signing key {path}: cannot be read ({error.strerror}); "
@@ -431,11 +432,40 @@ def _check(signature: Signature, data: bytes, armored: str) -> None:
 
 
 def allowed_text(raw: bytes) -> str:
-    """Decode an allowed_signers file. It may have a byte order mark, and comments in another encoding.
+    """Decode an allowed_signers file."""
+    return text_of(raw)
 
-    A byte that is not UTF-8 becomes text such as ``\\xf6``.
+
+def read_allowed(path: Path, what: str) -> str:
+    """Return the text of an allowed_signers or ``.pub`` file, also one from Windows. ``what`` names it in errors.
+
+    Raises:
+        EvidenceError: it can't be read, or has no public key. That says nothing about any signature.
     """
-    return raw.removeprefix(codecs.BOM_UTF8).decode("utf-8", errors="backslashreplace")
+    try:
+        text = text_of(read_whole(path))
+    except OSError as error:
+        raise EvidenceError(f"{what} {path}: cannot be read ({error.strerror})") from error
+    if text.lstrip().startswith("-----BEGIN") and "PRIVATE KEY-----" in text:
+        raise EvidenceError(f"{what} {path}: is a private key; name its public half, usually {path}.pub")
+    if not any(map(_is_whole_key, _ENCODED_KEY.findall(text))):
+        raise EvidenceError(
+            f"{what} {path}: has no whole public key; expected lines like “ops@example.org ssh-ed25519 AAAA…”, each "
+            "key on one line"
+        )
+    return text
+
+
+def _is_whole_key(encoded: str) -> bool:
+    """Return whether this is a series of strings with their lengths, as each public key is (RFC 4253, section 6.6)."""
+    try:
+        blob = base64.b64decode(encoded, validate=True)
+    except ValueError:
+        return False
+    end = 0
+    while end < len(blob):
+        end += 4 + int.from_bytes(blob[end : end + 4])
+    return end == len(blob)
 
 
 def _owners(signature: Signature, allowed: str) -> list[str]:

@@ -26,6 +26,7 @@ from pytest_pveha.logbook.evidence.manifest import (
     is_plain_file,
     write_durably,
 )
+from pytest_pveha.whole_files import read_whole, text_of
 
 MEDIA_TYPE: Final = "application/timestamp-query"
 """The request's media type: RFC 3161, section 3.4."""
@@ -201,7 +202,7 @@ def _manifest(run_dir: Path) -> Path:
 
 def _certificates(path: Path) -> bytes:
     try:
-        content = path.read_bytes()
+        content = text_of(read_whole(path)).encode()
     except OSError as error:
         raise EvidenceError(f"{path}: the authority's certificates cannot be read ({error.strerror})") from None
     if b"-----BEGIN CERTIFICATE-----" not in content:
