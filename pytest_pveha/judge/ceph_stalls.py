@@ -54,7 +54,7 @@ def ceph_stalls(facts: RunFacts) -> list[dict[str, Any]]:
         rows.append(
             {
                 "test": name,
-                "began": utc_of(facts.first, stall.begin),
+                "began": utc_of(facts, stall.begin),
                 "low": seconds_down(stall.low),
                 "high": None if stall.high is None else seconds_up(stall.high),
                 "observed": stall.observed,

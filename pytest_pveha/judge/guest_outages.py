@@ -29,7 +29,6 @@ from pytest_pveha.judge.outages import (
 )
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
-from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import NEVER, TaskRecord
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, SILENCED
@@ -99,7 +98,7 @@ def _row(facts: RunFacts, test: TestFacts, sid: str, outage: Downtime) -> dict[s
     lost = standstills.lost_within(facts, outage.spell.possibly)
     row: dict[str, Any] = {
         "cause": _cause(test, sid, scene.running(test)[sid], outage.spell),
-        "began": utc_of(facts.first, outage.began_by),
+        "began": utc_of(facts, outage.began_by),
         "low": seconds_down(outage.low),
         "high": None if outage.high is None else seconds_up(outage.high + lost),
         "observed": outage.observed,
@@ -365,12 +364,14 @@ def _is_aimed_at(test: TestFacts, sid: str, home: str) -> bool:
     return any({sid, home}.intersection(fault.down) for fault in test.faults)
 
 
-def utc_of(first: Line | None, mono: int) -> str | None:
+def utc_of(facts: RunFacts, mono: int) -> str | None:
     """Return the moment to a second, by the run's first line."""
+    first = facts.first
     if first is None:
         return None
     try:
-        moment = datetime.fromisoformat(first.utc) + timedelta(microseconds=(mono - first.mono) // 1000)
+        elapsed = mono - first.mono + standstills.lost_before(facts, mono)
+        moment = datetime.fromisoformat(first.utc) + timedelta(microseconds=elapsed // 1000)
     except (ValueError, OverflowError):
         return None
     return f"{moment:%Y-%m-%dT%H:%M:%S}Z"

@@ -30,5 +30,10 @@ def instead_of(findings: Sequence[Finding], test: TestFacts) -> list[Finding]:
 
 def lost_within(facts: RunFacts, span: Span) -> int:
     """Return the most nanoseconds by which that span may have been longer than our clock says."""
-    lost = [line.seconds for line in facts.standstills if touches(span, [(line.low, line.high)])]
+    lost = [line.seconds + line.error for line in facts.standstills if touches(span, [(line.low, line.high)])]
     return round(sum(lost) * SECOND)
+
+
+def lost_before(facts: RunFacts, moment: int) -> int:
+    """Return the nanoseconds that our clock had surely lost by that moment."""
+    return round(sum(line.seconds for line in facts.standstills if line.high <= moment) * SECOND)

@@ -359,13 +359,14 @@ class Note(LineData):
 
 @model
 class Standstill(LineData):
-    """Our clock stood still for at most so many seconds between two moments, and spoilt these tests and steps."""
+    """Our clock stood still for so many seconds ± ``error`` between two moments, and spoilt these tests and steps."""
 
     KIND = "standstill"
 
     low: int = 0
     high: int = NEVER
     seconds: float = 0.0
+    error: float = 0.0
     tests: Sequence[str] = ()
 
 

@@ -102,8 +102,8 @@ class Standstills:
         lost = lost_between(self._readings, readings) or suspended
         if lost is not None:
             clock.catch_up(lost.offset)
-            longest = round(lost.offset + lost.error, 3)
-            line = Standstill(self._checked_at, clock.now().mono, longest, sorted(self._measuring))
+            seconds, error = round(lost.offset, 3), round(lost.error, 3)
+            line = Standstill(self._checked_at, clock.now().mono, seconds, error, sorted(self._measuring))
             with suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 line.write_to(self._write)
             self._readings = {}

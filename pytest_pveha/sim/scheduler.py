@@ -30,7 +30,7 @@ Anyone may send these, and the scheduler answers them at once, whoever runs:
 
 When a process dies, its pidfd tells, and the scheduler removes all its participants before anyone else runs. Without
 participants time stands. In paced mode (``speed``) the scheduler also holds each entry back until its real time, and
-time passes without participants.
+time passes without participants. After ``suspend``, the times in all messages are behind the site's.
 """
 
 from __future__ import annotations
@@ -93,8 +93,12 @@ class Participant:
     waits_for: str = ""
     asks: tuple[int, ...] = ()
     """Ports whose state it wants to know whenever it wakes."""
+    behind: int = 0
+    """Nanoseconds for which its clock has stood still."""
 
     def send(self, **message: Any) -> None:
+        if "now" in message:
+            message["now"] -= self.behind
         if self.conn is not None:
             with contextlib.suppress(OSError):
                 self.conn.send(marshal.dumps(message))
@@ -195,6 +199,7 @@ class Scheduler:
         self._sequence = 0
         self._pidfds: dict[int, int] = {}
         self._stopped = False
+        self._suspended_until = 0
         self._selector = selectors.DefaultSelector()
         self._wake_read, self._wake_write = socket.socketpair()
         self._wake_read.setblocking(False)
@@ -244,6 +249,15 @@ class Scheduler:
                 raise Gone
 
         return sleep
+
+    def suspend(self, seconds: float) -> None:
+        """Stop all participants and their clocks for so long, while the world goes on. Call it in a world's event."""
+        lost = round(seconds * SECOND)
+        self._suspended_until = self._timeline.now + lost
+        self._entries = [(when + lost, rank, number, who) for when, rank, number, who in self._entries]
+        for who in self._participants.values():
+            who.behind += lost
+            who.deadline += lost
 
     # --- the loop ----------------------------------------------------------------------------------------------
 
@@ -323,6 +337,8 @@ class Scheduler:
         A machine that boots resets its old connections. Its clients must notice that before time goes on, or the speed
         of this computer would decide what they do.
         """
+        if self._timeline.now < self._suspended_until:
+            return None
         for who in self._participants.values():
             if who.state != "away" or who.woken or any(park.owner is who for park in self._parks):
                 continue
@@ -470,12 +486,12 @@ class Scheduler:
         who.state = "waiting"
         who.asks = tuple(message.get("ports", ()))
         self._holder = None
-        self._enter(message["when"], who.rank, who)
+        self._enter(message["when"] + who.behind, who.rank, who)
 
     def _on_guard(self, who: Participant, message: dict[str, Any]) -> None:
         self._guard(who)
         who.peers = tuple(message["peers"])
-        who.deadline = message["deadline"]
+        who.deadline = message["deadline"] + who.behind
         who.woken = who.connects_in_vain = False
         who.unheard = bool(who.peers) and all(self._site.silent(port) for port in who.peers)
 
@@ -511,7 +527,7 @@ class Scheduler:
         return {"ports": [port for port in ports if self._site.silent(port)], "late": late}
 
     def _on_announce(self, who: Participant, message: dict[str, Any]) -> None:
-        child = Participant(message["name"], message["rank"], who.pid)
+        child = Participant(message["name"], message["rank"], who.pid, behind=who.behind)
         self._participants[child.name] = child
         self._enter(self._timeline.now, child.rank, child)
         who.send(re="ok")

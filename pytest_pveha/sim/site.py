@@ -455,6 +455,11 @@ class SimulatedSite(Scheduled):
         self._unplugged = not plugged
         self._truth("controller_network", {"plugged": plugged})
 
+    def suspend_controller(self, seconds: float) -> None:
+        """Let the test machine sleep: its clock stands still, and the site goes on. A paced site can't do that."""
+        self._truth("controller_sleeps", {"seconds": seconds})
+        self.scheduler.suspend(seconds)
+
     def fail_over(self, storage: str, *, back: bool) -> None:
         if any(one.name == storage and one.served for one in self.world.storages):
             self.world.storages.fail_over(storage, back=back)

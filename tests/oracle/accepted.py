@@ -26,6 +26,7 @@ def check(command: Command) -> Iterator[Violation]:
     if run := command.run:
         yield from _missed_defects(command, run)
         yield from _outvoted_tests(run)
+        yield from _judged_asleep(run)
         yield from _proven_nodes(command, run)
     if run and command.exit_code == 0:
         yield from (Violation("false-pass", f"The exit code is 0, although {what}.") for what in _harm(command))
@@ -40,6 +41,16 @@ def _missed_defects(command: Command, run: Run) -> Iterator[Violation]:
             name = test[test.find("suites/") :]
             if scope & {name, name.partition("[")[0]} and _is_in_force(command, defect, run.time_of(test)):
                 yield Violation("false-pass", f"{test} is accepted, although the defect {defect['name']} acted in it.")
+
+
+def _judged_asleep(run: Run) -> Iterator[Violation]:
+    """A test neither passes nor rejects if the test machine slept while its fault was in force."""
+    for test in run.results:
+        promise = {"accepted": "false-pass", "rejected": "false-alarm"}.get(test["verdict"])
+        names = {test["id"], *(line["data"]["event"] for line in run.of("event") if line["test"] == test["id"])}
+        for fault in run.faults:
+            if promise and fault.test in names and any(map(fault.spell.touches, run.sleeps)):
+                yield Violation(promise, f"{test['id']} is {test['verdict']}, although the test machine slept in it.")
 
 
 def _outvoted_tests(run: Run) -> Iterator[Violation]:

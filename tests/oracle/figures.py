@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime, timedelta
+from itertools import product
 from math import inf
 
 from tests.oracle import harm
@@ -35,11 +37,21 @@ def check(command: Command) -> Iterator[Violation]:
     yield from _counts(command, run)
     yield from _unreported_outages(command, run)
     for row in run.verdict.get("downtime", ()):
-        if not any(_fits(command, run, row, watched) for watched in _may_mean(run, row)):
+        readings = product(_with_true_beginnings(run, row), _may_mean(run, row))
+        if not any(_fits(command, run, dated, watched) for dated, watched in readings):
             said = f"{row['low']} to {row['high']} s from {row['began']}"
             near = _near(command, run, row, _MAY_MEAN[row["observed"]][0])
             true = " and ".join(f"{spell.seconds:.3f} s" for spell in near) or "no time"
             yield Violation("downtime-untrue", f"The verdict has {row['guest']} down for {said}, but it was {true}.")
+
+
+def _with_true_beginnings(run: Run, row: Line) -> Iterator[Line]:
+    """Yield the row. A run can't tell whether an outage began before a sleep that it noticed later, or after it."""
+    yield row
+    began = datetime.fromisoformat(row["began"])
+    for sleep, noticed in zip(run.sleeps, run.of("standstill"), strict=False):
+        if sleep.begin - 1 <= run.moment(row["began"]) <= run.at(noticed):
+            yield {**row, "began": (began + timedelta(seconds=sleep.seconds)).isoformat()}
 
 
 def _may_mean(run: Run, row: Line) -> list[str]:

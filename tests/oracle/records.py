@@ -58,12 +58,15 @@ class Run:
     verdict: Line | None
     epoch: float
     """When the site began, in seconds of UTC."""
+    sleeps: Sequence[Spell] = ()
+    """When the test machine slept. The clock of a run stands still meanwhile, but the next process has a right one."""
 
     @classmethod
-    def read(cls, folder: Path, epoch: float) -> Run:
+    def read(cls, folder: Path, epoch: float, sleeps: Sequence[Spell] = ()) -> Run:
         plan, verdict = (folder / name for name in ("plan.json", "verdict.json"))
         documents = (json.loads(path.read_text()) if path.is_file() else None for path in (plan, verdict))
-        return cls([line for path in journals_of(folder) for line in lines_of(path.read_bytes())], *documents, epoch)
+        journal = [line for path in journals_of(folder) for line in lines_of(path.read_bytes())]
+        return cls(journal, *documents, epoch, sleeps)
 
     def of(self, *kinds: str) -> list[Line]:
         positions = sorted(position for kind in set(kinds) for position in self._positions_by_kind.get(kind, ()))
@@ -83,7 +86,11 @@ class Run:
         """Return the line's moment. The journal's clock is the site's own, unless that follows real time."""
         first = self.journal[0]
         ahead = first["mono"] / NANOSECONDS - self.moment(first["utc"])
-        return line["mono"] / NANOSECONDS - round(ahead, 3)
+        moment = line["mono"] / NANOSECONDS - round(ahead, 3)
+        for sleep in () if "by" in line["data"] else self.sleeps:
+            if self.moment(first["utc"]) <= sleep.begin <= moment and line is not first:
+                moment += sleep.seconds
+        return moment
 
     @cached_property
     def spell(self) -> Spell:

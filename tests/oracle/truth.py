@@ -99,6 +99,11 @@ class Truth:
         has_defect = any(defect["shipped"] for defect in self.defects) or bool(self.of("regression"))
         return not has_defect and any(line.get("passes") for line in self.of("mishap"))
 
+    @cached_property
+    def sleeps(self) -> list[Spell]:
+        """When the test machine slept."""
+        return [Spell(line["at"], line["at"] + line["seconds"]) for line in self.of("controller_sleeps")]
+
     def has_point(self, *points: str) -> bool:
         """Return whether a planted defect replaces one of these answers."""
         return any(point in defect["points"] for defect in self.defects for point in points)

@@ -124,7 +124,7 @@ class Watch:
                 raise Unreadable(f"{path} doesn't say how the site began.")
             return None
         epoch = truth.beginning["epoch_utc"]
-        run = Run.read(made[-1], epoch) if made else None
+        run = Run.read(made[-1], epoch, truth.sleeps) if made else None
         known = self._known_lines(path, content, truth, run)
         first = max(known, run.settled(truth) if run else truth.number_at(0))
         if run is None and not heals:

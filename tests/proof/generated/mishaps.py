@@ -367,6 +367,17 @@ def runner_is_cut_off(scene: Scene) -> None:
     scene.site.after(CUT_OFF, lambda: scene.plug_runner(plugged=True))
 
 
+@mishap(2.0, passes=True, phases=("return",))
+def runner_sleeps(scene: Scene) -> None:
+    """A laptop is suspended, or a VM paused. Its clock stands still, and its network may need a moment afterwards."""
+    seconds, offline = scene.chance.choice((20, 55, 180)), scene.chance.choice((0, 8))
+    scene.strike()
+    scene.site.world.witness.write.__self__.suspend_controller(seconds)
+    if offline:
+        scene.plug_runner(plugged=False)
+        scene.site.after(seconds + offline, lambda: scene.plug_runner(plugged=True))
+
+
 @mishap(6.0, from_the_start=True, passes=True, phases=LATE)
 def one_call_fails(scene: Scene) -> None:
     """One call of the API or over SSH is lost, or only its answer. Mostly it is a call that changes something."""

@@ -31,7 +31,7 @@ class Clock:
         self._main = kernel.admit(MAIN_RANK)
 
     def now(self) -> Instant:
-        if self._now.mono != (mono := self._timeline.now):
+        if self._now.mono != (mono := self._timeline.now - self._kernel.behind):
             self._now = Instant(mono, self._epoch + mono)
         return self._now
 
@@ -40,14 +40,14 @@ class Clock:
         self._now = Instant(-1, 0)
 
     def sleep(self, seconds: float) -> None:
-        self.sleep_until(self._timeline.now + round(seconds * SECOND))
+        self.sleep_until(self.now().mono + round(seconds * SECOND))
 
     def sleep_until(self, mono: int) -> None:
         forget()
         sleeper = self._kernel.running
         self._raise_if_interrupted()
         sleeper.sleeps = True
-        self._kernel.wait(mono)
+        self._kernel.wait(mono + self._kernel.behind)
         sleeper.sleeps = False
         self._raise_if_interrupted()
 
@@ -60,15 +60,15 @@ class Clock:
             raise Interrupted
 
     def deadline(self, seconds: float) -> Deadline:
-        return Deadline(self, self._timeline.now + round(seconds * SECOND))
+        return Deadline(self, self.now().mono + round(seconds * SECOND))
 
     @contextmanager
     def guard(self, deadline: Deadline, abort: Callable[[], None], peers: Collection[int] = ()) -> Iterator[None]:
-        self._kernel.running.deadline = deadline.mono
+        self._kernel.running.deadline = deadline.mono + self._kernel.behind
         try:
             yield
         except Exception as error:
-            if self._timeline.now < deadline.mono:
+            if self.now().mono < deadline.mono:
                 raise
             abort()
             raise TimedOut("no answer within the deadline") from error
@@ -79,7 +79,7 @@ class Clock:
         coming = {descriptor: how for descriptor in pending if (how := self.transport.knocks[descriptor])}
         decided = {}
         for descriptor, how in sorted(coming.items(), key=lambda item: item[1].mono):
-            if how.mono > self._timeline.now:
+            if how.mono > self.now().mono:
                 if how.mono >= until:
                     break
                 with awaiting_answers():

@@ -54,6 +54,9 @@ class Kernel:
         """How many requests may have changed the world."""
         self.events = 0
         """How many events the world has played."""
+        self.behind = 0
+        """Nanoseconds for which the clock of the run's process has stood still."""
+        self._suspended_until = 0
         self._queue: list[tuple[int, int, int, Participant]] = []
         self._tickets = count(1)
         self._unheard: dict[Participant, int] = {}
@@ -68,6 +71,7 @@ class Kernel:
 
     def admit(self, rank: int) -> Participant:
         """Make the calling thread a participant, and wait for its first turn."""
+        self.behind = 0
         self.running = newcomer = Participant(rank, greenlet.getcurrent())
         self.wait(until=0)
         return newcomer
@@ -115,7 +119,7 @@ class Kernel:
         timeline, queue = self.timeline, self._queue
         while True:
             for who, port in self._unheard.items():
-                if not self.site.silent(port):
+                if timeline.now >= self._suspended_until and not self.site.silent(port):
                     return who
             while queue[0][2] != queue[0][3].ticket:
                 heappop(queue)
@@ -126,6 +130,14 @@ class Kernel:
             timeline.run_next()
             self.events += 1
             self.site.changed()
+
+    def suspend(self, seconds: float) -> None:
+        lost = round(seconds * SECOND)
+        self.behind += lost
+        self._suspended_until = self.timeline.now + lost
+        self._queue[:] = [(when + lost, *rest) for when, *rest in self._queue]
+        for who in {entry[3] for entry in self._queue}:
+            who.deadline += lost
 
     def bury(self) -> None:
         """Remove all participants, because their process has died. Its commands on the nodes go on alone."""

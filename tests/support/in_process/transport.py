@@ -216,7 +216,7 @@ class Knock:
         if port.state is PortState.OPEN and port.port in self._calls.directory.shells:
             gate, node = self._calls.directory.shells[port.port]
             note_missing_login(gate, node)
-        ends = Decided(kernel.timeline.now + kernel.site.late(port.port), connected=not self._error)
+        ends = Decided(kernel.timeline.now - kernel.behind + kernel.site.late(port.port), connected=not self._error)
         self._calls.knocks[self._descriptor] = None if port.state is PortState.SILENT else ends
         return errno.EINPROGRESS
 

@@ -13,7 +13,9 @@ from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ch
 
 
 def asleep(run: list[Entry], tests: tuple[str, ...] = (TEST,)) -> list[Line]:
-    line = Entry("standstill", {"low": ns(-40), "high": ns(600), "seconds": 55.0, "tests": list(tests)}, None)
+    line = Entry(
+        "standstill", {"low": ns(-40), "high": ns(600), "seconds": 55.0, "error": 0.5, "tests": list(tests)}, None
+    )
     end = max(index for index, one in enumerate(run) if one.kind == "test.close")
     return chained([*run[:end], line, *run[end:]])
 
@@ -51,5 +53,5 @@ def test_an_outage_may_have_been_longer_by_the_lost_time() -> None:
     (awake,) = judge(chained(accepted_run())).downtime
     verdict = judge(asleep(accepted_run()))
     (outage,) = verdict.downtime
-    assert (outage["low"], outage["high"]) == (awake["low"], pytest.approx(awake["high"] + 55))
+    assert (outage["low"], outage["high"]) == (awake["low"], pytest.approx(awake["high"] + 55.5))
     assert not any(row["complete"] for row in verdict.stops)
