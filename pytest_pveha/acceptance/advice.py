@@ -8,6 +8,7 @@ from pathlib import Path
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.next_runs import NextCommands, steps
+from pytest_pveha.acceptance.open_run import open_run
 from pytest_pveha.acceptance.status import status_after
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.clock import LiveClock
@@ -41,9 +42,12 @@ def after_run(
 def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:
     """Return the error for a site without a usable run. It names the unusable ones, and the commands for a first."""
     unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in site.gaps)
+    folder = commands.reports / site.inventory.name
+    if unsealed := open_run(folder, after=""):
+        return EvidenceError(f"{folder} has no sealed run of this cluster yet. {unsealed.sentence}")
     preset = ("--preset", "acceptance")
     return EvidenceError(
-        f"{commands.reports / site.inventory.name} has no sealed and intact run of this cluster.{unusable}\n"
+        f"{folder} has no sealed and intact run of this cluster.{unusable}\n"
         "Name the folder of the runs with --reports. Or get the consent that the first command prints, and make "
         f"the first run:\n  {commands.plan(*preset, '--consent')}\n  {commands.run(*preset)}"
     )

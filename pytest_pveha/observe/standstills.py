@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from pytest_pveha.clock import SECOND, suspended_seconds
 from pytest_pveha.errors import PvehaError, Unrecorded
 from pytest_pveha.handles.node import ClockOffset, Node
+from pytest_pveha.handles.nodes.clocks import read_clocks
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.journal import Write
 from pytest_pveha.logbook.kinds import Standstill
@@ -127,18 +128,10 @@ class Standstills:
 
     def _read(self, node: Node) -> Reading | None:
         """Return None if the node doesn't reply. The test's own checks report that."""
-        clock = self._site.clock
         try:
-            uptime, asked, answered = node.uptime(clock.deadline(PATIENCE))
-            calendar = node.clock_offset(clock.deadline(PATIENCE))
+            uptime, calendar, asked, answered = read_clocks(node, self._site.clock.deadline(PATIENCE))
         except PvehaError:
             return None
         at = (asked.mono + answered.mono) / 2 / SECOND
         error = (answered.mono - asked.mono) / 2 / SECOND + 0.01  # an uptime is cut off to hundredths (proc(5))
-        our_epoch = (asked.utc - asked.mono) / SECOND
-        return Reading(
-            uptime.boot_id,
-            at,
-            uptime=ClockOffset(uptime.seconds - at, error),
-            calendar=ClockOffset(calendar.offset + our_epoch, calendar.error),
-        )
+        return Reading(uptime.boot_id, at, ClockOffset(uptime.seconds - at, error), ClockOffset(calendar - at, error))

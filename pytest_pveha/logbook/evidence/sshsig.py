@@ -431,11 +431,6 @@ def _check(signature: Signature, data: bytes, armored: str) -> None:
 # --- the allowed_signers file
 
 
-def allowed_text(raw: bytes) -> str:
-    """Decode an allowed_signers file."""
-    return text_of(raw)
-
-
 def read_allowed(path: Path, what: str) -> str:
     """Return the text of an allowed_signers or ``.pub`` file, also one from Windows. ``what`` names it in errors.
 

@@ -133,7 +133,12 @@ def check_timestamp(run_dir: Path, authority: Path | None) -> tuple[list[str], l
     Args:
         authority: the authority's certificates, which the reader didn't get with the run. If given, the run must have a
             timestamp.
+
+    Raises:
+        EvidenceError: ``authority`` is unusable, which says nothing about the run.
     """
+    if authority is not None:
+        _certificates(authority)
     try:
         timestamp = stored(run_dir, authority)
     except BadSignature as error:

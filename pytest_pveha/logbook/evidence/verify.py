@@ -116,7 +116,7 @@ def verify_run(
     """
     if not run_dir.is_dir():
         raise EvidenceError(f"{run_dir}: is not a folder; name a run folder, as in reports/latest")
-    approvers_text = _read_signers_file(approvers, "approvers")
+    approvers_text = None if approvers is None else sshsig.read_allowed(approvers, "approvers")
     with ThreadPoolExecutor(1) as beside:  # check signatures with ssh-keygen while the journal is judged
         seal_check = beside.submit(_check_seal, run_dir, allowed_signers, identity)
         approval_check = beside.submit(check_approval, run_dir, approvers_text)
@@ -180,9 +180,9 @@ def _check_seal(run_dir: Path, readers_signers: Path | None, identity: str | Non
 
     An unsigned run is a finding only if the reader expects a signer, or the folder has traces of a signature.
     """
-    allowed_text = _read_signers_file(readers_signers, "allowed signers")
-    if allowed_text is not None:
-        allowed_text = sshsig.with_owners(allowed_text, identity)
+    allowed_text = None
+    if readers_signers is not None:
+        allowed_text = sshsig.with_owners(sshsig.read_allowed(readers_signers, "allowed signers"), identity)
     signature, runs_signers = run_dir / SIGNATURE, run_dir / ALLOWED_SIGNERS
     if not is_plain_file(signature):
         if allowed_text is not None or identity is not None or runs_signers.exists() or signature.is_symlink():
@@ -282,17 +282,6 @@ def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:
         text = f"{'exists' if marked else 'is missing'}, but the run says that it was {'' if said else 'not '}simulated"
         return True, [SealFinding("verdict", SIMULATED, text)]
     return said, []
-
-
-def _read_signers_file(path: Path | None, what: str) -> str | None:
-    """Return the text of an allowed_signers file that the reader named."""
-    try:
-        text = sshsig.allowed_text(path.read_bytes()) if path is not None else None
-    except OSError as error:
-        raise EvidenceError(f"{what} {path}: cannot be read ({error})") from error
-    if text is not None and text.lstrip().startswith("-----BEGIN") and "PRIVATE KEY-----" in text:
-        raise EvidenceError(f"{what} {path}: is a private key; name its public half, usually {path}.pub")
-    return text
 
 
 def _read_text(path: Path) -> str:

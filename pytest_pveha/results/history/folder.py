@@ -16,6 +16,7 @@ from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, check_manifest, extended_by_heal, is_plain_file
 from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.logbook.journal import Line, being_written, read
+from pytest_pveha.logbook.unsealed import is_in_progress
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 
 
@@ -59,6 +60,8 @@ def read_folder(folder: Path) -> HistoryEntry:
     Raises:
         EvidenceError: the folder has changed since it was sealed, or cannot be read.
     """
+    if not os.path.lexists(folder / MANIFEST) and is_in_progress(folder):
+        raise EvidenceError("still running, so it has no seal yet")
     journals: list[list[Line]] = []
     extended = extended_by_heal(folder)  # set if a heal has appended lines after the seal, which don't count
 

@@ -141,12 +141,18 @@ class Administrator:
         self._wait()
         if code == DIRTY:
             self._type("heal", SITE)
-        if self._case.continues:
+        if self._case.continues and not self._has_finished_each_node():
             self._type(*update, "--continue", "--", *install)
         if self._here.open_runs():
             self._type("heal", SITE, "--release")
         if self._here.open_runs() and self._has_outdated_node():
             self._type("heal", SITE, "--accept")  # as the release advises, because no VM may move to older software
+
+    def _has_finished_each_node(self) -> bool:
+        """Return whether nothing is left to continue, although the update wasn't accepted, as after a sleep."""
+        verdict = self._here.latest / "verdict.json"
+        nodes = json.loads(verdict.read_text()).get("updated_nodes", ()) if verdict.exists() else ()
+        return [node["state"] for node in nodes].count("done") == len(self._case.site.nodes)
 
     def _has_outdated_node(self) -> bool:
         """Return whether the command has failed for good on one node, after it updated another."""

@@ -10,6 +10,8 @@ import pytest
 
 from pytest_pveha.acceptance.overview import known_standings
 from pytest_pveha.cli.commands.status import table
+from pytest_pveha.errors import EvidenceError
+from pytest_pveha.results.history.folder import read_folder
 from pytest_pveha.results.overview.index import page, write_index
 from pytest_pveha.results.overview.metrics import write_metrics
 from pytest_pveha.results.overview.site import OpenRun, SiteStatus
@@ -48,6 +50,8 @@ def test_a_run_is_open_from_its_beginning_to_its_seal(tmp_path: Path) -> None:
     with journal.open("rb") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
         assert known_standings(tmp_path)[0].open_run == OpenRun(LATER, OpenRun.RUNNING)
+        with pytest.raises(EvidenceError, match="still running"):
+            read_folder(journal.parent)
     journal.with_name("MANIFEST").touch()
     assert known_standings(tmp_path)[0].open_run is None
 

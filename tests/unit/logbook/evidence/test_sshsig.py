@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, rsa
 
 from pytest_pveha.errors import BadSignature, EvidenceError
 from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.whole_files import text_of
 
 pytestmark = pytest.mark.skipif(shutil.which("ssh-keygen") is None, reason="ssh-keygen is not installed")
 
@@ -199,12 +200,12 @@ def test_allowed_signers_may_look_as_openssh_allows(tmp_path: Path, key: Path, t
     (tmp_path / "allowed").write_bytes(raw)
     words = ("-I", WHO, "-n", "pveha-evidence", "-s", tmp_path / "s.sig")
     assert ssh_keygen("-Y", "verify", "-f", tmp_path / "allowed", *words, stdin=DATA).returncode == 0
-    sshsig.verify(DATA, armored, sshsig.allowed_text(raw), WHO)
+    sshsig.verify(DATA, armored, sshsig.read_allowed(tmp_path / "allowed", "signers"), WHO)
 
 
 def test_a_byte_order_mark_is_no_part_of_a_signers_name(key: Path) -> None:
     """The first signer of a file that an editor marked so is who they are."""
-    text = sshsig.allowed_text(b"\xef\xbb\xbf" + sshsig.allowed_signers(WHO, key).encode())
+    text = text_of(b"\xef\xbb\xbf" + sshsig.allowed_signers(WHO, key).encode())
     assert sshsig.signers(DATA, sshsig.sign(DATA, key), text) == [WHO]
 
 
