@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
-from typing import Final
+from typing import Final, Generic, TypeVar
 
+from pytest_pveha.acceptance.proving.gaps import FORESEEN, GapCode, ProofGap
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report import words
@@ -15,29 +17,6 @@ from pytest_pveha.terms.finding import Finding
 
 READY: Final = "ready"
 """The id of the requirement that no readiness check and no refusal speaks against the site."""
-
-
-@dataclass(frozen=True, slots=True)
-class ProvingRun:
-    """The run that would prove a requirement. By default that is the quick preset, on the node whose turn it is."""
-
-    node: str = ""
-    restore: str = ""
-    """A guest: the run only restores it."""
-    test: str = ""
-    """A test's name with its target: the run has only that test."""
-    scope: str = ""
-    production: str = ""
-    only_reads: bool = False
-    """The run has the readiness checks, and needs no consent."""
-    shutdowns: bool = False
-    """The run needs a consent that lets it shut guests down."""
-    awaits_evacuation: bool = False
-    """All that it lacks is that a node can be emptied. The preset ``acceptance`` sees for itself when one can."""
-
-
-QUICK: Final = ProvingRun()
-READINESS: Final = ProvingRun(only_reads=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,13 +37,25 @@ class Proof:
         return cls(result.run, tuple(sorted(result.faults)), figure, tuple(map(str, site.depends_on(result))), result)
 
 
-def as_sentence(clause: str) -> str:
-    return words.sentence(words.capital(clause)) if clause else ""
+def worst_first(site: Evidence, results: Sequence[Result], measures: Sequence[str]) -> tuple[Proof, ...]:
+    """Return the results as proofs: in the order of the measures, the greatest figure first, the unmeasured last."""
+    proofs = [Proof.of(site, result, result.longest(measures)) for result in results]
+
+    def rank(proof: Proof) -> tuple[int, float]:
+        if proof.figure is None:
+            return len(measures), 0
+        return measures.index(proof.figure.measure), -proof.figure.at_worst
+
+    return tuple(sorted(proofs, key=rank))
+
+
+def oldest(runs: Collection[SourceRun]) -> SourceRun:
+    return min(runs, key=lambda run: run.folder)
 
 
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """One thing that a complete acceptance needs, with its state and the step that would change that."""
+    """One thing that a complete acceptance needs, with its state."""
 
     kind: Kind
     id: str
@@ -75,36 +66,29 @@ class Requirement:
     """Whole sentences. If it is proven, they name the limits of that proof."""
     remedy: str = ""
     """What a person must change, in whole sentences with the command or the inventory's line."""
-    way: ProvingRun | None = None
-    """The run that would prove it now; None if it is settled, or if the remedy must come first."""
-    retry: ProvingRun | None = None
-    """The run that follows the remedy, if only a run can see that the cause is gone; or that renews a guest."""
+    gap: ProofGap | None = None
+    """Why it isn't proven. It keeps that when the signer accepts it."""
     proofs: tuple[Proof, ...] = ()
     """The worst figure first."""
     since: SourceRun | None = None
     """The oldest run that it can't do without. It expires with that run."""
 
-    def proven(self, since: SourceRun, limits: str = "") -> Requirement:
-        return replace(self._with_state(State.PROVEN, limits), since=since)
+    def proven(self, *runs: SourceRun, limits: str = "") -> Requirement:
+        """Return it as proven by these runs together. It expires with the oldest."""
+        return replace(self, state=State.PROVEN, why=limits, remedy="", gap=None, since=oldest(runs))
 
-    def missing(self, why: str, way: ProvingRun | None = None, remedy: str = "") -> Requirement:
-        return self._with_state(State.MISSING, why, remedy, way)
+    def lacking(self, gap: ProofGap) -> Requirement:
+        """Return it in the state that this gap gives it."""
+        return replace(self, state=gap.code.state, why=gap.why, remedy=gap.remedy, gap=gap, since=None)
 
-    def failed(self, why: str, way: ProvingRun | None = None, remedy: str = "") -> Requirement:
-        return self._with_state(State.FAILED, why, remedy, way)
+    def as_foreseen(self, foreseen: Mapping[str, Finding]) -> Requirement:
+        """Return it as unprovable if it is missing, and a plan has found that its tests can't prove it."""
+        if self.state is State.MISSING and self.id in foreseen:
+            return self.lacking(FORESEEN.because_of(foreseen[self.id]))
+        return self
 
-    def unprovable(self, why: str, remedy: str, retry: ProvingRun | None = None) -> Requirement:
-        return replace(self._with_state(State.UNPROVABLE, why, remedy), retry=retry)
-
-    def ruled_out(self, obstacle: Finding, retry: ProvingRun | None = None) -> Requirement:
-        """Return it as unprovable, with the obstacle's text and remedy."""
-        return self.unprovable(as_sentence(obstacle.text), as_sentence(obstacle.remedy or "Remove that cause"), retry)
-
-    def excepted(self, why: str) -> Requirement:
-        return self._with_state(State.EXCEPTED, why)
-
-    def _with_state(self, state: State, why: str, remedy: str = "", way: ProvingRun | None = None) -> Requirement:
-        return Requirement(self.kind, self.id, self.name, state, why, remedy, way, proofs=self.proofs)
+    def has_gap(self, *codes: GapCode) -> bool:
+        return self.gap is not None and self.gap.code in codes
 
     @property
     def label(self) -> str:
@@ -124,21 +108,26 @@ class Requirement:
         return self.state in (State.MISSING, State.FAILED)
 
 
+R_co = TypeVar("R_co", bound=Requirement, covariant=True)
+
+
 @dataclass(frozen=True, slots=True)
-class Status:
+class StatusOf(Generic[R_co]):
     """The state of a site's acceptance at one moment."""
 
     evidence: Evidence
-    requirements: tuple[Requirement, ...]
+    requirements: tuple[R_co, ...]
     verdict: str
     """As acceptance.json stores it, such as ``accepted (partial)``."""
     until: date | None
     """The last whole day before a proof or a waiver expires; None if there is neither."""
+    testable_nodes: frozenset[str]
+    """The nodes that a run can take down, whether they are proven or not."""
 
-    def of(self, kind: Kind) -> list[Requirement]:
+    def of(self, kind: Kind) -> list[R_co]:
         return [requirement for requirement in self.requirements if requirement.kind is kind]
 
-    def having(self, state: State) -> list[Requirement]:
+    def having(self, state: State) -> list[R_co]:
         return [requirement for requirement in self.requirements if requirement.state is state]
 
     @property
@@ -146,18 +135,18 @@ class Status:
         return all(requirement.is_settled for requirement in self.requirements)
 
     @property
-    def due(self) -> list[Requirement]:
-        """The requirements that have failed or aren't proven yet. Those without a ``way`` wait for a person."""
+    def due(self) -> list[R_co]:
+        """The requirements that have failed or aren't proven yet."""
         return [requirement for requirement in self.requirements if requirement.is_due]
 
     @property
-    def expiring(self) -> list[Requirement]:
+    def expiring(self) -> list[R_co]:
         """The proven requirements that a job should renew now."""
         proven = self.having(State.PROVEN)
         return [proof for proof in proven if proof.since and self.evidence.expires_soon(proof.since)]
 
     @property
-    def unprovable(self) -> list[Requirement]:
+    def unprovable(self) -> list[R_co]:
         """The requirements that no run can prove, each with a remedy. Most are known before the first run."""
         return self.having(State.UNPROVABLE)
 
@@ -169,3 +158,6 @@ class Status:
                 if proof.result and proof.result.hit_master:
                     return proof
         return None
+
+
+Status = StatusOf[Requirement]

@@ -13,10 +13,21 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
+from pytest_pveha.acceptance.model import READY, Status
+from pytest_pveha.acceptance.proving_runs import (
+    BACKUP_TRIAL,
+    QUICK_RUN,
+    READINESS_RUN,
+    TRIES,
+    AdvisedRequirement,
+    AdvisedStatus,
+    ProvingRun,
+    tries_in_vain,
+    with_proving_runs,
+)
 from pytest_pveha.acceptance.repetition import due_steps
-from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING, BACKUP_TRIAL
-from pytest_pveha.acceptance.what_counts import TRIES, Evidence
+from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.acceptance.whose_turn import due_tests
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
@@ -89,15 +100,16 @@ class _AdvisedRun:
     purpose: str
     targets: Sequence[str]
     families: Sequence[str]
-    way: ProvingRun = QUICK
+    proving_run: ProvingRun = QUICK_RUN
     only_due: bool = False
 
 
 def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     """Yield what is left to do: repairs, runs, and at last the signer's decision."""
+    status = with_proving_runs(status)
     site, due = status.evidence, status.due
     # no run can prove a node on which inventory and cluster disagree
-    if any(needed.kind is Kind.NODE and needed.way is None for needed in due):
+    if any(needed.kind is Kind.NODE and needed.proving_run is None for needed in due):
         yield NextStep("The inventory doesn't have the cluster's nodes. Bring it up to date:", (commands.init(),))
         return
     if site.runs and site.runs[-1].outcome is Outcome.DIRTY and not site.runs[-1].is_healed:
@@ -105,23 +117,22 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     yield from _waivers_of_deleted_tests(site)
     if waiting := _waiting_for_a_person(status):
         yield _repair(waiting, commands)
-    # a requirement's ``way`` is the run that would prove it
-    if any(needed.way == READINESS for needed in due):
+    if any(needed.proving_run == READINESS_RUN for needed in due):
         text = "Correct what the readiness checks found, and repeat them. They only read:"
         yield NextStep(text, (commands.run("-m", "readiness"),))
-    need_tests = [needed for needed in due if needed.way not in (None, READINESS)]
+    need_tests = [needed for needed in due if needed.proving_run not in (None, READINESS_RUN)]
     for run in _runs(status, need_tests):
         yield _with_consent(site, run, commands)
-    no_run_is_due = all(needed.way is None for needed in due)
+    no_run_is_due = all(needed.proving_run is None for needed in due)
     if no_run_is_due:
         yield from _retry_steps(status, commands)
     if status.unprovable and not due:
         yield _decision(status, commands)
 
 
-def _waiting_for_a_person(status: Status) -> list[Requirement]:
+def _waiting_for_a_person(status: AdvisedStatus) -> list[AdvisedRequirement]:
     """Return the due requirements that need no run, but a repair and then a new reading of the cluster."""
-    waiting = [needed for needed in status.due if needed.way is None and needed.remedy]
+    waiting = [needed for needed in status.due if needed.proving_run is None and needed.remedy]
     if any(needed.retry for needed in status.unprovable):  # then only a retry can give “At least one proof”
         return [needed for needed in waiting if needed.id != ANYTHING]
     return waiting
@@ -150,7 +161,7 @@ def _is_defined(test: str, inventory: InventoryFile) -> bool:
     return False
 
 
-def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:
+def _repair(waiting: Sequence[AdvisedRequirement], commands: NextCommands) -> NextStep:
     """Return the step for the first thing that no run can change. The site's readiness comes first."""
     first = min(waiting, key=lambda needed: needed.id != READY)
     alike = [needed for needed in waiting if needed.explanation == first.explanation]
@@ -158,13 +169,13 @@ def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:
     return NextStep(f"{text} Then look at the cluster again:", (commands.acceptance(),))
 
 
-def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
+def _retry_steps(status: AdvisedStatus, commands: NextCommands) -> Iterator[NextStep]:
     """Yield the steps that would prove the requirements that no run can prove now, once their obstacles are removed.
 
-    A requirement's ``retry`` is the run that would then prove it. Those that only wait for a node that can be emptied
-    share one run of the preset ``acceptance``, if the site wants that preset.
+    Those that only wait for a node that can be emptied share one run of the preset ``acceptance``, if the site wants
+    that preset.
     """
-    requirements_by_run: dict[ProvingRun, list[Requirement]] = {}
+    requirements_by_run: dict[ProvingRun, list[AdvisedRequirement]] = {}
     after_evacuation = []
     for needed in (*status.due, *status.unprovable):
         if needed.retry is None:
@@ -176,21 +187,21 @@ def _retry_steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
             requirements_by_run.setdefault(needed.retry, []).append(needed)
     if after_evacuation:
         yield _once_emptied(after_evacuation, commands)
-    for way, requirements in list(requirements_by_run.items())[:_MOST_NAMED]:
-        if way.shutdowns:
-            yield _with_wider_consent(way.node, requirements, commands)
+    for proving_run, requirements in list(requirements_by_run.items())[:_MOST_NAMED]:
+        if proving_run.shutdowns:
+            yield _with_wider_consent(proving_run.node, requirements, commands)
             continue
-        if way.restore:
-            run = _restores({way.restore: requirements})
+        if proving_run.restore:
+            run = _restores({proving_run.restore: requirements})
         else:
-            run = _run(status.evidence, way, requirements, times=1)
+            run = _run(status.evidence, proving_run, requirements, times=1)
         text = words.joined(
             f"Remove what keeps {_names(requirements)} from being proven.", requirements[0].remedy, "Then run this"
         )
         yield _with_consent(status.evidence, replace(run, text=text), commands)
 
 
-def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> NextStep:
+def _once_emptied(unproven: Sequence[AdvisedRequirement], commands: NextCommands) -> NextStep:
     """Return the step that proves these requirements with one acceptance run, once nodes can be emptied."""
     options = ("--preset", purposes.ACCEPTANCE)
     text = (
@@ -200,7 +211,7 @@ def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> Ne
     return NextStep(text, (commands.plan(*options, "--consent", only_due=True), commands.run(*options, "--if-due")))
 
 
-def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
+def _runs(status: AdvisedStatus, due: Sequence[AdvisedRequirement]) -> Iterator[_AdvisedRun]:
     """Yield the runs that prove the due requirements.
 
     One run of the preset ``acceptance`` replaces several commands, even if it needs another consent.
@@ -208,54 +219,58 @@ def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
     site = status.evidence
     in_preset = []
     for needed in due:
-        way = needed.way or QUICK  # the run that would prove it; by default the quick preset
-        if _is_in_acceptance(site, way) and not _is_given_up(site, way):
+        proving_run = needed.proving_run or QUICK_RUN
+        if _is_in_acceptance(site, proving_run) and not _is_given_up(site, proving_run):
             in_preset.append(needed)
     # the site wants that preset anyway, or it saves commands
     prefers_preset = _wants_one_run(site) or len(list(_separate_runs(site, in_preset))) > 1
     if in_preset and prefers_preset and _job_would_start(status):
-        run = _run(site, QUICK, in_preset, 1)
+        run = _run(site, QUICK_RUN, in_preset, 1)
         yield replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
         due = [needed for needed in due if needed not in in_preset]
     yield from _separate_runs(site, due)
 
 
-def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_AdvisedRun]:
+def _separate_runs(site: Evidence, due: Sequence[AdvisedRequirement]) -> Iterator[_AdvisedRun]:
     """Yield one command for each run that would prove due requirements: for failures first, and one for all restores.
 
     The quick preset tests one node at a time, so it must be run once for each due node. It also restores one guest
     each time, so a few restores that only lack a run need no command of their own.
     """
-    by_way = _by_proving_run(due)
+    by_run = _by_proving_run(due)
     quick_runs = 0
-    if any(needed.way == QUICK for needed in due):
-        quick_runs = max(1, len(_ids(by_way[QUICK], Kind.NODE)))
+    if any(needed.proving_run == QUICK_RUN for needed in due):
+        quick_runs = max(1, len(_ids(by_run[QUICK_RUN], Kind.NODE)))
     restores_by_guest = {}
-    for way in list(by_way):
-        if way.restore:
-            restores_by_guest[way.restore] = by_way.pop(way)
+    for proving_run in list(by_run):
+        if proving_run.restore:
+            restores_by_guest[proving_run.restore] = by_run.pop(proving_run)
     need_a_restore = list(chain(*restores_by_guest.values()))
     if 0 < len(restores_by_guest) <= quick_runs and all(map(_only_lacks_a_run, need_a_restore)):
-        by_way[QUICK] += need_a_restore  # each run of the preset restores one of them
+        by_run[QUICK_RUN] += need_a_restore  # each run of the preset restores one of them
         restores_by_guest = {}
-    for way, requirements in by_way.items():
-        yield _run(site, way, requirements, quick_runs if way == QUICK else 1)
+    for proving_run, requirements in by_run.items():
+        yield _run(site, proving_run, requirements, quick_runs if proving_run == QUICK_RUN else 1)
     if restores_by_guest:
         yield _restores(restores_by_guest)
 
 
-def _by_proving_run(due: Sequence[Requirement]) -> dict[ProvingRun, list[Requirement]]:
+def _by_proving_run(due: Sequence[AdvisedRequirement]) -> dict[ProvingRun, list[AdvisedRequirement]]:
     """Group the requirements by the run that would prove them. The failed ones come first."""
-    is_quick_preset_due = any(needed.way == QUICK for needed in due)
-    by_run: dict[ProvingRun, list[Requirement]] = {}
+    is_quick_preset_due = any(needed.proving_run == QUICK_RUN for needed in due)
+    by_run: dict[ProvingRun, list[AdvisedRequirement]] = {}
     for needed in sorted(due, key=lambda needed: needed.state is not State.FAILED):
-        run = needed.way or QUICK
+        run = needed.proving_run or QUICK_RUN
         is_restore_test = run.restore and needed.kind is Kind.TEST
         if is_restore_test and is_quick_preset_due and _only_lacks_a_run(needed):
-            run = QUICK  # that preset restores a backup anyway, so no run of its own is needed
+            run = QUICK_RUN  # that preset restores a backup anyway, so no run of its own is needed
         if needed.id == BACKUP_TRIAL:  # the quick preset or another due restore makes that trial anyway
-            restores = (other.way for other in due if other is not needed and other.way and other.way.restore)
-            run = QUICK if is_quick_preset_due else next(restores, run)
+            restores = (
+                other.proving_run
+                for other in due
+                if other is not needed and other.proving_run and other.proving_run.restore
+            )
+            run = QUICK_RUN if is_quick_preset_due else next(restores, run)
         by_run.setdefault(run, []).append(needed)
     return by_run
 
@@ -266,19 +281,21 @@ def _wants_one_run(site: Evidence) -> bool:
     return consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
 
 
-def _is_in_acceptance(site: Evidence, way: ProvingRun) -> bool:
+def _is_in_acceptance(site: Evidence, proving_run: ProvingRun) -> bool:
     """Return whether the preset ``acceptance`` has that run's tests. A single test must have been in a preset's run."""
-    if way.production or way.scope:
+    if proving_run.production or proving_run.scope:
         return False
-    return not way.test or any(run.is_preset and way.test in map(without_file, run.selected) for run in site.runs)
+    return not proving_run.test or any(
+        run.is_preset and proving_run.test in map(without_file, run.selected) for run in site.runs
+    )
 
 
-def _is_given_up(site: Evidence, way: ProvingRun) -> bool:
+def _is_given_up(site: Evidence, proving_run: ProvingRun) -> bool:
     """Return whether ``--if-due`` would leave that run's node out."""
-    return bool(way.node) and site.tries_in_vain(way.node) >= TRIES
+    return bool(proving_run.node) and tries_in_vain(site, proving_run.node) >= TRIES
 
 
-def _job_would_start(status: Status) -> bool:
+def _job_would_start(status: AdvisedStatus) -> bool:
     """Return whether ``--preset acceptance --if-due`` would start a run, and so can be advised.
 
     If it has given up a part of its work, it is advised only to a site that wants that preset anyway.
@@ -296,45 +313,51 @@ def _job_would_start(status: Status) -> bool:
     return bool(due.reasons) and (_wants_one_run(site) or not due.given_up)
 
 
-def _only_lacks_a_run(requirement: Requirement) -> bool:
+def _only_lacks_a_run(requirement: AdvisedRequirement) -> bool:
     return requirement.state is State.MISSING and not requirement.remedy
 
 
-def _ids(requirements: Sequence[Requirement], kind: Kind) -> list[str]:
+def _ids(requirements: Sequence[AdvisedRequirement], kind: Kind) -> list[str]:
     return [requirement.id for requirement in requirements if requirement.kind is kind]
 
 
-def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], times: int) -> _AdvisedRun:
-    """Return the command for the run ``way``, with the purpose, targets and kinds of fault that its consent must grant.
+def _run(
+    site: Evidence, proving_run: ProvingRun, requirements: Sequence[AdvisedRequirement], times: int
+) -> _AdvisedRun:
+    """Return the command for that run, with the purpose, targets and kinds of fault that its consent must grant.
 
     A single test needs the wider purpose ``NIGHT``, and its kinds of fault are unknown. Any other run is the quick
     preset, which on a standby only restores.
     """
     model = site.inventory.model
-    text, options = _instruction(requirements, times), _options(way)
+    text, options = _instruction(requirements, times), _options(proving_run)
     if model.standby is not None:
-        return _AdvisedRun(text, options, purposes.QUICK, list(model.standby.guests), ["restore"], way)
-    if not never_crashes(way.production or model.production):
+        return _AdvisedRun(text, options, purposes.QUICK, list(model.standby.guests), ["restore"], proving_run)
+    if not never_crashes(proving_run.production or model.production):
         text += ". It crashes the production guests of the tested node"
-    targets = [way.node] if way.node else _ids(requirements, Kind.NODE)
-    if way.test:
-        return _AdvisedRun(text, options, purposes.NIGHT, targets, (), way)
+    targets = [proving_run.node] if proving_run.node else _ids(requirements, Kind.NODE)
+    if proving_run.test:
+        return _AdvisedRun(text, options, purposes.NIGHT, targets, (), proving_run)
     # a run that isn't for one node may also restore these guests
-    if not way.node:
-        restored = [needed for needed in requirements if needed.way and needed.way.restore]
+    if not proving_run.node:
+        restored = [needed for needed in requirements if needed.proving_run and needed.proving_run.restore]
         targets += [sid for sid in _ids(restored, Kind.GUEST) if model.guest(sid)]
-    return _AdvisedRun(text, options, purposes.QUICK, targets, _families_of_preset(site, way), way)
+    return _AdvisedRun(text, options, purposes.QUICK, targets, _families_of_preset(site, proving_run), proving_run)
 
 
-def _options(way: ProvingRun) -> list[str]:
-    options = ["-k", way.test] if way.test else ["--preset", purposes.QUICK]
-    for option, value in {"--node": way.node, "--scope": way.scope, "--production": way.production}.items():
+def _options(proving_run: ProvingRun) -> list[str]:
+    options = ["-k", proving_run.test] if proving_run.test else ["--preset", purposes.QUICK]
+    for option, value in {
+        "--node": proving_run.node,
+        "--scope": proving_run.scope,
+        "--production": proving_run.production,
+    }.items():
         if value:
             options += [option, value]
     return options
 
 
-def _instruction(requirements: Sequence[Requirement], times: int) -> str:
+def _instruction(requirements: Sequence[AdvisedRequirement], times: int) -> str:
     """Return the text above a run's command: what to correct first, and how often to run it."""
     how_often = {1: "once", 2: "twice"}.get(times, f"{times} times")
     failed = [needed for needed in requirements if needed.state is State.FAILED]
@@ -349,19 +372,19 @@ def _instruction(requirements: Sequence[Requirement], times: int) -> str:
     return text
 
 
-def _families_of_preset(site: Evidence, way: ProvingRun) -> list[str]:
+def _families_of_preset(site: Evidence, proving_run: ProvingRun) -> list[str]:
     """Return the kinds of fault that the quick preset needs on this site. A run for one node restores nothing."""
     families = []
     for result in site.classics:
         name = result.taken.classic.id
-        if result.outcome.is_left_out or (way.node and name == "restore"):
+        if result.outcome.is_left_out or (proving_run.node and name == "restore"):
             continue
         if name in _FAMILIES:
             families.append(_FAMILIES[name])
     return families
 
 
-def _restores(by_guest: Mapping[str, Sequence[Requirement]]) -> _AdvisedRun:
+def _restores(by_guest: Mapping[str, Sequence[AdvisedRequirement]]) -> _AdvisedRun:
     """Return one command that restores these guests. For many, it selects every guest's restore."""
     selection, requirements = "test_restored_beside", list(chain(*by_guest.values()))
     if len(by_guest) <= _MOST_NAMED:
@@ -404,19 +427,16 @@ def _lack_of_consent(site: Evidence, run: _AdvisedRun) -> str:
 
 
 def _is_granted(site: Evidence, consent: Consent, run: _AdvisedRun, at: datetime) -> bool:
-    """Return whether the consent allows the run at that time: its purpose, production mode, targets and faults.
-
-    ``run.way`` describes the run itself, and ``run.families`` are its kinds of fault.
-    """
+    """Return whether the consent allows the run at that time: its purpose, production mode, targets and faults."""
     inventory, nodes = site.inventory, sorted(site.members)
     if consent_refusal(inventory, now=at, cluster_name=None, node_names=nodes, fault=None, target=None):
         return False
-    if purpose_refusal(inventory, run.purpose, run.way.scope or None):
+    if purpose_refusal(inventory, run.purpose, run.proving_run.scope or None):
         return False
     # the run is harder on production guests than the consent allows
-    if exceeds(run.way.production or "spare", consent.production or inventory.model.production):
+    if exceeds(run.proving_run.production or "spare", consent.production or inventory.model.production):
         return False
-    if run.way.test and consent.purpose is not None:  # we don't know that test's kinds of fault
+    if run.proving_run.test and consent.purpose is not None:  # we don't know that test's kinds of fault
         return False
     # a protected target needs no grant, because no run may touch it
     if not all(grants(inventory, target=name) or name in inventory.never_touch for name in run.targets):
@@ -424,7 +444,7 @@ def _is_granted(site: Evidence, consent: Consent, run: _AdvisedRun, at: datetime
     return all(grants(inventory, fault=family) for family in run.families)
 
 
-def _decision(status: Status, commands: NextCommands) -> NextStep:
+def _decision(status: AdvisedStatus, commands: NextCommands) -> NextStep:
     """Return the step in which the signer accepts without proof what no run can prove."""
     unprovable = status.unprovable
     # the command must repeat what is already accepted
@@ -438,7 +458,7 @@ def _decision(status: Status, commands: NextCommands) -> NextStep:
     return NextStep(text, (commands.acceptance(ACCEPT, names),))
 
 
-def _with_wider_consent(node: str, unproven: Sequence[Requirement], commands: NextCommands) -> NextStep:
+def _with_wider_consent(node: str, unproven: Sequence[AdvisedRequirement], commands: NextCommands) -> NextStep:
     """Return the step that proves these requirements with a consent that allows shutting guests down."""
     options = ["--preset", purposes.QUICK]
     if node:
@@ -448,17 +468,17 @@ def _with_wider_consent(node: str, unproven: Sequence[Requirement], commands: Ne
     return NextStep(text, (commands.plan(*options, "--consent", "--shutdowns"), commands.run(*options)))
 
 
-def _name_to_accept(requirement: Requirement, every: Sequence[Requirement]) -> str:
+def _name_to_accept(requirement: AdvisedRequirement, every: Sequence[AdvisedRequirement]) -> str:
     """Return the word for ``--accept``: a guest's name unless that is ambiguous, and else the id."""
     alike = [other for other in every if requirement.name in (other.id, other.name)]
     return requirement.name if requirement.kind is Kind.GUEST and len(alike) == 1 else requirement.id
 
 
-def _names(requirements: Sequence[Requirement]) -> str:
+def _names(requirements: Sequence[AdvisedRequirement]) -> str:
     return listed([requirement.label for requirement in requirements], _MOST_NAMED - 1)
 
 
-def _covered(requirements: Sequence[Requirement]) -> str:
+def _covered(requirements: Sequence[AdvisedRequirement]) -> str:
     """Return the requirements in words: a few of each kind by name, and more by their number."""
     parts = []
     plurals = {Kind.TEST: "classic tests", Kind.NODE: "nodes", Kind.GUEST: "guests", Kind.OTHER: "other tests"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.acceptance.model import as_sentence
+from pytest_pveha.acceptance.proving.gaps import as_sentence
 from pytest_pveha.acceptance.rows import Question
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls

@@ -8,12 +8,22 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.boots import had_boot, has_boot
-from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
+from pytest_pveha.acceptance.model import READY, Status
+from pytest_pveha.acceptance.proving.restores import restore_test
+from pytest_pveha.acceptance.proving_runs import (
+    QUICK_RUN,
+    TRIES,
+    AdvisedRequirement,
+    AdvisedStatus,
+    repetition,
+    tries_in_vain,
+    with_proving_runs,
+)
 from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED
-from pytest_pveha.acceptance.requirements import evaluate, repetition, restore_test
+from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import same_id
-from pytest_pveha.acceptance.what_counts import TRIES, Evidence
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report.values import Outcome
@@ -55,7 +65,7 @@ def due_run(status: Status, tests: Collection[str], nodes: Collection[str], refu
     """
     if not status.evidence.runs:
         return DueRun(["The cluster has no run yet."])
-    job = _Job.of(status, tests, nodes, refused)
+    job = _Job.of(with_proving_runs(status), tests, nodes, refused)
     reasons = _reasons(job)
     due = _due_run(job, reasons)
     due_nodes = {reason.node for reason in reasons if not reason.is_given_up}
@@ -77,14 +87,14 @@ def due_steps(
     """
     if not status.evidence.runs:
         return due_run(status, tests, nodes)
-    job = _Job.of(status, tests, nodes, refused)
+    job = _Job.of(with_proving_runs(status), tests, nodes, refused)
     reasons = _reasons(job)
     has_failed = any(result.outcome.is_failure for result in status.evidence.fresh)
     if has_failed and _is_stuck(reasons):
         # the failed test won't run, so it couldn't cancel the riskier ones
         reasons = [reason for reason in reasons if reason.is_given_up or reason.restore]
     due = _due_run(job, reasons)
-    if not reasons and losses and (unexplained := _out_of_reach(status, nodes)):
+    if not reasons and losses and (unexplained := _out_of_reach(job.record, nodes)):
         # start a run anyway: it will refuse to test these nodes, and record why
         texts = [f"The record needs a test of {node}, and doesn't know yet what prevents that." for node in unexplained]
         return replace(due, reasons=texts, nodes=unexplained)
@@ -144,15 +154,15 @@ def _with_due_targets(job: _Job, chosen: set[str], functions: Collection[str], l
     return tests
 
 
-def _out_of_reach(status: Status, nodes: Collection[str]) -> list[str]:
+def _out_of_reach(status: AdvisedStatus, nodes: Collection[str]) -> list[str]:
     """Return the nodes that need a test and have consent, but aren't in ``nodes`` for a reason no run has recorded."""
     site = status.evidence
     needed_nodes = set()
     for requirement in status.due:
-        if requirement.way is not None:  # the run that would prove it
-            needed_nodes.add(requirement.id if requirement.kind is Kind.NODE else requirement.way.node)
+        if requirement.proving_run is not None:
+            needed_nodes.add(requirement.id if requirement.kind is Kind.NODE else requirement.proving_run.node)
     unreached = needed_nodes.intersection(site.inventory.model.nodes).difference(nodes)
-    unexplained = [node for node in unreached if not site.why_untestable(node) and site.tries_in_vain(node) < TRIES]
+    unexplained = [node for node in unreached if not site.why_untestable(node) and tries_in_vain(site, node) < TRIES]
     return sorted(node for node in unexplained if grants(site.inventory, target=node))
 
 
@@ -188,7 +198,7 @@ def _due_run(job: _Job, reasons: Sequence[_Reason]) -> DueRun:
     )
 
 
-def _left_to_people(status: Status) -> list[str]:
+def _left_to_people(status: AdvisedStatus) -> list[str]:
     """Return a sentence for each due requirement that has failed or has a remedy. The cluster's readiness is first."""
     waiting = [due for due in status.due if due.remedy or due.state is State.FAILED]
     waiting.sort(key=lambda due: due.id != READY)
@@ -212,8 +222,8 @@ class _Reason(NamedTuple):
 class _Job:
     """A scheduled selection of tests, and the site's status that decides whether it must run."""
 
-    record: Status
-    status: Status
+    record: AdvisedStatus
+    status: AdvisedStatus
     """The record's status, except that the nodes that this run can empty count as testable."""
     site: Evidence
     selected: dict[str, str]
@@ -222,7 +232,9 @@ class _Job:
     """The nodes that the run can take down."""
 
     @classmethod
-    def of(cls, status: Status, tests: Collection[str], nodes: Collection[str], refused: Collection[str]) -> _Job:
+    def of(
+        cls, status: AdvisedStatus, tests: Collection[str], nodes: Collection[str], refused: Collection[str]
+    ) -> _Job:
         """Return the job for these tests and nodes, with the status as it is if the run can empty these nodes.
 
         The ``refused`` tests have no node that can be emptied. One stays selected only while its classic test is due,
@@ -238,7 +250,7 @@ class _Job:
             why = site.why_untestable(node)
             if why is None or why.code in CANNOT_BE_EMPTIED:  # an earlier run couldn't empty it, but this one can
                 testable.append(node)
-        return cls(status, evaluate(site, testable=testable), site, selected, nodes)
+        return cls(status, with_proving_runs(evaluate(site, testable=testable)), site, selected, nodes)
 
     @cached_property
     def _attempts(self) -> dict[str, list[SourceRun]]:
@@ -284,9 +296,8 @@ class _Job:
         if name != _ANY_RESTORE:
             return ""
         classic = _classic_of(self.status, name)
-        # ``way.restore`` is the guest whose restore would prove it
-        if classic is not None and classic.remedy and classic.way:
-            wanted = restore_test(classic.way.restore)
+        if classic is not None and classic.remedy and classic.proving_run:
+            wanted = restore_test(classic.proving_run.restore)
             if wanted in self.selected:
                 return wanted
         selected = [test for test in self.selected if without_target(test) == name]
@@ -313,8 +324,8 @@ class _Job:
             return ""
         if why := self._why_renew([result for result in counted if result.run is run]):
             return why
-        # the test has passed, but its classic test still needs a run (``way``)
-        if classic is not None and classic.way is not None and self._may_prove(classic, run):
+        # the test has passed, but its classic test still needs a run
+        if classic is not None and classic.proving_run is not None and self._may_prove(classic, run):
             return joined(f"{classic.label} is not proven yet.", classic.why)
         return ""
 
@@ -327,16 +338,19 @@ class _Job:
                 return result
         return None
 
-    def _may_prove(self, classic: Requirement, passed_in: SourceRun) -> bool:
+    def _may_prove(self, classic: AdvisedRequirement, passed_in: SourceRun) -> bool:
         """Return whether this job may prove a classic test whose pass in ``passed_in`` wasn't enough.
 
         It may if it can take down the needed node and has tries left, if it has the needed restore, or if the
         inventory or the cluster has changed since that pass.
         """
-        way = classic.way or QUICK
-        if way.node:
-            return way.node in self.reached and sum(run.has_tried(way.node) for run in self.site.tries) < TRIES
-        if way.restore and restore_test(way.restore) in self.selected:
+        proving_run = classic.proving_run or QUICK_RUN
+        if proving_run.node:
+            return (
+                proving_run.node in self.reached
+                and sum(run.has_tried(proving_run.node) for run in self.site.tries) < TRIES
+            )
+        if proving_run.restore and restore_test(proving_run.restore) in self.selected:
             return True
         return not self.site.would_repeat(passed_in)
 
@@ -383,7 +397,7 @@ class _Job:
         expiring = self.status.expiring
         for node in self.status.of(Kind.NODE):
             if node.id in self.reached and (node.is_due or node in expiring):
-                tries = self.site.tries_in_vain(node.id)
+                tries = tries_in_vain(self.site, node.id)
                 if tries >= TRIES:
                     yield _Reason(f"The last {tries} runs on {node.id} didn't prove it.", is_given_up=True)
                 else:
@@ -396,23 +410,25 @@ class _Job:
         """
         expiring = self.status.expiring
         for guest in self.status.of(Kind.GUEST):
-            way = guest.retry if guest in expiring else guest.way  # the run that would renew or prove it
-            if way is None or way.test or way.only_reads:  # a failed test has a reason of its own
+            proving_run = guest.retry if guest in expiring else guest.proving_run
+            if (
+                proving_run is None or proving_run.test or proving_run.only_reads
+            ):  # a failed test has a reason of its own
                 continue
             if self.site.inventory.model.standby is not None:
                 drills = [run for run in self.site.tries if run.selected.intersection(self.selected)]
                 if len(drills) < TRIES:
                     yield _Reason(_text(guest))
-            elif way.restore:
+            elif proving_run.restore:
                 yield from self._restore(guest)
-            elif self._can_take_down(way.node) and not _was_tried(self.site, guest.id, way.node):
-                yield _Reason(_text(guest), node=way.node)
+            elif self._can_take_down(proving_run.node) and not _was_tried(self.site, guest.id, proving_run.node):
+                yield _Reason(_text(guest), node=proving_run.node)
 
     def _can_take_down(self, node: str) -> bool:
         """Return whether this run can take ``node`` down. If ``node`` is empty, any node will do."""
         return node in self.reached if node else bool(self.reached)
 
-    def _restore(self, guest: Requirement) -> Iterator[_Reason]:
+    def _restore(self, guest: AdvisedRequirement) -> Iterator[_Reason]:
         """Yield the guest's restore as a reason if it is selected, or as given up after ``TRIES`` runs in vain."""
         test = restore_test(guest.id)
         if restores_in_vain(self.site, guest.id) >= TRIES:
@@ -427,7 +443,7 @@ def _has_not_passed(run: SourceRun, step: str) -> bool:
     return any(result.id == step and not result.is_accepted for result in run.results)
 
 
-def _classic_of(status: Status, test: str) -> Requirement | None:
+def _classic_of(status: AdvisedStatus, test: str) -> AdvisedRequirement | None:
     ids = [classic.id for classic in CLASSICS if classic.is_in_preset(test)]
     return next((classic for classic in status.of(Kind.TEST) if classic.id in ids), None)
 
@@ -437,7 +453,7 @@ def restores_in_vain(site: Evidence, sid: str) -> int:
     return sum(restore_test(sid) in _attempted(run) and _saw_guest_as_now(site, run, sid) for run in site.tries)
 
 
-def _needs_no_run(classic: Requirement) -> bool:
+def _needs_no_run(classic: AdvisedRequirement) -> bool:
     """Return whether no run can prove the classic test, and it rests on no pass that could expire."""
     return classic.state in (State.UNPROVABLE, State.EXCEPTED) and classic.since is None
 
@@ -482,7 +498,7 @@ def _attempted(run: SourceRun) -> Collection[str]:
     return run.selected
 
 
-def _text(requirement: Requirement) -> str:
+def _text(requirement: AdvisedRequirement) -> str:
     if requirement.state is State.PROVEN:
         return f"The proof of {requirement.name} expires soon."
     return f"{requirement.name} is not proven yet."

@@ -304,7 +304,8 @@ class Record:
 
 
 def _fields_as_json(row: Any) -> dict[str, Any]:
-    return {field.name: _as_json(getattr(row, field.name)) for field in fields(row)}
+    stored = [field.name for field in fields(row) if field.metadata.get("stored", True)]
+    return {name: _as_json(getattr(row, name)) for name in stored}
 
 
 def _as_json(value: object) -> object:

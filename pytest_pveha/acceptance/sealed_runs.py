@@ -13,7 +13,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.changes import SiteState
 from pytest_pveha.acceptance.stored import Json, ListedTest, Setting, same_id, settings_of
-from pytest_pveha.judge.caveats import caveat
+from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
 from pytest_pveha.judge.endings import DIRTY, ERROR
@@ -374,8 +374,8 @@ class Result:
         return self.cause.headline if self.cause else self.explanation
 
     @cached_property
-    def caveat(self) -> str:
-        return caveat(self.stored)
+    def caveats(self) -> tuple[Caveat, ...]:
+        return caveats_of(self.stored)
 
     @cached_property
     def targets(self) -> frozenset[str]:

@@ -1,18 +1,16 @@
-"""What the acceptance of a standby needs: each of the first site's guests was taken over within its RTO and RPO."""
+"""A standby's part of the record: its rows, its headline and its attestation."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.acceptance.attestation import closing, cluster_of
-from pytest_pveha.acceptance.model import QUICK, Proof, Requirement, Status, as_sentence
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.proving.standby_guests import newest_drill
 from pytest_pveha.acceptance.rows import Record, StandbyGuest, Takeovers, stamp
-from pytest_pveha.acceptance.sealed_runs import Result
-from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill, present_limit, why_time_is_stale
+from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
 from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.values import Claim
@@ -26,59 +24,6 @@ TITLE: Final = "Guests that the standby takes over, in the runbook's order"
 COLUMNS: Final = {
     "Guest": 13, "Result": 12, "Worst loss (RPO)": 16, "Back after (RTO)": 16, "Checked": 30, "Date and run": 13,
 }  # fmt: skip
-DRILL: Final = f"suites/backup/test_standby.py::test_{SCENARIO}[{ALL_TIERS}]"
-
-
-def guests(site: Evidence) -> Iterator[Requirement]:
-    """Yield each guest that the standby must take over."""
-    standby = site.inventory.model.standby
-    if standby is None:
-        return
-    for sid, guest in standby.guests.items():
-        yield _guest(site, sid, guest.name or sid, guest.tier)
-
-
-def _newest(site: Evidence) -> Result | None:
-    """Return the newest result of the drill that counts."""
-    drills = [result for result in site.tests.counted if result.id == DRILL]
-    return max(drills, key=lambda result: result.run.folder, default=None)
-
-
-def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
-    """Return the guest's requirement, by the newest drill and by what the readiness checks say now.
-
-    A ``limit`` would recur in each drill, and a ``mishap`` may not. ``QUICK`` is the run that has the drill.
-    """
-    guest, result = Requirement(Kind.GUEST, sid, name), _newest(site)
-    in_drill = guest_in_drill(result, sid, tier) if result else GuestInDrill()
-    if in_drill.failure:
-        return guest.failed(as_sentence(in_drill.failure.text), QUICK, as_sentence(in_drill.failure.remedy))
-    if obstacle := site.obstacle(lambda test: test == DRILL):
-        return guest.ruled_out(obstacle, retry=QUICK)
-    for check in site.checks:
-        if limit := present_limit(site.inventory.levels.of(check.findings), sid):
-            return guest.ruled_out(limit, retry=QUICK)
-    if result is None or in_drill.turn is None:
-        return guest.missing("No complete drill of all tiers has taken it over.", QUICK)
-    if stale := site.why_stale(result) or _why_steps_differ(site, result, in_drill, tier):
-        return guest.missing(f"Its last drill no longer counts. {stale}", QUICK)
-    if in_drill.is_proven:
-        return replace(guest.proven(result.run), proofs=(Proof.of(site, result, in_drill.rto),), retry=QUICK)
-    if in_drill.limit and not in_drill.mishap:
-        return guest.ruled_out(in_drill.limit, retry=QUICK)
-    if in_drill.mishap:  # the next drill may not have it
-        return guest.missing(as_sentence(in_drill.mishap.text), QUICK)
-    return guest.missing("The drill didn't measure it.", QUICK)
-
-
-def _why_steps_differ(site: Evidence, drill: Result, in_drill: GuestInDrill, tier: str) -> str:
-    """Return why a proven guest's time may not hold for the runbook as it was read after the drill; else empty."""
-    if not in_drill.is_proven or not site.present.is_newer_than(drill.run.folder):
-        return ""
-    assert in_drill.turn is not None
-    assert in_drill.rto is not None
-    margin = site.inventory.model.objectives.tier(tier, SCENARIO).rto - in_drill.rto.at_worst
-    return why_time_is_stale(in_drill.turn.guest, drill.takeovers, site.present.takeovers, margin)
 
 
 def attestation(status: Status) -> str:
@@ -101,7 +46,7 @@ def takeovers(site: Evidence) -> Takeovers:
     """Return the object ``standby`` of acceptance.json."""
     standby = site.inventory.model.standby
     assert standby is not None
-    result, guest_rows = _newest(site), []
+    result, guest_rows = newest_drill(site), []
     for sid, guest in standby.guests.items():
         in_drill = guest_in_drill(result, sid, guest.tier) if result else GuestInDrill()
         turn = in_drill.turn or TakeoverTurn()

@@ -22,7 +22,8 @@ from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.inventory.waivers import waivers_on, waives
 from pytest_pveha.inventory.workload import Waiver
-from pytest_pveha.judge import caveats, classic, old_lines, shown_on_nodes
+from pytest_pveha.judge import classic, old_lines, shown_on_nodes
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.recovery_times import SUDDEN_LOSSES
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.logbook.kinds import GuestOutlook
@@ -70,12 +71,9 @@ _REOPENED_WITH: Final[Mapping[str, Proofs]] = {
 _MEMORY_DRIFT: Final = 2**30
 """The bytes by which a node's free memory may shrink without anybody changing anything."""
 
-TRIES: Final = 2
-"""How many runs a job spends on something in vain, as long as the inventory and the cluster stay the same."""
-
 
 _FAIL_WHILE_GUESTS_MOVE: Final = ("lrms", "services", "answering", "capacity", "services-respond", "services-apart")
-_SHOWN_ONCE: Final = (caveats.NO_POWER_CUT, caveats.NO_CONTENT, caveats.NO_FAILBACK)
+_SHOWN_ONCE: Final = (Caveat.NO_POWER_CUT, Caveat.NO_CONTENT, Caveat.NO_FAILBACK)
 """What a classic test needs to show for only one of its targets."""
 
 
@@ -652,22 +650,6 @@ class Evidence:
         """The runs that disturbed the site, and that another run would only repeat."""
         return [run for run in self.runs if run.has_disturbed and self.would_repeat(run)]
 
-    def tries_in_vain(self, node: str) -> int:
-        """Return how many runs have failed to prove the node since its last proof, with the site as it is now.
-
-        A run counts if it hit or began to empty the node, found it unfit, or found no node for its power cut.
-        """
-        is_unfit = self.why_untestable(node) is not None
-        tries = 0
-        for run in self.tries:
-            if run.loss_of(node) is Outcome.ACCEPTED and run in self.fresh_runs:
-                tries = 0
-                continue
-            was_unfit = any(why.subject == node for why in run.entry.unfit_nodes)
-            if run.has_tried(node) or _found_no_victim(run) or (is_unfit and was_unfit):
-                tries += 1
-        return tries
-
     # --- the site as it was seen last
 
     @cached_property
@@ -847,9 +829,9 @@ class Evidence:
 
     def _most_complete(self, result: Result) -> Result:
         """Prefer a pass that has shown more, such as a real power cut, to one that could only isolate its node."""
-        if result.caveat in _SHOWN_ONCE:
+        if len(result.caveats) == 1 and result.caveats[0] in _SHOWN_ONCE:
             for other in self.passes:
-                if without_target(other.id) == without_target(result.id) and not other.caveat:
+                if without_target(other.id) == without_target(result.id) and not other.caveats:
                     return other
         return result
 
@@ -1064,14 +1046,6 @@ def _not_taken_over_since(failure: Result, drills: Sequence[Result]) -> set[str]
     for drill in drills:
         guests -= {turn.guest for turn in drill.takeovers if turn.back is not None}
     return guests
-
-
-def _found_no_victim(run: SourceRun) -> bool:
-    """Return whether the run's power cut was free to choose its node when it began, and took none down."""
-    if run.tested_nodes or run.spared:
-        return False
-    asked = [classic.named_like(result.id) for result in run.results if result.had_its_turn]
-    return any(test is not None and test.id == "power-cut" for test in asked)
 
 
 def _of_the_same_guest(sid: str, runs: Sequence[SourceRun]) -> Sequence[SourceRun]:

@@ -6,10 +6,17 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.boots import has_boot
-from pytest_pveha.acceptance.model import ProvingRun, Status
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.proving.restores import restore_test
+from pytest_pveha.acceptance.proving_runs import (
+    TRIES,
+    AdvisedStatus,
+    ProvingRun,
+    tries_in_vain,
+    with_proving_runs,
+)
 from pytest_pveha.acceptance.repetition import restores_in_vain
-from pytest_pveha.acceptance.requirements import restore_test
-from pytest_pveha.acceptance.what_counts import TRIES, Evidence
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda
@@ -29,6 +36,7 @@ def with_agenda(history: History, status: Status) -> History:
 
 def agenda(status: Status) -> Agenda:
     """Return what a run's selection needs from the status: the order of the nodes, and what is due."""
+    status = with_proving_runs(status)
     site = status.evidence
     tested = [run for run in site.runs if run.entry.targets and not run.watched]
     return Agenda(
@@ -47,13 +55,13 @@ def agenda(status: Status) -> Agenda:
     )
 
 
-def _proving_runs(status: Status, kind: Kind) -> Iterator[ProvingRun]:
+def _proving_runs(status: AdvisedStatus, kind: Kind) -> Iterator[ProvingRun]:
     """Yield the runs that would prove or renew the requirements of that kind."""
     expiring = status.expiring
     for needed in status.of(kind):
-        way = needed.retry if needed in expiring else needed.way
-        if way is not None:
-            yield way
+        proving_run = needed.retry if needed in expiring else needed.proving_run
+        if proving_run is not None:
+            yield proving_run
 
 
 class _Turn(NamedTuple):
@@ -67,20 +75,22 @@ class _Turn(NamedTuple):
     passes: int
 
 
-def _node_turns(status: Status) -> dict[str, int]:
+def _node_turns(status: AdvisedStatus) -> dict[str, int]:
     """Return each node's place in the queue for the next test. Nodes of equal rank share a place.
 
     A node whose test wasn't accepted keeps its turn. One that couldn't be emptied has had it.
     """
     site, turns = status.evidence, {}
     # the nodes whose test would also prove a classic test or a guest
-    needed_nodes = {way.node for way in (*_proving_runs(status, Kind.TEST), *_proving_runs(status, Kind.GUEST))}
+    needed_nodes = {
+        proving_run.node for proving_run in (*_proving_runs(status, Kind.TEST), *_proving_runs(status, Kind.GUEST))
+    }
     runs_and_killed = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
     for node in status.of(Kind.NODE):
         name = node.id
         its_runs = [run for run in runs_and_killed if name in run.tested_nodes or name in run.entry.not_emptied]
         last_run = max(its_runs, key=lambda run: run.folder, default=None)
-        is_given_up = site.tries_in_vain(name) >= TRIES
+        is_given_up = tries_in_vain(site, name) >= TRIES
         turns[name] = _Turn(  # a sort key: each true field puts the node further back
             has_nothing_to_repeat=last_run is None or last_run.loss_of(name) in (Outcome.ACCEPTED, Outcome.NOT_PROVEN),
             is_proven_or_given_up=node.state is State.PROVEN or is_given_up,
@@ -92,12 +102,14 @@ def _node_turns(status: Status) -> dict[str, int]:
     return {name: queue.index(turn) for name, turn in turns.items()}
 
 
-def due_tests(status: Status) -> frozenset[str]:
+def due_tests(status: AdvisedStatus) -> frozenset[str]:
     """Return the ids of the tests that didn't pass, and of the needed restores that haven't used up their tries."""
     site = status.evidence
-    sids = {way.restore for way in _proving_runs(status, Kind.GUEST)} - {""}  # empty means that it is no restore
+    sids = {proving_run.restore for proving_run in _proving_runs(status, Kind.GUEST)} - {
+        ""
+    }  # empty means that it is no restore
     if not sids:  # otherwise one of those restores proves the classic test too
-        sids = {way.restore for way in _proving_runs(status, Kind.TEST)} - {""}
+        sids = {proving_run.restore for proving_run in _proving_runs(status, Kind.TEST)} - {""}
     due = {restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
     for result in site.fresh:
         if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):

@@ -8,7 +8,8 @@ from dataclasses import dataclass
 import pytest
 
 from pytest_pveha.acceptance.folder import ComingRecord, WrittenRecord, write_record
-from pytest_pveha.acceptance.model import QUICK, Status
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.proving_runs import QUICK_RUN, with_proving_runs
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.hooks.conclusion import UNRECORDED, evidence
@@ -38,9 +39,9 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
     ``foreseen`` maps a requirement's id to why the plan can't prove it.
     """
     site, gaps = status.evidence, dict(foreseen)
-    for guest in status.of(Kind.GUEST):
+    for guest in with_proving_runs(status).of(Kind.GUEST):
         answer = site.answers.get(guest.id)
-        any_run_proves_it = guest.way == QUICK  # ``way`` is the run that would prove it, and QUICK the smallest
+        any_run_proves_it = guest.proving_run == QUICK_RUN
         has_boot_time = any_run_proves_it and answer is not None and answer.forecast.boot is not None
         # NOT_TRIED stays a gap: it is about what the guest needs on its recovery node, and not about its boot
         if has_boot_time and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
@@ -54,27 +55,29 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
 def outlook_of(status: Status) -> RecordOutlook:
     """Return the gaps that no run can close, whether the acceptance is under way, and whether it will reject.
 
-    A requirement's ``way`` is the run that would prove it. One that is due and has no way waits for a person.
+    A due requirement without a proving run waits for a person.
     """
-    beyond_any_run = [*status.unprovable, *(needed for needed in status.due if needed.way is None)]
+    status = with_proving_runs(status)
+    beyond_any_run = [*status.unprovable, *(needed for needed in status.due if needed.proving_run is None)]
     gaps, failures = [], []
     for needed in beyond_any_run:
         why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
         if needed.state is State.FAILED:
             failures.append(gaps[-1])
-    can_go_on = any(needed.way is not None for needed in status.due)
+    can_go_on = any(needed.proving_run is not None for needed in status.due)
     is_begun = can_go_on and bool(status.having(State.PROVEN))
     proven = {}
     for needed in status.requirements:
-        if needed.kind is not Kind.OTHER and (needed.since or needed.way):
+        if needed.kind is not Kind.OTHER and (needed.since or needed.proving_run):
             proven[needed.id] = needed.label
     return RecordOutlook(gaps, is_begun=is_begun, failures=failures, proven=proven)
 
 
 def _needs_a_run(status: Status) -> bool:
     """Return whether the record prints a run, now or after a remedy. That replaces the run's own next step."""
-    return any(needed.way or needed.retry for needed in (*status.due, *status.unprovable))
+    status = with_proving_runs(status)
+    return any(needed.proving_run or needed.retry for needed in (*status.due, *status.unprovable))
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from enum import StrEnum
 from typing import Any, Final
 
 from pytest_pveha.judge.records import TestFacts, strings
@@ -14,17 +15,40 @@ IN_PART: Final = "shown in part"
 NOT_SHOWN: Final = "not shown"
 """These two are stored in verdicts and records. ``results/report/results.py`` has the words that people read."""
 
-STOPPED: Final = "Guests were stopped for the reboot, not migrated."
-NO_MIGRATION: Final = "Not every guest was seen to migrate before the reboot."
-NO_POWER_CUT: Final = "The node was isolated; no power was cut."
-NO_CONTENT: Final = "No check of the restored content is on record."
-NO_FAILBACK: Final = "No guest moved back."
-NO_RECOVERY: Final = "No guest's recovery was measured."
-NO_HA: Final = "No production guest is under HA."
-MAYBE_LATE: Final = "Production guests may miss their RTO."
-NO_REBUILD: Final = "No rebuild was seen to start."
-NO_WRITES: Final = "No guest's writes to Ceph were measured."
-PARTLY_WAIVED: Final = "One of its tests is waived."
+
+class Caveat(StrEnum):
+    """Something that an accepted test left out."""
+
+    STOPPED = "stopped"
+    NO_MIGRATION = "no-migration"
+    NO_POWER_CUT = "no-power-cut"
+    NO_CONTENT = "no-content"
+    NO_FAILBACK = "no-failback"
+    NO_RECOVERY = "no-recovery"
+    NO_HA = "no-ha"
+    MAYBE_LATE = "maybe-late"
+    NO_REBUILD = "no-rebuild"
+    NO_WRITES = "no-writes"
+    PARTLY_WAIVED = "partly-waived"
+
+    @property
+    def sentence(self) -> str:
+        return _SENTENCES[self]
+
+
+_SENTENCES: Final = {
+    Caveat.STOPPED: "Guests were stopped for the reboot, not migrated.",
+    Caveat.NO_MIGRATION: "Not every guest was seen to migrate before the reboot.",
+    Caveat.NO_POWER_CUT: "The node was isolated; no power was cut.",
+    Caveat.NO_CONTENT: "No check of the restored content is on record.",
+    Caveat.NO_FAILBACK: "No guest moved back.",
+    Caveat.NO_RECOVERY: "No guest's recovery was measured.",
+    Caveat.NO_HA: "No production guest is under HA.",
+    Caveat.MAYBE_LATE: "Production guests may miss their RTO.",
+    Caveat.NO_REBUILD: "No rebuild was seen to start.",
+    Caveat.NO_WRITES: "No guest's writes to Ceph were measured.",
+    Caveat.PARTLY_WAIVED: "One of its tests is waived.",
+}
 
 _OF_CONTENT: Final = frozenset({"same-content", "copy-command-failed"})
 """The checks that read a restored copy's data: a file's checksum, and the site's own command."""
@@ -52,35 +76,39 @@ def content_checks(test: TestFacts) -> tuple[str, ...]:
     return tuple(audit.saw for audit in test.audits if audit.audit in _OF_CONTENT and audit.answer == "yes")
 
 
-def caveat(test: Mapping[str, Any]) -> str:
-    """Return what an accepted test of verdict.json didn't prove, in sentences; empty if nothing, or if not accepted."""
+def in_words(caveats: Iterable[Caveat]) -> str:
+    return " ".join(caveat.sentence for caveat in caveats)
+
+
+def caveats_of(test: Mapping[str, Any]) -> tuple[Caveat, ...]:
+    """Return what an accepted test of verdict.json didn't prove. Any other test has no caveats."""
     if test["verdict"] != "accepted":
-        return ""
+        return ()
     # the forecast of the guests' recovery has passed with a warning
     if test["id"] == COME_BACK and test["findings"]:
-        return NO_HA if test["findings"][0]["code"] == NOTHING_UNDER_HA.name else MAYBE_LATE
+        return (Caveat.NO_HA if test["findings"][0]["code"] == NOTHING_UNDER_HA.name else Caveat.MAYBE_LATE,)
     if _claims(test, "restore_time") and not test.get("content_checked"):
-        return NO_CONTENT
+        return (Caveat.NO_CONTENT,)
     moves = _claims(test, "stopped_by_policy", "not_moved")  # these count guests that didn't migrate
     maybe_stopped = [claim for claim in moves if claim["high"] != 0]
     if maybe_stopped:
         was_surely_stopped = any(claim["low"] for claim in maybe_stopped)
-        return STOPPED if was_surely_stopped else NO_MIGRATION
-    return " ".join(_unseen_parts(test))
+        return (Caveat.STOPPED if was_surely_stopped else Caveat.NO_MIGRATION,)
+    return tuple(_unseen_parts(test))
 
 
-def _unseen_parts(test: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a sentence for each part that the test promises but didn't see: recovery, writes, failback, power cut."""
+def _unseen_parts(test: Mapping[str, Any]) -> Iterator[Caveat]:
+    """Yield each part that the test promises but didn't see: recovery, writes, failback, power cut."""
     name = function_of(test["id"])
     if _is_unproven(test, "recovery_time"):
-        yield NO_RECOVERY
+        yield Caveat.NO_RECOVERY
     # only tests of Ceph claim ``unserved``
     if _claims(test, "unserved") and _is_unproven(test, "write_stall"):
-        yield NO_WRITES
+        yield Caveat.NO_WRITES
     if name == "test_failback" and not any(claim["low"] for claim in _claims(test, "moves")):
-        yield NO_FAILBACK
+        yield Caveat.NO_FAILBACK
     if name == "test_power_loss_of_one_node" and "isolation" in test.get("means", ()):
-        yield NO_POWER_CUT
+        yield Caveat.NO_POWER_CUT
 
 
 def _claims(test: Mapping[str, Any], *measures: str) -> list[Mapping[str, Any]]:

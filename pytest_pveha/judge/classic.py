@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from pytest_pveha.judge.caveats import IN_PART, NO_MIGRATION, NO_REBUILD, PARTLY_WAIVED, caveat
+from pytest_pveha.judge.caveats import IN_PART, Caveat, caveats_of, in_words
 from pytest_pveha.judge.claims import BOOT_UNSEEN
 from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, WARNING, is_named
 from pytest_pveha.terms import figures, verdicts
@@ -133,7 +133,8 @@ class ClassicOutcome:
     claim: Mapping[str, Any] | None = None
     """The claim of its own tests that came nearest to its objective, or missed it by most."""
     note: str = ""
-    """Why it isn't accepted, or else its caveat."""
+    """Why it isn't accepted, or else its caveats, in words."""
+    caveats: tuple[Caveat, ...] = ()
 
     @property
     def worst(self) -> Mapping[str, Any] | None:
@@ -168,7 +169,7 @@ class ClassicOutcome:
             return self.verdict
         if self.claim is not None and self.claim["verdict"] != "accepted":
             return WARNING
-        return IN_PART if self.note else self.verdict
+        return IN_PART if self.caveats else self.verdict
 
 
 def _badness(claim: Mapping[str, Any]) -> tuple[int, float]:
@@ -238,8 +239,13 @@ def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutc
     if not counted:
         return _left_out(classic, own_tests)
     worst = counted[0]
-    note = _caveat(classic, counted, own_tests) if worst["verdict"] == "accepted" else worst["reason"]
-    return ClassicOutcome(classic, _about_its_fault(worst), tuple(counted), _main_claim(classic, main_tests), note)
+    if worst["verdict"] == "accepted":
+        caveats = _caveats(classic, counted, own_tests)
+        note = in_words(caveats)
+    else:
+        caveats, note = (), worst["reason"]
+    claim = _main_claim(classic, main_tests)
+    return ClassicOutcome(classic, _about_its_fault(worst), tuple(counted), claim, note, caveats)
 
 
 def _about_its_fault(test: Mapping[str, Any]) -> str:
@@ -265,20 +271,21 @@ def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> ClassicOutc
     return ClassicOutcome(classic, NOT_TESTED)
 
 
-def _caveat(classic: Classic, counted: Sequence[Mapping[str, Any]], own_tests: Sequence[Mapping[str, Any]]) -> str:
+def _caveats(
+    classic: Classic, counted: Sequence[Mapping[str, Any]], own_tests: Sequence[Mapping[str, Any]]
+) -> tuple[Caveat, ...]:
     """Return what an accepted classic test didn't prove; empty if it proved all that its name suggests.
 
     The reboot also needs its test of migrations, and the OSD failure a rebuild that was seen.
     """
     if any(test["verdict"] == "waived" for test in own_tests):
-        return PARTLY_WAIVED
+        return (Caveat.PARTLY_WAIVED,)
     if _MIGRATION in classic.related and not _named([_MIGRATION], counted):
-        return NO_MIGRATION
-    caveats = (caveat(test) for test in counted)
-    first_caveat = next((words for words in caveats if words), "")
+        return (Caveat.NO_MIGRATION,)
+    of_first_test = next(filter(None, map(caveats_of, counted)), ())
     if _REBUILD in classic.besides and not any(_saw_a_rebuild(test) for test in counted):
-        return f"{first_caveat} {NO_REBUILD}".lstrip()
-    return first_caveat
+        return (*of_first_test, Caveat.NO_REBUILD)
+    return of_first_test
 
 
 def _saw_a_rebuild(test: Mapping[str, Any]) -> bool:

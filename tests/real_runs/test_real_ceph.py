@@ -20,6 +20,7 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.outages import longest_outage
 from pytest_pveha.judge import caveats
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.report import results, stalls
@@ -92,7 +93,7 @@ def test_writes_to_another_storage_show_nothing_about_ceph() -> None:
     lines = [
         replace(one, data={**one.data, "canaries": canaries}) if one.kind == "scene" else one for one in journal(QUICK)
     ]
-    assert caveats.caveat(named(judge(lines).to_json(), HOST_LOSS)) == caveats.NO_WRITES
+    assert caveats.caveats_of(named(judge(lines).to_json(), HOST_LOSS)) == (Caveat.NO_WRITES,)
 
 
 def test_a_production_guest_that_is_cut_off_waits_for_the_whole_cut() -> None:

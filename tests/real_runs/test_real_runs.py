@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.judge import caveats, classic
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.statements import REQUIREMENTS, answers
 from pytest_pveha.judge.verdict import judge
@@ -148,7 +149,8 @@ def test_the_rest_of_a_fault_is_no_part_of_a_boot() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "shown", "note"), [("0ab8f284", "accepted", ""), ("f7ff943c", caveats.IN_PART, caveats.NO_RECOVERY)]
+    ("name", "shown", "note"),
+    [("0ab8f284", "accepted", ""), ("f7ff943c", caveats.IN_PART, Caveat.NO_RECOVERY.sentence)],
 )
 def test_a_power_cut_is_green_only_if_a_guest_recovered(name: str, shown: str, note: str) -> None:
     (cut,) = (one for one in classic.results(judged(name).tests.values()) if one.classic.id == "power-cut")

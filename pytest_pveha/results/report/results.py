@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.judge import caveats, classic, stand_ins
+from pytest_pveha.judge import classic, stand_ins
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import JudgedTest
@@ -92,8 +93,13 @@ def caveat(test: JudgedTest) -> str:
     """Return why an accepted test hasn't proven what its name says; empty if it has."""
     if not test.is_accepted:
         return ""
-    warned = [claim for claim in test.claims_of(*_MAIN_MEASURES) if claim.verdict == "warning"]
+    warned = warned_figures(test)
     return words.joined(_warning(warned) if warned else "", test.caveat)
+
+
+def warned_figures(test: JudgedTest) -> list[Claim]:
+    """Return the test's main figures that only warn."""
+    return [claim for claim in test.claims_of(*_MAIN_MEASURES) if claim.verdict == "warning"]
 
 
 def reservations(test: JudgedTest) -> list[str]:
@@ -187,7 +193,7 @@ def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
     The row's own result counts if that state is unknown, or if the row has failed or is unclear.
     """
     # a production guest that may be late has a result of its own, and takes nothing from this test
-    is_only_late = (row.verdict, row.shown, row.note) == (Outcome.ACCEPTED, Outcome.IN_PART, caveats.MAYBE_LATE)
+    is_only_late = row.shown is Outcome.IN_PART and row.caveats == (Caveat.MAYBE_LATE,)
     row_word = PROVEN if is_only_late else word(row.shown)
     requirement = progress.classic(row.id) if progress else None
     if requirement is None or row_word in (FAILED, UNCLEAR):

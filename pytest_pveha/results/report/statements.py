@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.judge.caveats import NO_CONTENT, NO_MIGRATION, NO_POWER_CUT, STOPPED
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, REQUIREMENTS, WARNING, Core, is_named
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.stored_verdict import JudgedStatement, JudgedTest, StoredVerdict
@@ -86,7 +86,7 @@ def _unproven(tests: Sequence[JudgedTest]) -> list[JudgedTest]:
     """
     proven_functions = set()
     for test in tests:
-        if test.is_accepted and results.caveat(test) in ("", NO_POWER_CUT):
+        if test.is_accepted and not results.warned_figures(test) and set(test.caveats) <= {Caveat.NO_POWER_CUT}:
             proven_functions.add(without_target(test.id))
     return [test for test in tests if not test.is_accepted or without_target(test.id) not in proven_functions]
 
@@ -106,9 +106,10 @@ def _partly_tested(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> State
     ``row.tests`` has the verdicts that the judge stored for the statement, and ``tests`` the same tests in full.
     """
     verdicts = {test.verdict for test in row.tests}
-    sentences = [_passed([test for test in tests if test.is_accepted and test.caveat not in (STOPPED, NO_MIGRATION)])]
-    if any(test.caveat == NO_CONTENT for test in tests):
-        sentences.append(NO_CONTENT)
+    not_migrated = {Caveat.STOPPED, Caveat.NO_MIGRATION}
+    sentences = [_passed([test for test in tests if test.is_accepted and not_migrated.isdisjoint(test.caveats)])]
+    if any(Caveat.NO_CONTENT in test.caveats for test in tests):
+        sentences.append(Caveat.NO_CONTENT.sentence)
     if "rejected" in verdicts:  # the judge leaves it open only if a late guest was that test's only failure
         sentences.append("Its own checks passed in a test where a guest was late.")
     note = words.joined(*sentences)

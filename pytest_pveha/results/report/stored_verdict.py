@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any, Final
 
-from pytest_pveha.judge import caveats
+from pytest_pveha.judge.caveats import Caveat, caveats_of, in_words
 from pytest_pveha.logbook.kinds import Draw, GateCheck, NodeUpdate, RecordedApproval, Timed
 from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.results.report import words
@@ -66,13 +66,18 @@ class JudgedTest(Shape):
     notes: Sequence[str] = ()
     without_fault: bool = False
     forecasts: Sequence[FaultForecast] = ()
-    caveat: str = ""
-    """What it didn't prove although it is accepted. This isn't stored: ``read`` asks ``judge.caveats``."""
+    caveats: Sequence[str] = ()
+    """The code of each ``Caveat``. This isn't stored: ``read`` asks ``judge.caveats``."""
 
     @classmethod
     def read(cls, stored: Json) -> JudgedTest:
         """Return the test with printable texts."""
-        return replace(cls.from_json(words.clean(stored)), caveat=caveats.caveat(stored))
+        return replace(cls.from_json(words.clean(stored)), caveats=caveats_of(stored))
+
+    @property
+    def caveat(self) -> str:
+        """What it didn't prove although it is accepted, in words."""
+        return in_words(map(Caveat, self.caveats))
 
     @property
     def counts(self) -> bool:

@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Any
 
 from pytest_pveha.judge import caveats, shown_on_nodes
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.classic import ClassicOutcome
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.logbook.shape import Omitted, Shape, model
@@ -299,6 +300,8 @@ class ClassicTest:
     isolated: bool = False
     recoveries: Sequence[Claim] = ()
     """Each guest's measured recovery in the test whose phases these are."""
+    caveats: tuple[Caveat, ...] = field(default=(), metadata={"stored": False})
+    """What ``note`` says of an accepted test, as codes."""
 
     @staticmethod
     def of(result: ClassicOutcome) -> ClassicTest:
@@ -315,6 +318,7 @@ class ClassicTest:
             verdict=Outcome.of(result.verdict),
             shown=Outcome.of(result.shown),
             note=result.note,
+            caveats=result.caveats,
             claim=Claim.from_json(worst) if worst else None,
             felt=Claim.from_json(result.felt) if result.felt else None,
             phases=Phase.each(shown_test.get("phases", ())),

@@ -14,6 +14,7 @@ import pytest
 
 from pytest_pveha.acceptance.advice import next_steps
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.proving_runs import AdvisedStatus, with_proving_runs
 from pytest_pveha.acceptance.record import combine
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_status
@@ -133,10 +134,12 @@ class Lab:
         write_manifest(folder)
         return folder
 
-    def status(self, *accepted: str, days: int = 0, **present: Any) -> Status:
+    def status(self, *accepted: str, days: int = 0, **present: Any) -> AdvisedStatus:
         """The status of 1 February, or so many days later."""
         now = NOW + timedelta(days)
-        return read_status(self.reports, self.inventory(), PresentSite(**present), now, accepted=accepted)
+        return with_proving_runs(
+            read_status(self.reports, self.inventory(), PresentSite(**present), now, accepted=accepted)
+        )
 
     def combined(self, *accepted: str, **present: Any) -> Record:
         return advised_record(self.reports, self.status(*accepted, **present))

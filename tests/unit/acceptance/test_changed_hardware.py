@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.handles.backup.backups import Contents
 from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
 from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, changed_settings

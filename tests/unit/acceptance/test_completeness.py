@@ -10,8 +10,8 @@ import pytest
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance.advice import after_run
+from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import DueRun, due_run
-from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.consent import node_digest

@@ -6,8 +6,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
-from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.hooks import session
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.selected_tests import SelectedTests

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.acceptance.model import QUICK, ProvingRun
+from pytest_pveha.acceptance.proving_runs import QUICK_RUN, ProvingRun
 from pytest_pveha.acceptance.requirements import by_name
 from pytest_pveha.acceptance.whose_turn import agenda
 from pytest_pveha.run.present import HaGuest
@@ -45,16 +45,16 @@ def test_a_guest_that_a_restart_proves_need_not_be_a_target_of_the_consent(lab: 
 
 
 @pytest.mark.parametrize(
-    ("proven", "failed", "way"),
+    ("proven", "failed", "proving_run"),
     [
-        ([], ["pve1", "pve2"], QUICK),
-        (["pve2"], ["pve1"], QUICK),
+        ([], ["pve1", "pve2"], QUICK_RUN),
+        (["pve2"], ["pve1"], QUICK_RUN),
         (["pve3"], ["pve1", "pve2"], ProvingRun(node="pve3")),
         ([], ["pve1", "pve2", "pve3"], None),
     ],
 )
 def test_a_classic_test_needs_a_run_while_any_node_can_take_it(
-    lab: Lab, proven: list[str], failed: list[str], way: ProvingRun | None
+    lab: Lab, proven: list[str], failed: list[str], proving_run: ProvingRun | None
 ) -> None:
     reboot = next(row["id"] for row in OTHERS if "reboot" in row["id"])
     others = [row for row in OTHERS if "reboot" not in row["id"]]
@@ -64,4 +64,4 @@ def test_a_classic_test_needs_a_run_while_any_node_can_take_it(
     test = {"id": reboot, "title": "", "verdict": "not proven", "reason": "", "findings": findings, "claims": []}
     lab.run(test=None, judged={"tests": [test]}, selected=[{"id": reboot, "title": ""}], not_applicable=others)
     needed = by_name("reboot", lab.status().requirements)
-    assert (needed.state, needed.way) == (State.MISSING if way else State.UNPROVABLE, way)
+    assert (needed.state, needed.proving_run) == (State.MISSING if proving_run else State.UNPROVABLE, proving_run)

@@ -164,7 +164,7 @@ def test_a_guest_that_stayed_down_has_failed_until_its_test_passes(lab: Lab) -> 
     lab.promise("2 min").run()
     late, other = lab.status().of(Kind.GUEST)
     assert (late.state, other.state) == (State.FAILED, State.MISSING)
-    assert late.way == lab.status().of(Kind.TEST)[0].way
+    assert late.proving_run == lab.status().of(Kind.TEST)[0].proving_run
     (rows,) = (table.rows for table in document(lab.combined(), grouped=True).tables if table.title == QUESTION)
     assert (rows[0][0], rows[0][1].partition("\n")[0]) == ("vm:101", "failed")
     lab.promise("5 min").run()

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import due_steps
-from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.run.present import HaGuest
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
 from tests.unit.acceptance.test_completeness import (

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState

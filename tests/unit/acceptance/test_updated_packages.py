@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.watched_packages import PACKAGES, REOPENS_ONLY, Proofs
 from tests.unit.acceptance.conftest import NODES, Lab

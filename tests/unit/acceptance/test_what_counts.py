@@ -9,9 +9,11 @@ import pytest
 
 from pytest_pveha.acceptance.attestation import attestation
 from pytest_pveha.acceptance.document import NODE_TIMES, document
-from pytest_pveha.acceptance.model import READY, ProvingRun
+from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.overview import standing
-from pytest_pveha.acceptance.requirements import ANYTHING, evaluate, restore_test
+from pytest_pveha.acceptance.proving.restores import restore_test
+from pytest_pveha.acceptance.proving_runs import ProvingRun, with_proving_runs
+from pytest_pveha.acceptance.requirements import ANYTHING, evaluate
 from pytest_pveha.acceptance.status import LAST_LOOK
 from pytest_pveha.faults.safety.objections import backups
 from pytest_pveha.hooks.acceptance_record import REJECTS, outlook_of
@@ -239,7 +241,7 @@ def test_the_time_of_a_boot_expires(lab: Lab, monkeypatch: pytest.MonkeyPatch) -
         restored(lab, "vm:102")
         lab.status()
     turn(lab, "pve1")
-    assert [guest.way for guest in lab.status(days=59).of(Kind.GUEST)] == [None, ProvingRun(restore="vm:102")]
+    assert [guest.proving_run for guest in lab.status(days=59).of(Kind.GUEST)] == [None, ProvingRun(restore="vm:102")]
 
 
 @pytest.mark.parametrize(("others", "verdict"), [([], "not proven"), ([{"id": "a.py::test_shop"}], "rejected")])
@@ -256,7 +258,12 @@ def test_before_any_run_the_gaps_are_known_with_their_remedies(lab: Lab) -> None
     site = lab.status(**look(no_backup, guests=guests, settings={POLICY: "not set"})).evidence
     status = evaluate(site, foreseen={"pve3": NO_ROOM("pve3")})
     assert [gap.id for gap in status.unprovable if gap.remedy] == ["reboot", "power-cut", "restore", "pve3", *GUESTS]
-    assert [needed.id for needed in status.due if needed.way] == ["network-loss", "failback", "pve1", "pve2"]
+    assert [needed.id for needed in with_proving_runs(status).due if needed.proving_run] == [
+        "network-loss",
+        "failback",
+        "pve1",
+        "pve2",
+    ]
 
 
 def test_a_plan_tells_a_rejection_from_a_gap_that_the_signer_can_accept(lab: Lab) -> None:
@@ -345,7 +352,7 @@ def test_a_container_that_gets_a_probe_gets_another_turn(lab: Lab) -> None:
     turn(lab, "pve2", judged=answers(web={"guest": "ct:200", **UNTIMED}))
     assert open_(lab)["ct:200"] == State.UNPROVABLE
     lab.blocks["guests"][1]["probes"] = [{"tcp": {"host": "192.0.2.7", "port": 80}}]
-    assert lab.status().of(Kind.GUEST)[1].way == ProvingRun(node="pve2")
+    assert lab.status().of(Kind.GUEST)[1].proving_run == ProvingRun(node="pve2")
 
 
 def test_the_end_of_a_waiver_is_a_due_date(complete: Lab) -> None:

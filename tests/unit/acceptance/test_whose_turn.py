@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.model import ProvingRun
+from pytest_pveha.acceptance.proving.restores import restore_test
+from pytest_pveha.acceptance.proving_runs import ProvingRun
 from pytest_pveha.acceptance.repetition import due_run, due_steps
-from pytest_pveha.acceptance.requirements import ANYTHING, restore_test
+from pytest_pveha.acceptance.requirements import ANYTHING
 from pytest_pveha.acceptance.whose_turn import agenda
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.judge.endings import ERROR
@@ -195,7 +196,7 @@ def test_a_doubt_repeats_its_own_test(lab: Lab) -> None:
     failure = passed(restore_test("vm:102"), "restore_time", verdict="rejected", findings=[slow.to_json()])
     doubted = answers(web={"doubt": slow.headline, "in_time": "unknown", "result": "not shown"})
     restored(lab, "vm:102", **failure | doubted | {"gate": {"checks": [{"id": "quorum", "answer": "yes"}]}})
-    assert lab.status().of(Kind.GUEST)[1].way == ProvingRun(restore="vm:102")
+    assert lab.status().of(Kind.GUEST)[1].proving_run == ProvingRun(restore="vm:102")
     job = due_steps(lab.status(), [*LOSSES, *map(restore_test, GUESTS)], LOSSES, NODES)
     assert (job.nodes, job.only) == ([], [restore_test("vm:102")])
 
@@ -208,7 +209,7 @@ def test_a_rejected_forecast_only_times_its_guest_again(lab: Lab) -> None:
     tests.append({"id": COME_BACK, "title": "", "verdict": "rejected", "reason": "", "findings": [late], "claims": []})
     slow = answers(web={"expected": [310, 395], "in_time": "no", "result": "rejected"})
     restored(lab, "vm:102", verdict="rejected", tests=tests, **slow)
-    assert {needed.way for needed in lab.status().due} == {ProvingRun(restore="vm:102")}
+    assert {needed.proving_run for needed in lab.status().due} == {ProvingRun(restore="vm:102")}
 
 
 @pytest.mark.parametrize(("rto", "state"), [("130 s", State.FAILED), ("5 min", State.PROVEN)])

@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
-from pytest_pveha.judge.caveats import NO_CONTENT
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import GateCheck, GateLine
 from pytest_pveha.results.report.junit import PROPERTY, properties
@@ -126,7 +126,7 @@ def test_each_finished_test_keeps_a_line_with_its_main_figure() -> None:
 def test_a_result_says_what_the_test_did_not_show() -> None:
     screen = Screen(isatty=False)
     progress(screen).result(judged("accepted", ("restore_time", 60, "accepted")))
-    assert NO_CONTENT in screen.written.getvalue()
+    assert Caveat.NO_CONTENT.sentence in screen.written.getvalue()
 
 
 def test_a_log_has_the_verdict_of_a_test_that_measures_nothing() -> None:

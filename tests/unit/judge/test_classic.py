@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.judge import caveats
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.classic import CLASSICS, ClassicOutcome, of_run, results
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
@@ -52,9 +53,9 @@ def test_what_did_not_happen_is_a_caveat() -> None:
     """This quick run had no BMC, no HA rule, and the policy ``conditional``."""
     six = stored("released/db7284c-aa6f5da1")
     assert {name: result.note for name, result in six.items() if result.shown == caveats.IN_PART} == {
-        "reboot": caveats.STOPPED,
-        "power-cut": caveats.NO_POWER_CUT,
-        "failback": caveats.NO_FAILBACK,
+        "reboot": Caveat.STOPPED.sentence,
+        "power-cut": Caveat.NO_POWER_CUT.sentence,
+        "failback": Caveat.NO_FAILBACK.sentence,
     }
     assert (six["network-loss"].shown, six["osd-failure"].shown) == ("accepted", "not applicable")
 
@@ -80,7 +81,8 @@ def test_the_worst_result_counts(tests: dict[str, str], shown: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("rebuilds", "note"), [([], caveats.NO_REBUILD), (["not proven"], caveats.NO_REBUILD), (["accepted"], "")]
+    ("rebuilds", "note"),
+    [([], Caveat.NO_REBUILD.sentence), (["not proven"], Caveat.NO_REBUILD.sentence), (["accepted"], "")],
 )
 def test_an_osd_failure_is_green_only_if_a_rebuild_started(rebuilds: list[str], note: str) -> None:
     (killed,), (lost,) = CLASSICS[3].tests, CLASSICS[3].besides

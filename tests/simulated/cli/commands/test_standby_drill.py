@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from pytest_pveha.acceptance.audit.recompute import recompute
+from pytest_pveha.acceptance.proving.standby_guests import DRILL
 from pytest_pveha.acceptance.repetition import due_run
-from pytest_pveha.acceptance.standby import DRILL
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import load
 from pytest_pveha.run.present import PresentSite

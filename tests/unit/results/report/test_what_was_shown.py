@@ -12,7 +12,7 @@ import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.html_page import seconds_of
-from pytest_pveha.judge import caveats
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.report import junit, markdown, results
@@ -128,8 +128,8 @@ def test_a_restore_without_a_look_at_the_content_is_not_proven_yet() -> None:
     verdict = stored("real/057dd527")
     (statement,) = (row for row in statements(StoredVerdict.read(verdict)) if row.text.startswith("Backups restore"))
     (classic,) = (row for row in summarise(StoredRun.read(verdict)).results if row.name == "Restore from backup")
-    assert (statement.word, classic.word, classic.note) == (results.OPEN, results.OPEN, caveats.NO_CONTENT)
-    assert caveats.NO_CONTENT in statement.note
+    assert (statement.word, classic.word, classic.note) == (results.OPEN, results.OPEN, Caveat.NO_CONTENT.sentence)
+    assert Caveat.NO_CONTENT.sentence in statement.note
 
 
 @pytest.mark.slow

@@ -1,0 +1,181 @@
+"""Whether any run can close a guest's gap. If none can, the guest can't be proven here, and the obstacle says why.
+
+Nothing in this file makes a guest proven or failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Final
+
+from pytest_pveha.acceptance.boots import had_boot
+from pytest_pveha.acceptance.model import Requirement
+from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
+from pytest_pveha.acceptance.proving.guests import Guest
+from pytest_pveha.acceptance.proving.nodes import Nodes
+from pytest_pveha.acceptance.proving.restores import NO_BACKUP, obstacle_of_restore, restore_test
+from pytest_pveha.acceptance.sealed_runs import SourceRun
+from pytest_pveha.results.report import words
+from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms.completeness import State
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.production import never_crashes
+
+_BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
+_OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."
+_OR_PROBE: Final = "Or give it a probe under `guests`, so that the plan can offer to restart it."
+
+
+def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requirement:
+    """Return the guest's requirement as unprovable if no run can add what its proof lacks."""
+    if requirement.gap is None or guest.has_left_ha:
+        return requirement
+    gap, timing = requirement.gap, BootTiming(guest, nodes.testable)
+    if gap.code in (gaps.NEW_NEEDS, gaps.NEW_HARDWARE, gaps.LONGER_WAIT) and timing.is_by_restore:
+        gap = replace(gap, lacks=Lack.BOOT)  # its copy tries what has changed, and no node goes down
+    elif gap.lacks is Lack.BOOT or (gap.lacks is Lack.FORECAST and not timing.has_boot_time):
+        gap = timing.of_untimed(gap)
+    elif gap.lacks is Lack.NODE_TEST and not nodes.has_one_left_to_test:
+        gap = _without_further_node(guest, gap)
+    if gap.code.state is State.MISSING and guest.failover_measured_in is None and nodes.are_all_ruled_out:
+        gap = gaps.NO_TESTABLE_NODE()
+    return requirement.lacking(gap)
+
+
+def _without_further_node(guest: Guest, gap: ProofGap) -> ProofGap:
+    """Return the gap as unprovable, because each node is proven or ruled out."""
+    remedy = ""
+    if gap.code is gaps.NEEDS_UNSEEN:
+        remedy = "That takes test guests, and a consent that grants their trials."
+        if protected := guest.site.inventory.never_touch.intersection(gap.fields["nodes"]):
+            remedy = f"Remove {listed(sorted(protected))} from `consent.never_touch`."
+    return gaps.NO_NODE_LEFT(gap.why, remedy, gap=gap.code.name, **gap.fields)
+
+
+@dataclass(frozen=True)
+class BootTiming:
+    """How a guest's boot can be timed: by a restored copy, or by a test of its node that restarts it.
+
+    Such a test restarts a container. A spared VM migrates live, unless the consent lets it restart.
+    """
+
+    guest: Guest
+    testable_nodes: Collection[str]
+
+    @property
+    def has_boot_time(self) -> bool:
+        answer = self.guest.answer
+        return answer is not None and answer.forecast.boot is not None and not self.guest.is_boot_outdated
+
+    @property
+    def is_by_restore(self) -> bool:
+        return self._needs_a_copy and self._obstacle_of_restore is None
+
+    @property
+    def is_by_node_test(self) -> bool:
+        site, home = self.guest.site, self.guest.present.node
+        migrates_live = self._needs_a_copy and never_crashes(site.inventory.model.production)
+        # a live migration doesn't boot it, and a test that timed nothing won't next time
+        if migrates_live or self._node_test_timed_no_boot:
+            return False
+        return home in self.testable_nodes or home not in site.nodes
+
+    def of_untimed(self, gap: ProofGap) -> ProofGap:
+        """Return the gap of a guest whose boot must be timed, or the obstacle if no run can do that."""
+        obstacle = self._obstacle()
+        if obstacle is None:
+            needs_backup = self.is_by_restore and self._may_need_a_backup
+            return replace(gap, lacks=Lack.BOOT, remedy=_BACK_UP if needs_backup else "")
+        if gap.code is gaps.SETBACK_SINCE_BOOT:
+            return replace(obstacle, why=words.joined(gap.why, obstacle.why))
+        return obstacle
+
+    def _obstacle(self) -> ProofGap | None:
+        if self.is_by_restore or self.is_by_node_test:
+            return None
+        guest, home = self.guest, self.guest.present.node or "its node"
+        if self._needs_a_copy and (obstacle := self._obstacle_of_restore):
+            why = f"Only a restore can time its boot without stopping it. {obstacle.why}"
+            alternative = _OR_RESTART if guest.present.has_agent or self._is_probed else _OR_PROBE
+            return replace(obstacle, why=why, remedy=words.joined(obstacle.remedy, alternative))
+        if self._obstacle_of_restore is None and not self._was_restored:  # a container's copy times its boot too
+            return None
+        if self._node_test_timed_no_boot:
+            return gaps.BOOT_UNSEEN()
+        if (failed := guest.site.failed_shutdowns.get(home)) and guest.sid in failed.fields["guests"]:
+            return gaps.NOT_SHUT_DOWN.because_of(failed)
+        return gaps.HOME_RULED_OUT(node=home, kind="VM" if self._may_restart else "container")
+
+    # --- by a restore
+
+    @property
+    def _needs_a_copy(self) -> bool:
+        """Whether it is a VM that the consent doesn't let restart."""
+        return GuestId.of(self.guest.sid).is_vm and not self._may_restart
+
+    @cached_property
+    def _obstacle_of_restore(self) -> ProofGap | None:
+        site, sid = self.guest.site, self.guest.sid
+        backup, entry = site.inventory.model.backup, site.inventory.model.guest(sid)
+        if not self.guest.present.has_agent:
+            return gaps.NO_AGENT(vmid=GuestId.of(sid).number)
+        if backup is None or backup.restore is None:
+            return gaps.RESTORE_NOT_ALLOWED()
+        if entry is not None and backup.tiers and entry.tier not in backup.tiers:
+            return gaps.TIER_WITHOUT_BACKUP(tier=entry.tier)
+        if sid in site.inventory.never_touch:
+            return gaps.GUEST_PROTECTED()
+        excused = site.tests.left_out.get(restore_test(sid))
+        if excused and excused.outcome is Outcome.WAIVED:
+            return gaps.RESTORE_WAIVED()
+        for finding in site.findings(NO_BACKUP):
+            if finding.subject == sid:
+                return gaps.NO_BACKUP.because_of(finding)
+        found = obstacle_of_restore(site, sid)
+        return gaps.RESTORE_RULED_OUT.because_of(found) if found else None
+
+    @property
+    def _may_need_a_backup(self) -> bool:
+        """Whether its newest backup may have other hardware. The copy of such a backup passes, but times no boot."""
+        if self.guest.boot_timed_in is not None:
+            return bool(self.guest.changed_since_boot)
+        if self.guest.answer is None or not self.guest.answer.forecast.settings:
+            return False
+        return self._was_restored
+
+    @property
+    def _was_restored(self) -> bool:
+        return any(result.id == restore_test(self.guest.sid) and result.is_accepted for result in self.guest.site.fresh)
+
+    # --- by a test of its node
+
+    @cached_property
+    def _may_restart(self) -> bool:
+        """Whether the consent has this VM restart when its node is tested, in place of a restore."""
+        return GuestId.of(self.guest.sid).is_vm and self.guest.sid in self.guest.site.inventory.may_restart
+
+    @cached_property
+    def _node_test_timed_no_boot(self) -> bool:
+        """Whether its node was last tested while it ran there, and that didn't time its boot."""
+        site, sid = self.guest.site, self.guest.sid
+        for run in reversed(site.fresh_runs):
+            is_tested = run.loss_of(run.node_of(sid)) is Outcome.ACCEPTED
+            if is_tested and sid in run.forecasts and not site.was_different(sid, run):
+                has_boot = sid in run.entry.times.boots or had_boot(site, sid, run)
+                return not has_boot and not self._may_be_timed_now(run)
+        return False
+
+    def _may_be_timed_now(self, run: SourceRun) -> bool:
+        """Return whether its boot may be timed now: it may have got a probe or the permission to restart since."""
+        inventory = self.guest.site.inventory
+        if self.guest.sid in inventory.asked_for.restart:
+            return True
+        return (self._is_probed or self._may_restart) and run.entry.inventory != inventory.sha256
+
+    @property
+    def _is_probed(self) -> bool:
+        return any(entry.id == self.guest.sid and entry.probes for entry in self.guest.site.inventory.listed)
