@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from pytest_pveha.acceptance.counting.expiry import EARLY
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.acceptance.what_counts import EARLY, Evidence
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report.values import Forecast, InTime
 from pytest_pveha.terms.boot_settings import changed_settings
 

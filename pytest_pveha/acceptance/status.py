@@ -12,13 +12,14 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.corrected_limits import with_present_limits
+from pytest_pveha.acceptance.counting.check_answers import lasting_answer
 from pytest_pveha.acceptance.incidents import read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.acceptance.sources import read_run, read_sources
-from pytest_pveha.acceptance.what_counts import Evidence, lasting_answer
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.logbook.journal import read

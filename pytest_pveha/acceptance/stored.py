@@ -7,6 +7,7 @@ from enum import StrEnum
 from functools import cache
 from typing import Any, Final, NamedTuple
 
+from pytest_pveha.judge import old_lines
 from pytest_pveha.judge.records import mapping, text
 from pytest_pveha.results.history import plain
 from pytest_pveha.terms.configuration import UNKNOWN
@@ -41,6 +42,11 @@ class ListedTest(NamedTuple):
     def code(self) -> str:
         """The code of the reason for which the run left it out."""
         return text(self.stored_finding.get("code"))
+
+    @property
+    def missing_block(self) -> str | None:
+        """The block of the inventory for whose absence it was left out."""
+        return text(mapping(self.stored_finding.get("fields")).get("block")) or old_lines.missing_block(self.reason)
 
     @property
     def finding(self) -> Finding:

@@ -80,6 +80,6 @@ def by_others(left: SnapshotLine) -> list[str]:
 
 
 def missing_block(reason: str) -> str | None:
-    """Return the block of the inventory whose absence this sentence gives as the reason to leave a test out."""
+    """Return the block of the inventory for whose absence a test was left out. From rules 11 on, a field has it."""
     match = re.fullmatch(r"the inventory has no (\S+) block", reason)
     return match[1] if match else None

@@ -27,3 +27,8 @@ def abridged(texts: Iterable[str], most: int, *, clauses: bool = False) -> str:
 def or_nobody(names: Iterable[str]) -> str:
     """Return all names in sorted order, or ``nobody``."""
     return ", ".join(sorted(names)) or "nobody"
+
+
+def in_order(names: Iterable[str]) -> str:
+    """Return all names, sorted, with commas between them."""
+    return ", ".join(sorted(names))

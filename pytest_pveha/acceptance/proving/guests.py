@@ -11,12 +11,14 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from pytest_pveha.acceptance.boots import timed_in
+from pytest_pveha.acceptance.counting.expiry import OF_A_FAILOVER, OF_A_FORECAST
+from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
 from pytest_pveha.acceptance.model import Proof, Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
-from pytest_pveha.acceptance.what_counts import OF_A_FAILOVER, OF_A_FORECAST, Evidence, GuestAnswer
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.come_back import least_recovery
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.results.report.answer import stayed_down

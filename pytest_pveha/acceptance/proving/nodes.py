@@ -6,12 +6,13 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Proof, Requirement, worst_first
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap, as_sentence
 from pytest_pveha.acceptance.refusal_codes import rules_out_a_node
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
-from pytest_pveha.acceptance.what_counts import Evidence, is_loss
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.completeness import Kind, State

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from pytest_pveha.acceptance.counting.objections import Objection
 from pytest_pveha.acceptance.model import READY, Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import as_sentence
 from pytest_pveha.acceptance.sealed_runs import Result
-from pytest_pveha.acceptance.what_counts import Evidence, Objection
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.results import with_target
 from pytest_pveha.results.report.values import Outcome

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.counting.forecasts import _of_the_same_guest
 from pytest_pveha.acceptance.proving.restores import restore_test
-from pytest_pveha.acceptance.what_counts import _of_the_same_guest
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.logbook.evidence.manifest import MANIFEST

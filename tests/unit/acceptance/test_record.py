@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.counting.newest_results import SiteResults
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.sealed_runs import Result
-from pytest_pveha.acceptance.what_counts import SiteResults
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code

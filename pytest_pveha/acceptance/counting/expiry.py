@@ -1,0 +1,220 @@
+"""Rules 3 and 4: a pass goes stale with time, or if something changes that it depends on."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime, timedelta
+from functools import cache, cached_property
+from typing import Final
+
+from pytest_pveha.acceptance.changes import Versions, is_older
+from pytest_pveha.acceptance.concessions import other_drills, tightened
+from pytest_pveha.acceptance.counting.newest_results import NewestResults
+from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
+from pytest_pveha.acceptance.stored import Setting, Topic
+from pytest_pveha.judge.recovery_times import SUDDEN_LOSSES
+from pytest_pveha.results.comparison.changes import digests_differ
+from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms.lists import in_order
+from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.watched_packages import Proofs
+
+EARLY: Final = 0.9
+"""The part of the interval after which a job renews a proof. A weekly job then renews a quarter's before it expires."""
+LOSSES: Final = SUDDEN_LOSSES.union(
+    ("power-cut-by-peer", "daemon-killed", "daemons-frozen", "service-stopped"),
+    ("room-cut", "room-power-cut", "feed-cut"),
+)
+"""The kinds of fault that can take a node down without warning."""
+OF_A_FAILOVER: Final = (Topic.COROSYNC, Topic.FENCING, Topic.WATCHDOG)
+OF_A_FORECAST: Final = (Topic.COROSYNC, Topic.FENCING, Topic.SCHEDULER, Topic.WORKERS)
+DEPENDS_ON: Final[Mapping[str, tuple[Topic, ...]]] = {
+    **dict.fromkeys(LOSSES, OF_A_FAILOVER),
+    **dict.fromkeys(("link-loss", "qdevice-loss"), (Topic.COROSYNC,)),
+    **dict.fromkeys(("clean-reboot", "clean-power-off"), (Topic.SHUTDOWN_POLICY, Topic.MIGRATION)),
+    **dict.fromkeys(("guest-moved", "maintenance"), (Topic.MIGRATION,)),
+    **dict.fromkeys(("osd-killed", "osd-lost", "ceph-network-cut"), (Topic.CEPH, Topic.CEPH_POOL)),
+    "guest-restored": (Topic.BACKUP_STORAGE,),
+}
+"""Kind of fault → the settings that its proof depends on."""
+_REOPENED_WITH: Final[Mapping[str, Proofs]] = {
+    **dict.fromkeys((*LOSSES, "link-loss", "qdevice-loss"), Proofs.FAILOVER),
+    **dict.fromkeys(("clean-reboot", "clean-power-off", "guest-moved", "maintenance"), Proofs.MIGRATION),
+    **dict.fromkeys(("osd-killed", "osd-lost"), Proofs.OSD),
+    "guest-restored": Proofs.RESTORE,
+}
+"""Kind of fault → the proofs whose packages its own proof depends on. Any other kind depends on all packages."""
+
+
+class FreshResults(NewestResults):
+    """Sorts the newest results into the fresh ones, which count, and the stale ones."""
+
+    @cached_property
+    def stale(self) -> dict[Result, str]:
+        """The newest passes that no longer count, each with the reason."""
+        reasons = {}
+        for result in self.tests.counted:
+            if result.is_accepted and (why := self.why_stale(result)):
+                reasons[result] = why
+        return reasons
+
+    @cached_property
+    def fresh(self) -> list[Result]:
+        """The results that count."""
+        return [result for result in self.tests.counted if result not in self.stale]
+
+    @cached_property
+    def fresh_runs(self) -> list[SourceRun]:
+        """The runs that still describe the site, oldest first."""
+        return [run for run in self.runs if not run.watched and not self.stale_runs[run]]
+
+    @cached_property
+    def passes(self) -> list[Result]:
+        """The passed faults that count: of each test the newest for each target and role, the newest first."""
+        newest: dict[tuple[str, frozenset[str], bool], Result] = {}
+        for counted in self.tests.counted:
+            for result in self._history.results.get(counted.id, ()):
+                key = without_target(result.id), result.targets, result.hit_master
+                is_newest = key not in newest or result.run.folder >= newest[key].run.folder  # folders sort by date
+                if result.targets and is_newest:
+                    newest[key] = result
+        passed = [result for result in newest.values() if result.is_accepted and not self.why_stale(result)]
+        return sorted(passed, key=lambda result: result.run.folder, reverse=True)
+
+    def why_stale(self, result: Result) -> str:
+        """Return why a passed test no longer counts; empty if it does."""
+        # The flags say which packages' updates make it stale. A test without a fault goes stale like a failover.
+        proofs = Proofs(0) if result.faults else Proofs.FAILOVER
+        for fault in result.faults:
+            proofs |= _REOPENED_WITH.get(fault, Proofs.ALL)
+        if why := self._why_outdated(result.run, proofs):
+            return why
+        if why := self.why_reconfigured(result.run, self.depends_on(result)):
+            return why
+        if changed := other_drills(result, self._objectives):
+            return f"The inventory has changed how the standby restores or checks {in_order(changed)}."
+        if missed := tightened(result, self._objectives):
+            return f"It misses the present value of {', '.join(missed)}."
+        return ""
+
+    def why_loss_is_stale(self, node: str, run: SourceRun) -> str:
+        """Return why that run's test of the node's loss no longer counts; empty if it does."""
+        for result in run.results:
+            if is_loss(result, node) and (why := self.why_stale(result)):
+                return why
+        return self.stale_runs[run]
+
+    def last_test(self, node: str) -> SourceRun | None:
+        """Return the newest run that took the node down, or failed at it."""
+        return next((run for run in reversed(self.runs) if node in run.tested_nodes), None)
+
+    @cached_property
+    def stale_runs(self) -> dict[SourceRun, str]:
+        """Run → why its failovers and forecasts no longer count; empty if they do."""
+        return {run: self._why_outdated(run, Proofs.FAILOVER) for run in self.runs}
+
+    @cached_property
+    def _why_outdated(self) -> Callable[[SourceRun, Proofs], str]:
+        """A cached function that returns why these proofs of a run no longer count; empty if they do."""
+
+        @cache
+        def why(run: SourceRun, proofs: Proofs) -> str:
+            return (
+                self._change_of_nodes(run)
+                or self._change_of_versions(run, proofs)
+                or self.why_old(run)
+                or self._doubt_from_missing_runs(run)
+            )
+
+        return why
+
+    @cached_property
+    def interval(self) -> timedelta:
+        return timedelta(seconds=DeclaredSite.by(self.inventory).every)
+
+    def expiry(self, run: SourceRun) -> datetime:
+        return run.began + self.interval
+
+    def expires_soon(self, run: SourceRun) -> bool:
+        return self.now >= run.began + self.interval * EARLY
+
+    def why_old(self, run: SourceRun) -> str:
+        if self.now > self.expiry(run):
+            return f"It is older than the {self.interval / timedelta(days=1):g} days for which a proof holds."
+        return ""
+
+    def _change_of_nodes(self, run: SourceRun) -> str:
+        if added := self.nodes - run.nodes:
+            return f"The cluster was tested without {in_order(added)}."
+        if gone := run.nodes - self.members:
+            return f"The cluster was tested before {in_order(gone)} left it."
+        return ""
+
+    def _change_of_versions(self, run: SourceRun, proofs: Proofs = Proofs.ALL) -> str:
+        """Return a sentence if a known or possible update since the run makes these proofs stale; else empty."""
+        if updates := self.versions.updates_since(self._proven_versions(run), proofs):
+            return f"Updated since: {'; '.join(updates)}."
+        declared, tested = self.inventory.model.site.version, run.entry.past.versions.values()
+        if declared and not self.present.is_live and any(is_older(version, declared) for version in tested):
+            return f"The inventory says that the nodes run Proxmox VE {declared} now."
+        newest = self.runs[-1]
+        # a run that watched an update read the versions before it, so we need today's versions of every node
+        if newest.watched and not self.present.software.keys() >= self.nodes:
+            return f"Run {newest.id} watched an update, and no run has read the versions since."
+        return ""
+
+    def _proven_versions(self, run: SourceRun) -> Versions:
+        """Return the versions for which the run's proofs hold.
+
+        If it was an update that stopped early, a node that it left out has the versions of the run that finished it.
+        """
+        versions = Versions.of(run.opened)
+        for node, is_done in run.updated_nodes.items():
+            finishing = [later for later in self.runs if later.folder > run.folder and later.updated_nodes.get(node)]
+            if finishing and not is_done:
+                versions = versions.updated_by(Versions.of(finishing[0].opened), [node])
+        return versions
+
+    def _doubt_from_missing_runs(self, run: SourceRun) -> str:
+        later = [gap for gap in self.gaps if run.folder < gap.doubts]
+        for gap in later:
+            if Outcome.of(gap.verdict).is_failure:
+                return f"The later run {gap.name} was {gap.verdict}, and its evidence is missing or unusable."
+        return f"The later run {later[0].name} can't be used, and may have rejected it." if later else ""
+
+    def depends_on(self, result: Result) -> list[Setting]:
+        """Return the settings whose change makes this pass stale.
+
+        Of the watchdogs only those of its targets count, and of the storages only the inventory's backup storage.
+        """
+        topics = set[Topic]().union(*(DEPENDS_ON.get(fault, ()) for fault in result.faults))
+        backup = self.inventory.model.backup
+        settings = []
+        for setting in result.run.settings:
+            if setting.topic is Topic.WATCHDOG and setting.subject not in result.targets:
+                continue
+            if setting.topic is Topic.BACKUP_STORAGE and (backup is None or setting.subject != backup.storage):
+                continue
+            if setting.topic in topics:
+                settings.append(setting)
+        return settings
+
+    def why_reconfigured(self, run: SourceRun, settings: Iterable[Setting]) -> str:
+        """Return which of these settings have changed since the run. What it didn't read isn't compared."""
+        changed = []
+        for setting in settings:
+            if setting in run.settings and digests_differ(run.settings[setting], self.settings[setting]):
+                changed.append(str(setting))
+        return f"Changed since: {'; '.join(changed)}." if changed else ""
+
+    def has_changed_since(self, run: SourceRun) -> bool:
+        """Return whether the cluster has other nodes, software or settings than that run found."""
+        if run.nodes != self.members:
+            return True
+        return bool(self._change_of_versions(run) or self.why_reconfigured(run, run.settings))
+
+
+def is_loss(result: Result, node: str) -> bool:
+    """Return whether the result is a pass whose fault took that node down without warning."""
+    return result.is_accepted and node in result.targets and not result.faults.isdisjoint(LOSSES)
