@@ -202,7 +202,8 @@ def _without_failure(record: Record) -> str:
         passed = summary.classics_passed(record.classic, completeness, nodes, test_guests=record.test_guests)
         return words.joined(passed, *record.undescribed.values(), summary.how_complete(completeness))
     tests = completeness.of(Kind.TEST)
-    if missing := sum(test.state is State.MISSING for test in tests):
+    if any(test.state is State.MISSING for test in tests):
+        missing = sum(not test.is_settled for test in tests)
         return f"Nothing failed, but {missing} of {words.count(len(tests), 'classic test')} must still be proven."
     return "Nothing failed, but the acceptance is not complete."
 

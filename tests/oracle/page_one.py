@@ -20,6 +20,7 @@ _ATTESTED = {
     "node": f"It has survived the loss of {_SHARE} node",
     "guest": f"It would bring back {_SHARE} HA guest",
 }
+_UNSETTLED = ("not proven yet", "can't be proven here", "failed")
 _HARMS = {"crashes": "crash", "restarts": "clean restart", "migrations": "live migration"}
 
 
@@ -78,6 +79,7 @@ def _plain(markup: str) -> str:
 def _counts(record: _Record) -> Iterator[str]:
     """Each "3 of 4", "both" and "all" is that of the requirements."""
     shares = {
+        r"(\d+) of (\d+) classic tests? must still be proven": record.share("test", *_UNSETTLED),
         r"Nodes tested (\d+) of (\d+)": record.share("node", "proven", "failed"),
         r"Guests proven to return (\d+) of (\d+)": record.share("guest", "proven"),
     }

@@ -152,7 +152,10 @@ def _slowest_unproven(site: KnownSite, proven: Sequence[_Proven]) -> SlowGuest |
 
 
 def _may_take(guest: SlowGuest | None) -> str:
-    return f"{guest.name} may take {length(guest.seconds)}." if guest else ""
+    """Return a sentence if the guest may miss its RTO. A shorter time without a proof would read like a promise."""
+    if guest is None or guest.rto is None or guest.seconds <= guest.rto:
+        return ""
+    return f"{guest.name} may take {length(guest.seconds)}."
 
 
 def _who(site: KnownSite, proven: Sequence[_Proven]) -> str:

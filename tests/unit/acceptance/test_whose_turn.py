@@ -139,7 +139,7 @@ def test_a_full_cluster_lacks_what_its_plan_has_named_and_no_run_is_advised_in_v
     refuse(lab, NO_ROOM.name, not_proven=rows)
     restored(lab, "vm:101", **answers(UNTIMED, UNTIMED))
     assert open_(lab) == dict.fromkeys(announced, State.UNPROVABLE)
-    assert [command.split()[1] for command in commands(lab)] == ["acceptance", "plan", "run"]
+    assert [command.split()[1] for command in commands(lab)] == ["plan", "run", "acceptance"]
     assert not due_steps(lab.status(), LOSSES, LOSSES, (), refused=LOSSES).reasons
 
     # the owner has made room

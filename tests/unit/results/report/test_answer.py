@@ -54,6 +54,12 @@ def test_the_longest_boot_and_the_slowest_guest_cover_the_unproven():
     assert answer(site(forecast("web"), forecast("db", 150), states={"db": State.MISSING})).slowest_unproven is None
 
 
+@pytest.mark.parametrize(("latest", "is_told"), [(440, True), (280, False)])
+def test_the_time_of_an_unproven_guest_is_told_only_if_it_may_be_late(latest, is_told):
+    told = answer(site(forecast("db", latest), states={"db": State.MISSING}))
+    assert ("db may take" in told.limits) == is_told
+
+
 def test_each_guest_and_up_to_need_a_whole_boot_of_each():
     untimed = answer(site(forecast("web"), forecast("db", boot=None), states={"db": State.MISSING}))
     assert ("each guest" in untimed.basis, "1 of 2" in untimed.basis) == (False, True)
