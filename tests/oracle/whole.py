@@ -98,7 +98,8 @@ def _away_while_off(command: Command, guest: str) -> str:
         return ""
     home, last = moves[0]["from"], moves[-1]["node"]
     is_our_doing = any(home in fault.takes_down for fault in command.in_force(moves[0]["at"]))
-    if last == home or not is_our_doing or _may_stay_away(command, guest, home):
+    is_barred = any(line["node"] == home for line in command.truth.of_guest(guest, "move_blocked"))
+    if last == home or not is_our_doing or is_barred or _may_stay_away(command, guest, home):
         return ""
     return f"is on {last} instead of {home}"
 

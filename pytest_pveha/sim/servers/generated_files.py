@@ -70,7 +70,8 @@ def _written(facts: NodeFacts, path: str) -> str | None:
         if guest is None or folder != match[2] or facts.view.config_node(guest) != (match[1] or name):
             return None
         pending = facts.world.points.ask("pending_changes", dict[str, str](), guest)
-        sections = {"PENDING": pending, **migratable.snapshots(facts.world, guest)}
+        in_image = facts.world.points.ask("cloud_init_image", dict[str, str](), guest)
+        sections = {"PENDING": pending, "special:cloudinit": in_image, **migratable.snapshots(facts.world, guest)}
         more = "".join(f"\n[{title}]\n{_settings(section)}" for title, section in sections.items() if section)
         return _settings(configured(facts, guest)) + more
     if (match := re.fullmatch(r"/etc/pve/nodes/([^/]+)/lrm_status", path)) and match[1] in facts.world.nodes:

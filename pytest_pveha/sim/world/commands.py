@@ -49,6 +49,7 @@ def _queue_move(manager: Manager, line: str, verb: str, sid: str, target: str) -
     services, rules = manager.services, manager.rules
     if _is_blocked(manager, sid, target):
         manager.say(f"crm command '{line}' error - service '{sid}' is not allowed on node '{target}'")
+        manager.world.truth("move_blocked", {"vmid": int(sid.partition(":")[2]), "node": target})
         return
     for rival in sorted(rules.apart.get(sid, ())):
         if rival in services and target in (services[rival]["node"], services[rival].get("target")):

@@ -296,6 +296,15 @@ def migration_freezes(scene: Scene) -> None:
     _on_the_next_route(scene, lambda guest: _freeze(scene.site, guest))
 
 
+@mishap(needs_live_migration=True, passes=True, phases=("return",))
+def migration_shakes_corosync(scene: Scene) -> None:
+    def complain(guest) -> None:
+        node = scene.site.world.nodes[guest.config_node]
+        scene.site.log(node, "corosync", "  [TOTEM ] Token has not been received in 2343 ms")
+
+    _on_the_next_route(scene, complain)
+
+
 @mishap(2.0, needs_live_migration=True)
 def guest_is_harmed_later(scene: Scene) -> None:
     """A guest freezes or dies one to five minutes after its move, if it is still there."""
@@ -333,6 +342,15 @@ def node_comes_back_deaf(scene: Scene) -> None:
     """After the node's next boot, nobody reaches the guests that run on it."""
     site, node, boot = scene.site, scene.node, scene.node.boot_id
     site.replace("guest_reachable", lambda reached, guest, on: reached and (on is not node or node.boot_id == boot))
+    site.on("node_booted", lambda booted: booted is node and scene.strike(node=node.name))
+
+
+@mishap(needs_boot=True)
+def node_comes_back_with_less_memory(scene: Scene) -> None:
+    """After the node's next boot, its largest guest no longer fits."""
+    site, node, boot = scene.site, scene.node, scene.node.boot_id
+    left = max(guest.spec.uses for guest in scene.production if guest.spec.node == node.name)
+    site.replace("node_memory", lambda size, one: left if one is node and node.boot_id != boot else size)
     site.on("node_booted", lambda booted: booted is node and scene.strike(node=node.name))
 
 

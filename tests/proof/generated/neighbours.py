@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.sim.world.balancer import imbalance
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 MARK = "neighbours: "
 """Begins their part in the description of a case."""
 WORKER = 777
+STOPPED = 780
+"""The first number of the stopped guests of "newer HA"."""
 ARCHIVE = "old-archive"
 
 
@@ -155,6 +158,48 @@ def _clone_with_cloud_init(simulator: dict[str, Any]) -> None:
             guest["settings"]["ide2"] = f"{ZFS}:vm-{guest['id'].removeprefix('vm:')}-cloudinit,media=cdrom"
 
 
+def _trim(site) -> None:
+    """Each live migration of a replicated VM ends with a trim, which keeps its agent busy."""
+    site.replace("trim_seconds", lambda seconds, guest: 150 if _is_replicated(site, guest) else seconds)
+
+
+def _is_replicated(site, guest) -> bool:
+    return guest.vmid < 9000 and any(job.guest is guest for job in site.world.replication.jobs.values())
+
+
+def _on_the_nas(simulator: dict[str, Any]) -> list[dict[str, Any]]:
+    return [guest for guest in _vms(simulator) if guest.get("storage") == "nas"]
+
+
+def _has_vms_on_the_nas(case: Case) -> bool:
+    return case.design is None and bool(_on_the_nas(case.site.simulator))
+
+
+def _add_cloud_init(simulator: dict[str, Any]) -> None:
+    for guest in _on_the_nas(simulator):
+        vmid = guest["id"].removeprefix("vm:")
+        guest["settings"] |= {"ide0": f"nas:{vmid}/vm-{vmid}-cloudinit.qcow2,media=cdrom", "ciuser": "anna"}
+
+
+def _change_cloud_init(site) -> None:
+    """Somebody has changed the user in the Cloud-Init tab of each VM, and has restarted none."""
+    site.replace("cloud_init_image", lambda old, guest: {"ciuser": "ben"} if guest.kind == "vm" else old)
+
+
+def _may_have_newer_ha(case: Case) -> bool:
+    return case.command != "update" and case.site.simulator["version"] == "9.2.10" and _has_vms_on_the_nas(case)
+
+
+def _update_ha(simulator: dict[str, Any]) -> None:
+    """HA refuses moves to a node of lower priority, and each node has a stopped guest whose rule prefers another."""
+    simulator["version"] = "9.2.11"
+    nodes = sorted({guest["node"] for guest in simulator["guests"]})
+    for vmid, (node, preferred) in enumerate(pairwise([*nodes, nodes[0]]), STOPPED):
+        simulator["guests"].append({"id": f"vm:{vmid}", "node": node, "state": "stopped", "storage": "nas"})
+        rule = {"affinity": "node", "guests": [f"vm:{vmid}"], "nodes": {node: 1, preferred: 2}}
+        simulator.setdefault("rules", {})[f"prefer-{vmid}"] = rule
+
+
 NEIGHBOURS = {
     "replaced VM": Neighbour(0.25, describe=_add_worker, act=_replace_worker),
     "unused storage off": Neighbour(0.5, _has_guests_on_nfs, _add_archive, _switch_archive_off),
@@ -164,6 +209,9 @@ NEIGHBOURS = {
     "umask 027": Neighbour(0.25, describe=lambda simulator: simulator.update(umask="027")),
     "slow freezes": Neighbour(0.5, _freezes_guests, _freeze_slowly),
     "agents without programs": Neighbour(0.25, _restores_nothing, _forbid_programs),
+    "trims": Neighbour(0.4, lambda case: bool(case.site.simulator["replication"]), act=_trim),
+    "cloud-init changes": Neighbour(0.3, _has_vms_on_the_nas, _add_cloud_init, _change_cloud_init),
+    "newer HA": Neighbour(0.7, _may_have_newer_ha, _update_ha),
     "volume chains": Neighbour(0.6, _has_vms_on_a_san, _chain_volumes),
     "share on a node": Neighbour(0.3, _has_guests_on_nfs, _export_from_a_node),
     "two links on one NIC": Neighbour(0.15, _has_two_plain_links, act=_share_a_cable),

@@ -175,6 +175,6 @@ def test_the_inventory_promises_replication_only_if_one_of_its_guests_has_a_job(
 
 @pytest.mark.slow
 def test_seeds_draw_every_neighbour_and_put_mishaps_into_every_phase() -> None:
-    new = [draw_case(seed) for seed in range(3000, 3060)]
+    new = [draw_case(seed) for seed in range(3000, 3200)]
     assert set().union(*(case.neighbours for case in new)) == NEIGHBOURS.keys()
     assert {case.mishap.phase for case in new if case.mishap} == {"", *PHASES}

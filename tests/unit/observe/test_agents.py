@@ -30,7 +30,9 @@ class Agent:
         self.clock = ManualClock(0, late_tasks=True)
         self.observer = fake_observer(
             clock=self.clock,
-            cluster=dict(cluster, guests=lambda: rows("vm:101", node=moves_to if self.asked else "n1")),
+            cluster=dict(
+                cluster, running_tasks=(), guests=lambda: rows("vm:101", node=moves_to if self.asked else "n1")
+            ),
             inside=lambda sid, node: fake(Inside, ping=lambda: self._ping(node)),
         )
         self.probes = SlowProbes(self.observer)
@@ -159,5 +161,6 @@ def test_probes_are_frequent_enough_for_every_downtime_limit() -> None:
     ],
 )
 def test_the_option_alone_is_no_agent(has_option: bool, ping: SiteError | None, lacks: bool) -> None:
-    observer = fake_observer(cluster={"guest_state": GuestState("running", 600, has_option)}, inside={"ping": ping})
+    cluster = {"guest_state": GuestState("running", 600, has_option), "running_tasks": ()}
+    observer = fake_observer(cluster=cluster, inside={"ping": ping})
     assert lacks_agent(observer.site, "vm:101", "n1") is lacks

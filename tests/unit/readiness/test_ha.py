@@ -265,6 +265,8 @@ def test_a_silent_node_is_waited_for_once(error: SiteError, times: int) -> None:
 )
 def test_guest_agents_must_respond_before_a_fault(agent: SiteError | None, verdict: str, saw: str) -> None:
     """A guest without any probe doesn't count as responding."""
-    answer = ask("answering", guests=[guest(agent=True), "vm:102"], inside=dict(ping=agent))
+    answer = ask(
+        "answering", guests=[guest(agent=True), "vm:102"], inside=dict(ping=agent), cluster=dict(running_tasks=())
+    )
     assert (answer.verdict, answer.saw.endswith(saw)) == (verdict, True)
     assert found(answer) == ([] if agent is None else [("answering", "vm:101")])

@@ -448,3 +448,11 @@ def test_the_plan_has_a_guest_that_ha_runs_although_the_clusters_list_calls_it_s
     stale = {sid: replace(row, status="stopped") for sid, row in site.site.cluster.guests().items()}
     monkeypatch.setattr(type(site.site.cluster), "guests", lambda cluster, deadline=None: stale)
     assert [placed.id for placed in live_scene(site.site).guests] == list(moves(site)) == ["ct:110"]
+
+
+def test_a_vm_with_cloud_init_changes_must_not_stop(tmp_path: Path) -> None:
+    site = Moving(tmp_path, guest(storage="local-lvm"))
+    site.configure(ide2="local-lvm:vm-110-cloudinit,media=cdrom", ciuser="anna")
+    assert site.refusals() == []
+    site.replace("cloud_init_image", lambda old, one: {"ciuser": "ben"})
+    assert site.refusals() == ["guest-must-not-stop"]
