@@ -228,7 +228,7 @@ UNKNOWN = "not in the approved plan, or it says now that it breaks something els
     [
         (no_approval, f"the approval, plan.json.approval, cannot be read (No such file or directory); {HAVE_IT}"),
         (no_plan, f"the plan, plan.json, cannot be read (No such file or directory); {HAVE_IT}"),
-        (no_allowed, "allowed_signers, approvers, cannot be read (No such file or directory)"),
+        (no_allowed, "allowed_signers approvers: cannot be read (No such file or directory)"),
         (
             plan_changed,
             "the approval does not hold: the signature does not match this text: one of them was changed",

@@ -148,7 +148,7 @@ def test_a_removed_part_of_the_seal_is_found(run: Path, gone: str) -> None:
     assert not verified(run).ok
 
 
-def test_an_unsigned_run_says_so(tmp_path: Path) -> None:
+def test_an_unsigned_run_says_so(tmp_path: Path, key: Path) -> None:
     """Without a key the run is intact at best, and fails as soon as a signer is expected."""
     run = make_run(tmp_path / "run")
     assert not seal(run, None, None).signed
@@ -156,7 +156,7 @@ def test_an_unsigned_run_says_so(tmp_path: Path) -> None:
     assert (report.ok, report.signed, report.signer) == (True, False, None)
     assert report.lines[-1].startswith("INTACT, NOT SIGNED")
     allowed = tmp_path / "allowed"
-    allowed.write_text("")
+    allowed.write_text(Path(f"{key}.pub").read_text())
     assert not verified(run, allowed).ok
 
 
