@@ -11,6 +11,7 @@ from pytest_pveha.acceptance.boots import had_boot, has_boot
 from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import (
+    BACKUP_TRIAL,
     QUICK_RUN,
     TRIES,
     AdvisedRequirement,
@@ -334,7 +335,8 @@ class _Job:
         for result in self.site.fresh:
             if result.run is not run or result.outcome in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
                 continue
-            if without_target(result.id) == name or not is_test(result.id):
+            is_about_the_run = not is_test(result.id) and result.id != BACKUP_TRIAL  # no test relies on that trial
+            if without_target(result.id) == name or is_about_the_run:
                 return result
         return None
 

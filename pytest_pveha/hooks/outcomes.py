@@ -35,6 +35,7 @@ from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.hazards import EarlierResult
 from pytest_pveha.run.selection.next_step import next_emptied, pass_on_evacuation
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
+from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import Fit
 from pytest_pveha.scenario.ruled_out import skip_for
 from pytest_pveha.terms.finding import Finding, carried_by, carrying, in_words, some
@@ -248,7 +249,7 @@ class Outcomes:
         if test.pin.all_at_home and not run.over:
             run.stage.empty(None)
         try:
-            run.refuse_destructive(takes)
+            run.refuse_destructive(takes, only_restores=test.footprint.risk is Risk.RESTORE)
         except PreflightRefused as error:
             if run.guard.gate.shut:  # the journal still gets the plan's decisions
                 self._plan_remaining_tests(run, test)
@@ -259,6 +260,10 @@ class Outcomes:
         finally:
             self._progress.tell_gate(run.journal.lines)
         self._plan_remaining_tests(run, test)
+        if test.pin.all_at_home and run.stage.run_late_trials():
+            run.require_time(takes)
+        if "restore" in test.footprint.families:
+            run.stage.require_backup(test.footprint.guest)
         planned = self._planned_decision(test)
         if lacks_prerequisite(planned.refused):  # the fault would notice that only when it is armed
             _obey(planned)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import replace
 from functools import partial
 
@@ -12,6 +12,7 @@ from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, production_refusal
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda
@@ -24,7 +25,7 @@ from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.permission_options import asked_permissions
 from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_spared, with_test_guests, without_network
 from pytest_pveha.run.planning.planner import Planner, only_plans
-from pytest_pveha.run.planning.trials import with_trials
+from pytest_pveha.run.planning.trials import with_trials, without_needless
 from pytest_pveha.run.planning.unseen_needs import left_out_by_trials
 from pytest_pveha.run.selection import acceptance, preset, rest
 from pytest_pveha.run.selection.granted import granted
@@ -142,6 +143,18 @@ class PinnedTests:
         tests = [test for test in tests if test not in left_out]
         self._note_uses_of_test_guests(tests)
         return tests, left_out
+
+    def fit_trials(self, tests: Sequence[SuiteTest], passed: Callable[[], Mapping[str, Sequence[Trial]]]) -> None:
+        """Fit ``staging`` to the run's final tests. ``passed`` returns the results of earlier trials that still count.
+
+        Only a run that adds to earlier ones reuses those. A consent that is being asked for must allow every trial.
+        """
+        if self._update is not None or self._new_consent:
+            return
+        adds_to_earlier_runs = self.reuses_boots or bool(self._config.getoption(rest.OPTION))
+        earlier = passed() if adds_to_earlier_runs and self.staging.trials else {}
+        staging = without_needless(self.staging, earlier, only_restores=only_restores(tests, self.inventory.own_ids))
+        self.staging = replace(staging, restores_last=any(test.pin.all_at_home for test in tests))
 
     def _pinned(self, tests: list[SuiteTest], site: Site, known: DecisionFacts, *, one_run: bool) -> Pins:
         """Give each test its node. The tests of one run must also fit the price that the consent allows."""

@@ -15,6 +15,7 @@ from typing import Any, Literal, cast
 import pytest
 
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.passed_trials import passed_trials
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.acceptance.whose_turn import with_agenda
 from pytest_pveha.clock import LiveClock
@@ -26,6 +27,7 @@ from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import InventoryFile, grants, parse_duration
 from pytest_pveha.inventory.people import OPTIONAL_KINDS
 from pytest_pveha.inventory.workload import Guest
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.site_facts.guest_systems import identities
 from pytest_pveha.results.history import History, history, plain
 from pytest_pveha.run.assignment import Plan, Staging
@@ -684,7 +686,13 @@ class SelectedTests:
         arranged = self._arranged(tests)
         if acceptance.is_chosen(self._config) and self._inventory is not None and self.campaign is None:
             arranged = acceptance.restores_last(arranged, self._longest, one_first=restore_required(self._inventory))
+        if self._pinned is not None:
+            self._pinned.fit_trials(arranged, lambda: self._passed_trials)
         _take_places(items, tests, arranged)
+
+    @cached_property
+    def _passed_trials(self) -> dict[str, list[Trial]]:
+        return passed_trials(self.status.evidence)
 
     def _arranged(self, tests: list[SuiteTest], *, one_run: bool = True) -> list[SuiteTest]:
         """Group the tests by the node that is emptied for them, and leave out those that can't spare production."""
@@ -746,13 +754,16 @@ class SelectedTests:
     def _needs_a_look(self) -> bool:
         """Whether the acceptance's status needs the cluster's present state, and not only the stored runs.
 
-        It does for the plan of a whole acceptance, for ``--pveha-if-due``, and for the readiness test that checks
-        whether earlier faults were repeated in time. The stored runs suffice to choose whose turn it is.
+        It does for the plan of a whole acceptance, for ``--pveha-if-due`` and ``--pveha-continue``, and for the
+        readiness test that checks whether earlier faults were repeated in time. The stored runs suffice to choose whose
+        turn it is.
         """
         assert self._inventory is not None
         option = self._config.option
         if not self._may_connect:
             return False
+        if self._config.getoption(rest.OPTION):
+            return True
         if only_plans(self._config):
             return acceptance.is_whole(self._config)
         may_check_repetition = self._inventory.model.organisation is not None and option.markexpr != "destructive"

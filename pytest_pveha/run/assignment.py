@@ -44,6 +44,10 @@ class Staging:
     trials: tuple[PlannedTrial, ...] = ()
     """Those that the consent grants."""
     ungranted_trials: tuple[PlannedTrial, ...] = ()
+    passed_trials: tuple[PlannedTrial, ...] = ()
+    """Those that the run leaves out, because their earlier results still count."""
+    restores_last: bool = False
+    """Whether restores follow the nodes' tests. The trials on which no fault relies then wait for them."""
     update: tuple[str, ...] = ()
     """What the plan says about the update that the run steers; nothing in any other run."""
     taken_over: TakenOver | None = None
@@ -61,12 +65,17 @@ class Staging:
     """Whether the trials before one node's return also count for the next evacuation, if no fault lies between."""
 
     @property
+    def creates_guests(self) -> bool:
+        """Whether the run has test guests, for its tests or only in a trial."""
+        return bool(self.guests or self.trials)
+
+    @property
     def continued_run(self) -> str | None:
         return self.taken_over.run if self.taken_over else None
 
     @property
     def trial_seconds(self) -> float:
-        """How long the trials take: all at the beginning, and some around each evacuation.
+        """How long the trials take: each once, and some around each evacuation.
 
         None run at the beginning if a continued update ``awaits_repair`` of a node, because they would fail there.
         """

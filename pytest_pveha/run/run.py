@@ -340,9 +340,9 @@ class Run:
 
     @property
     def over(self) -> str:
-        """Why the run may inject no further fault; empty while faults are allowed."""
-        if self._end_reason:
-            return self._end_reason
+        """Why the run may break nothing more; empty while it may. After a failed trial, it still restores."""
+        if reason := self._end_reason or self.stage.trials.first_failure:
+            return reason
         return "the site is dirty" if self.dirty else ""
 
     @property
@@ -374,11 +374,12 @@ class Run:
         self._permission.priced(price)
         self.stage.limit_downtime(price)
 
-    def refuse_destructive(self, takes: float = 0.0) -> None:
+    def refuse_destructive(self, takes: float = 0.0, *, only_restores: bool = False) -> None:
         """Check that a destructive test may begin, after waiting for backup jobs.
 
         Args:
             takes: the test's estimated duration in seconds, with healing.
+            only_restores: the test moves and breaks nothing, so a failed trial doesn't cancel it.
 
         Raises:
             UnsafeTarget: no consent, or the test does not say what it breaks.
@@ -388,13 +389,13 @@ class Run:
         self.steering.before_test(takes)  # a hook for `pveha update`
         self._permission.refuse_test()
         try:
-            self._prepare_site_or_refuse(takes)
+            self._prepare_site_or_refuse(takes, only_restores=only_restores)
         except PvehaError as error:
             with contextlib.suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 Note(f"left to a later run: {error}", postponed=True).write_to(self.journal.write)
             raise
 
-    def _prepare_site_or_refuse(self, takes: float) -> None:
+    def _prepare_site_or_refuse(self, takes: float, *, only_restores: bool) -> None:
         """Get the site ready for a destructive test of ``takes`` seconds, or raise if none may begin now.
 
         This takes the cluster's lease, checks the consent's remaining time, waits for backups, asks the gate, and
@@ -404,7 +405,7 @@ class Run:
         self._cluster_lease.take(self.asked.staging.continued_run)
         if not self._is_listed:  # at once, so that a killed run is known too
             self._list_on_cluster()
-        self._refuse_if_ended()
+        self._refuse_if_ended(only_restores=only_restores)
         self.observer.standstills.check()
         self._permission.refuse_late(takes + self.stage.return_seconds)
         self.stage.enforce_downtime(takes)
@@ -421,15 +422,16 @@ class Run:
         is_first_test = self._states.baseline is None
         if is_first_test:
             self._prepare_first_fault(gate_results if gate_is_new else ())
-        self.stage.create_guests()
+        self.stage.create_guests(only_restores=only_restores)
         self.steering.when_staged()  # a hook for `pveha update`
         self._permission.refuse_late(takes)  # the gate may have taken minutes
 
-    def _refuse_if_ended(self) -> None:
+    def _refuse_if_ended(self, *, only_restores: bool) -> None:
         """Raise if the run has ended, was asked to stop, or has left the site dirty."""
         culprit = f" (see {self._culprit})" if self._culprit else ""
-        if self._end_reason:
-            raise refusal(RUN_ENDED, f"the run has ended before this test{culprit}", details=self._end_reason)
+        failed_trial = "" if only_restores else self.stage.trials.first_failure
+        if reason := self._end_reason or failed_trial:
+            raise refusal(RUN_ENDED, f"the run has ended before this test{culprit}", details=reason)
         stop_reason = self.stop_asked()
         if stop_reason is not None:
             raise StopAsked(stop_reason)
@@ -637,7 +639,7 @@ class Run:
         elif error == "StopAsked":
             self.stop(reason)
         if not self._end_reason:
-            self._end_reason = self.stage.harm_in_short
+            self._end_reason = self.stage.harm_by_moves
 
     def record_late_failure(self, test: str, error: str, reason: str) -> None:
         """Record that a finished test failed afterwards, as in its teardown. Such a test isn't accepted."""

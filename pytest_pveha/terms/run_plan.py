@@ -277,7 +277,7 @@ class RunPlan:
 
     def to_json(self) -> dict[str, Any]:
         stored: dict[str, Any] = _as_json(self)
-        if not self.test_guests:
+        if not (self.test_guests or self.trials):
             for key in ("production", "test_guests", "emptied", "trials"):
                 del stored[key]
         return stored

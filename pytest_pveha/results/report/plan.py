@@ -247,7 +247,7 @@ class PlanPage:
             return
         yield from _timetable(document.destructive_tests, seconds, self._not_running)
         yield ""
-        if document.test_guests:
+        if document.test_guests or document.trials:
             yield from staging_lines(document)
             yield ""
         for number, test in enumerate(document.destructive_tests, 1):

@@ -256,7 +256,8 @@ def staging_lines(document: RunPlan) -> Iterator[str]:
     """Yield the plan's test guests and trials, and where the guests of each emptied node go."""
     guests = ", ".join(f"{guest.id} ({guest.node}, {guest.storage})" for guest in document.test_guests)
     yield f"production {document.production}: {MODES[document.production]}"
-    yield f"test guests, created first and removed at the end: {guests}"
+    if guests:
+        yield f"test guests, created first and removed at the end: {guests}"
     for trial in document.trials:
         yield from trial.lines
     last_turns = {turn.node: turn for turn in document.emptied}  # a node may be emptied several times

@@ -206,7 +206,7 @@ def _left_out(rows: Iterable[Mapping[str, Any]]) -> tuple[LeftOutTest, ...]:
 
 def _with_staging(planned: RunPlan, inventory: InventoryFile, staging: Staging) -> RunPlan:
     """Return the plan with its test guests, trials and moves."""
-    if not staging.guests:
+    if not staging.creates_guests:
         return planned
     return replace(
         planned,

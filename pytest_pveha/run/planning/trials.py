@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.mobility import routed_bridges
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.run.assignment import Staging
@@ -21,6 +23,30 @@ def with_trials(staging: Staging, inventory: InventoryFile, *, new_consent: bool
         needed = plan_trials(inventory, site, staging.tried_before)
     granted = tuple(trial for trial in needed if new_consent or grants(inventory, fault=trial.consent))
     return replace(staging, trials=granted, ungranted_trials=tuple(trial for trial in needed if trial not in granted))
+
+
+def without_needless(staging: Staging, earlier: Mapping[str, Sequence[Trial]], *, only_restores: bool) -> Staging:
+    """Leave out the trials that still count, and the test guests that neither a test nor a trial would use.
+
+    A trial that guards moves stays unless the run only restores, because nobody can read whether a switch has changed.
+
+    Args:
+        earlier: the results of earlier runs that still count, by their trials' ids.
+    """
+    passed = []
+    for trial in staging.trials:
+        results = earlier.get(trial.step())
+        if results and trial.is_shown_by(results) and (only_restores or not trial.guards_moves):
+            passed.append(trial)
+    remaining = tuple(trial for trial in staging.trials if trial not in passed)
+    # beside those trials, the test guests show that our disk boots, and that production's storages work on each node
+    needs_guests = not only_restores or any(trial.guards_faults for trial in remaining)
+    return replace(
+        staging,
+        guests=staging.guests if needs_guests else (),
+        trials=remaining,
+        passed_trials=(*staging.passed_trials, *passed),
+    )
 
 
 def risks_of(site: Site, staging: Staging) -> list[str]:

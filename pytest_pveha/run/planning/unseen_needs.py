@@ -50,6 +50,8 @@ def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Sta
 
     Raises SiteError.
     """
+    if any(trial.guards_faults for trial in staging.passed_trials):  # earlier runs have seen all needs
+        return
     guests = list(_recovered(cluster, inventory))
     if not any(isinstance(trial, NetworkTrial) for trial in staging.trials):
         yield from without_network_trial(guests)

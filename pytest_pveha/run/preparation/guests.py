@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from pytest_pveha.clock import heed_interrupt
+from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.handles.connect import guest_of
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.inventory import InventoryFile
@@ -36,6 +37,8 @@ class StageGuests:
         self._services = self._site.services
         self._shut_down = frozenset[str]()
         """The ids of the production guests that the run has shut down."""
+        self.not_backed_up: dict[str, PreflightRefused] = {}
+        """Test guest → why its backup failed. That refuses only its restores."""
 
     def planned_on(self, node: str) -> list[OwnGuest]:
         """Return the test guests that the plan puts on the node."""
@@ -52,9 +55,15 @@ class StageGuests:
             create(self._observer, guests, self._run_id, self._staging.to_move, self._record_undo, by_ha=by_ha)
         for guest in guests:
             if guest.sid in self._staging.to_back_up:
-                assert self._inventory.model.backup is not None
-                back_up(self._observer, guest, self._inventory.model.backup.storage, self._run_id)
+                self._back_up(guest)
         self.update_lists()
+
+    def _back_up(self, guest: OwnGuest) -> None:
+        assert self._inventory.model.backup is not None
+        try:
+            back_up(self._observer, guest, self._inventory.model.backup.storage, self._run_id)
+        except PreflightRefused as error:
+            self.not_backed_up[guest.sid] = error
 
     def _record_undo(self, guests: Sequence[OwnGuest]) -> None:
         """Record the guests before they are created, so that they are deleted even if this run dies."""

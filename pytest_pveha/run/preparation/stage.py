@@ -106,13 +106,14 @@ class Stage:
 
     # --- test guests and trials ------------------------------------------------------------------------------------
 
-    def create_guests(self) -> None:
+    def create_guests(self, *, only_restores: bool = False) -> None:
         """Create the test guests and run the trials at the first call. Every call checks the moved guests.
 
         Raises:
-            PreflightRefused: the creation, a trial or a move has failed, now or earlier.
+            PreflightRefused: the creation, a move, or a trial on which the test relies has failed, now or earlier.
+                A test that only restores relies on none.
         """
-        if self._staging.guests and not self._creation_begun:
+        if self._staging.creates_guests and not self._creation_begun:
             self._creation_begun = True
             with writing_for(self._journal, None):
                 try:
@@ -122,7 +123,21 @@ class Stage:
         if self._creation_error is not None:
             raise self._creation_error
         self._check_moved_guests()
-        self._refuse_after_harm()
+        if self.harm_by_moves or not only_restores:
+            self._refuse_after_harm()
+
+    def require_backup(self, sid: str) -> None:
+        """Raise PreflightRefused if that is a test guest whose backup has failed."""
+        if error := self._guests.not_backed_up.get(sid):
+            raise error
+
+    def run_late_trials(self) -> bool:
+        """Run the trials that have waited for the restores. Return whether there were any. Raises as ``run_trials``."""
+        with writing_for(self._journal, None):
+            if not self.trials.run_late(self._checkpoint):
+                return False
+            self._on_change()
+        return True
 
     def _create_guests_and_run_trials(self) -> None:
         """Create the test guests, and check the nodes with them before any production guest moves.
@@ -140,7 +155,7 @@ class Stage:
     def run_trials(self, node: str | None = None) -> list[Trial]:
         """Run the granted trials on the node, by default on all nodes, and return their results.
 
-        After a failed trial, ``harm`` names the failure, and no production guest moves any more.
+        If a trial fails on which faults rely, ``harm`` names the failure, and no production guest moves any more.
 
         Raises:
             StopAsked: the run is to end.
@@ -165,9 +180,8 @@ class Stage:
         return in_words([*self._moves.harm, *self.trials.failures])
 
     @property
-    def harm_in_short(self) -> str:
-        """A shorter ``harm`` for the cancelled tests. The trial's own result has the details."""
-        return in_words(self._moves.harm) or self.trials.first_failure
+    def harm_by_moves(self) -> str:
+        return in_words(self._moves.harm)
 
     @property
     def harmed_on(self) -> set[str]:
@@ -219,7 +233,8 @@ class Stage:
 
     def _refuse_after_harm(self) -> None:
         if self.harm:
-            raise refusal(RUN_ENDED, "we stopped, because a trial or a move has failed", details=self.harm_in_short)
+            in_short = self.harm_by_moves or self.trials.first_failure  # the trial's own result has the details
+            raise refusal(RUN_ENDED, "we stopped, because a trial or a move has failed", details=in_short)
 
     def _obey_stop(self) -> None:
         """Raise if a signal has arrived, or the run was asked to stop."""

@@ -54,9 +54,12 @@ class Trials:
         self._steps = steps
         self._earlier_results = staging.tried_before
         self.planned = staging.trials
+        self._late = [trial for trial in staging.trials if staging.restores_last and not trial.guards_faults]
+        """Those that still wait for the restores."""
         self.reuses_results = staging.reuses_trials
         """Whether results from one node's return may also count for the next node's evacuation."""
         self.failures: list[Finding] = []
+        """Those that forbid moves and faults."""
         self.first_failure = ""
         """The first failure in a few words; empty if no trial has failed."""
         self._aborted: dict[str, Exception] = {}
@@ -74,12 +77,20 @@ class Trials:
         return results
 
     def run_all(self, node: str | None, checkpoint: Checkpoint) -> list[Trial]:
-        """Run every planned trial on the node, or with None on all nodes, and return the results."""
+        """Run the trials that don't wait for the restores, on the node or with None on all. Return the results."""
         results = []
         for trial in self.planned:
-            results += self._attempt(trial, node, checkpoint)
+            if trial not in self._late:
+                results += self._attempt(trial, node, checkpoint)
         self.mark_up_to_date()
         return results
+
+    def run_late(self, checkpoint: Checkpoint) -> bool:
+        """Run the trials that have waited for the restores. Return whether there were any."""
+        late, self._late = self._late, []
+        for trial in late:
+            self._attempt(trial, None, checkpoint)
+        return bool(late)
 
     def mark_up_to_date(self) -> None:
         """Note that the results reflect all faults so far, so that only a later fault outdates them."""
@@ -165,9 +176,9 @@ class Trials:
         return results
 
     def _record(self, trial: PlannedTrial, result: Trial) -> None:
-        """Write the result to the journal, and keep its findings that count as failures on this site."""
+        """Write the result to the journal, and keep the findings that stop the run. An update relies on all trials."""
         for finding in self._inventory.levels.of(trials.findings([result])):
-            if finding.counts:
+            if finding.counts and (self._inventory.updating or trial.guards_faults):
                 self.failures.append(finding)
         if self.failures and not self.first_failure:
             self.first_failure = f"the {trial.name} trial failed on {result.node} ({result.subject})"

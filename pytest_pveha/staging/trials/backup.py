@@ -47,6 +47,7 @@ class BackupTrial(PlannedTrial):
     title = "A running test guest is backed up, writes on afterwards, and is restored with its data."
     consent = GUEST_TRIALS
     rank = 3
+    guards_faults = False
 
     storage: str
     originals: tuple[ProductionGuest, ...]

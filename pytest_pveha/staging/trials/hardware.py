@@ -151,6 +151,20 @@ class HardwareTrial(PlannedTrial):
         turns = [node_counts[first : first + self.at_once] for first in range(0, len(node_counts), self.at_once)]
         return sum(AROUND + PER_NODE * max(turn) for turn in turns) or AROUND
 
+    def is_shown_by(self, results: Sequence[Trial]) -> bool:
+        """Return whether each planned test guest has booted on its nodes and migrated, and no step was left open."""
+        gaps = {gap.subject for gap in self.remains}
+        if not super().is_shown_by([result for result in results if result.subject not in gaps]):
+            return False
+        migrated = {result.subject for result in results if result.what == "migration"}
+        for model in self.models:
+            kind = str(model.kind)
+            if any(kind not in passed_on(results, self.name, node) for node in model.guests):
+                return False
+            if model.migrates and isinstance(model.kind, VmKind) and len(model.guests) > 1 and kind not in migrated:
+                return False
+        return True
+
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
         """Take the test guests along their nodes, in groups that fit, and yield each boot's and migration's result.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import ClassVar, Self
 
 from pytest_pveha.logbook.kinds import Trial
@@ -22,6 +22,8 @@ class PlannedTrial(ABC):
     """The word in ``consent.faults`` that grants it."""
     rank: ClassVar[int]
     """The lowest runs first."""
+    guards_faults: ClassVar[bool] = True
+    """Whether moves and faults rely on it. Otherwise it runs with the restores, and its failure cancels nothing."""
     guards_moves: ClassVar[bool] = False
     """Whether it is repeated for a node before production leaves it, and before production returns to it."""
 
@@ -48,6 +50,10 @@ class PlannedTrial(ABC):
     @abstractmethod
     def seconds(self, node: str | None = None) -> float:
         """Return how long ``run`` usually takes to create, try and remove its guests, or 0 if it has no work."""
+
+    def is_shown_by(self, results: Sequence[Trial]) -> bool:
+        """Return whether these results of an earlier run have all that it would show today."""
+        return all(result.outcome == Trial.PASSED for result in results)
 
     @abstractmethod
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:

@@ -21,6 +21,7 @@ from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run.assignment import Staging
+from pytest_pveha.run.planning.trials import without_needless
 from pytest_pveha.run.preparation import Stage
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.configs import config_of
@@ -31,6 +32,7 @@ from pytest_pveha.staging.provision.own_guest import CONTENT_FILE, OwnGuest, vol
 from pytest_pveha.staging.trials import backup
 from pytest_pveha.staging.trials.backup import BackupTrial
 from pytest_pveha.staging.trials.baseline import still_required
+from pytest_pveha.staging.trials.frames import NetworkTrial
 from pytest_pveha.staging.trials.hardware import SIDE_BY_SIDE, HardwareTrial
 from pytest_pveha.staging.trials.hardware_kinds import kind_of
 from pytest_pveha.staging.trials.survey import TrialSurvey
@@ -95,6 +97,7 @@ class Tried:
 
     def prove(self, kind=HardwareTrial, node=None, blocks=None):
         inventory = load(Path("unit.yml"), json.dumps(INVENTORY | (blocks or {})).encode())
+        inventory = replace(inventory, updating=self.updating)
         staging, journal = Staging(trials=(self.plan(kind),)), SimpleNamespace(test=None, lines=self.lines)
         self.stage = Stage(inventory, staging, self.changes, journal, lambda: None, lambda: None)
         before = self.played.contents()
@@ -301,6 +304,56 @@ def test_node_that_cannot_start_the_trial_guest_is_named_and_nothing_moves(confi
     with pytest.raises(PreflightRefused, match=r"the hardware trial failed on pve2 \([^:]+\)$"):
         tried.stage.empty("pve1")
     assert "it is broken" in tried.stage.harm
+
+
+def test_failed_hardware_trial_cancels_no_restore():
+    tried = Tried(CONTAINER)
+    tried.sim.replace("start_error", lambda why, guest, node: "it is broken")
+    assert where(tried.prove(node="pve2"), "hardware", "failed") == ["pve2"]
+    tried.stage._creation_begun = True
+    tried.stage.create_guests(only_restores=True)
+    with pytest.raises(PreflightRefused):
+        tried.stage.create_guests()
+
+
+@pytest.mark.parametrize("updating", [False, True])
+def test_failed_backup_trial_stops_only_an_update(updating):
+    tried = Tried({}, updating=updating)
+    tried.sim.replace("backup_error", lambda why, guest: "lvcreate is missing")
+    assert where(tried.prove(BackupTrial, "pve2"), "backup", "failed") == ["pve2"]
+    assert bool(tried.stage.harm) == updating
+
+
+def test_earlier_trial_counts_only_for_the_hardware_and_the_nodes_that_it_has_shown():
+    tried = Tried({})
+    trial, results = tried.plan(), tried.prove()
+    assert trial.is_shown_by(results)
+    assert not trial.is_shown_by([result for result in results if result.node != "pve3"])
+    assert not trial.is_shown_by([result for result in results if result.what != "migration"])
+    assert not Tried({}, UEFI).plan().is_shown_by(results)
+
+
+@pytest.mark.parametrize(
+    ("passed", "only_restores", "remaining", "has_guests"),
+    [
+        ("network hardware backup", False, "network", True),
+        ("network hardware", True, "backup", False),
+        ("network backup", True, "hardware", True),
+        ("", True, "network hardware backup", True),
+    ],
+)
+def test_next_run_has_only_the_trials_and_test_guests_that_it_needs(passed, only_restores, remaining, has_guests):
+    trials = (NetworkTrial(()), HardwareTrial((), ()), BackupTrial("pbs1", (), frozenset()))
+    earlier = {f"{name}_trial[all]": [Trial(name, "", "pve1", Trial.PASSED)] for name in passed.split()}
+    planned = Staging((OwnGuest("vm:9100", "g", "pve1", "nas"),), trials=trials)
+    staging = without_needless(planned, earlier, only_restores=only_restores)
+    assert ([trial.name for trial in staging.trials], bool(staging.guests)) == (remaining.split(), has_guests)
+    assert staging.trial_seconds == sum(trial.seconds() for trial in staging.trials)
+
+
+def test_restores_without_granted_trials_need_no_test_guest():
+    planned = Staging((OwnGuest("vm:9100", "g", "pve1", "nas"),), ungranted_trials=(HardwareTrial((), ()),))
+    assert not without_needless(planned, {}, only_restores=True).creates_guests
 
 
 def test_failure_that_the_site_has_lowered_stops_nothing():

@@ -337,6 +337,13 @@ def update_breaks_restores(world, guest):
 
 
 @change(Sort.DEFECT, "packages")
+def update_breaks_backups(world, guest):
+    """The old backups stay readable, so only the backup of a test guest fails."""
+    with _updated(world, "pve-container"), _answer(world, "backup_error", lambda *_: "the snapshot can't be made"):
+        yield
+
+
+@change(Sort.DEFECT, "packages")
 def update_breaks_migrations(world, guest):
     with _updated(world, "qemu-server"), _answer(world, "migration_error", lambda *_: "ERROR: migration aborted"):
         yield

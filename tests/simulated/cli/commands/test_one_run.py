@@ -53,6 +53,14 @@ def used_bytes(used, storage, node, total):
 def full(site):
     site.replace("storage_used", used_bytes)
 """
+FAILING_BACKUPS = """
+from pathlib import Path
+from pytest_pveha.sim.defects import defect
+
+@defect("vzdump fails")
+def failing(site):
+    site.replace("backup_error", lambda usually, guest: usually if Path("repaired").exists() else "lvcreate is missing")
+"""
 
 
 def small_site(**simulator: object) -> dict[str, Any]:
@@ -71,6 +79,15 @@ def window_ends(site: LastingSite, plugin: str, after: str) -> tuple[str, ...]:
     """Return pytest's options for a window that ends after that test. A simulated site has none of its own."""
     (site.folder / f"{plugin}.py").write_text(SHORT_WINDOW.format(after=after))
     return "-p", plugin
+
+
+def verdicts(site: LastingSite) -> dict[str, str]:
+    """Return the verdict of each test and step of the newest run, in their order."""
+    return {test["id"]: test["verdict"] for test in json.loads((site.latest / "verdict.json").read_text())["tests"]}
+
+
+def trials_of_all_nodes(site: LastingSite) -> list[str]:
+    return [name.removesuffix("_trial[all]") for name in verdicts(site) if name.endswith("_trial[all]")]
 
 
 def lost_masters(truth: list[dict[str, Any]]) -> list[str]:
@@ -96,6 +113,8 @@ def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
         assert len(gaps_of(site, ended) & {"pve1", "pve2", "pve3"}) == 1
         assert f"pveha run {SITE} --preset acceptance --if-due" in ended.output
         assert ended.output.count("\nnext:") == 1
+        assert "hardware" not in trials_of_all_nodes(site)
+        assert "network" in trials_of_all_nodes(site)
 
         ended = ordered_run(site, "--pveha-if-due")
         assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
@@ -105,6 +124,28 @@ def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
 
         last = site.latest
         assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)
+
+
+def test_a_failed_backup_of_a_test_guest_costs_no_test_and_only_its_own_repetition(tmp_path) -> None:
+    (tmp_path / "failing.py").write_text(FAILING_BACKUPS)
+    inventory = small_site(defects=[str(tmp_path / "failing.py")])
+    with lasting_site(inventory) as site:
+        grant(site, inventory)
+        ended = ordered_run(site)
+        results = verdicts(site)
+        assert (ended.returncode, results["backup_trial[all]"]) == (1, "rejected"), ended.output
+        assert {verdict for name, verdict in results.items() if "::" in name} == {"accepted", "not applicable"}
+        assert gaps_of(site, ended) == {"backup_trial[all]"}
+        after_trial = list(results)[list(results).index("backup_trial[all]") :]
+        assert [name for name in after_trial if "suites/nodes" in name and results[name] == "accepted"] == []
+
+        (site.folder / "repaired").touch()
+        ended = ordered_run(site, "--pveha-if-due")
+        assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
+        assert trials_of_all_nodes(site) == ["backup"]
+        plan = json.loads((site.latest / "plan.json").read_text())
+        assert (plan["test_guests"], [trial["id"] for trial in plan["trials"]]) == ([], ["backup_trial[all]"])
+        assert moves(site.truth) == {101: 2, 102: 2, 103: 2}
 
 
 def test_the_record_lacks_what_the_plan_has_named() -> None:

@@ -61,6 +61,7 @@ class Update:
             name="hardware", title="", guards_moves=False, seconds=lambda node: 1.0, step="trial[{}]".format, run=run
         )
         stage = self.night.stage
+        trial.guards_faults = True
         stage.trials.planned = (trial,)
         return seen
 

@@ -124,6 +124,7 @@ def tolerated(night):
 def with_trial(night, run):
     """Plan a trial that guards moves, and that runs that function."""
     trial = SimpleNamespace(name="network", title="", guards_moves=True, run=run, seconds=lambda node: 1)
+    trial.guards_faults = True
     trial.step = lambda node: f"network_trial[{node}]"
     night.stage.trials.planned = (trial, *night.stage.trials.planned)
 
