@@ -25,6 +25,8 @@ DRIFT: Final = 0.001
 """Share by which a duration may differ between two machines: each clock's rate by 500 ppm (adjtimex(2))."""
 PATIENCE: Final = 5.0
 """Seconds for a node's reply."""
+FRESH: Final = 30 * SECOND
+"""For so long, the last reading also serves the next test. A standstill in between then counts against that test."""
 
 
 class Reading(NamedTuple):
@@ -89,10 +91,15 @@ class Standstills:
     def end(self, test: str, *, ask_nodes: bool = True) -> None:
         """Record whether our clock has stood still since the test or step began, if it has begun."""
         if test in self._measuring:
-            self.check(ask_nodes=ask_nodes)
+            self._compare(ask_nodes=ask_nodes)
             self._measuring.remove(test)
 
     def check(self, *, ask_nodes: bool = True) -> None:
+        """Look for a standstill before work that compares our calendar with others."""
+        is_fresh = bool(self._readings) and self._site.clock.now().mono - self._checked_at < FRESH
+        self._compare(ask_nodes=ask_nodes and not is_fresh)
+
+    def _compare(self, *, ask_nodes: bool) -> None:
         """Record a standstill since the last check, and put our calendar right. Otherwise all others would seem ahead.
 
         Without ``ask_nodes`` this sends nothing, and finds only a suspend.
