@@ -71,6 +71,9 @@ def _gap(site: Evidence, result: ClassicResult, *, has_figure: bool) -> ProofGap
         return gaps.REJECTED(as_sentence(result.note), result=result.sources[0])
     if result.outcome in (Outcome.INVALID, Outcome.INCONCLUSIVE):
         return gaps.UNCLEAR(as_sentence(result.note), result=result.sources[0])
+    # that check only warns, because failovers work all the same
+    if result.taken.classic.id == "reboot" and (broken := site.findings("migration")):
+        return gaps.RULED_OUT.because_of(broken[0])
     if result.outcome is not Outcome.ACCEPTED:
         was_selected = any(map(result.taken.classic.is_shown_by, site.tests.selected))
         return gaps.UNTESTED(as_sentence(result.note) if was_selected else "")

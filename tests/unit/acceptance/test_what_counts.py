@@ -104,6 +104,14 @@ def test_only_its_own_settings_reopen_a_proof(complete: Lab) -> None:
         assert is_overdue(complete) == bool(due(complete, "pve2", **look(**change)).reasons) == bool(reopened)
 
 
+def test_no_reboot_is_proven_while_guests_cannot_migrate(lab: Lab) -> None:
+    lab.snapshot = {"settings": {POLICY: "shutdown_policy=migrate"}}
+    lab.run(test=REBOOT, judged=passed(REBOOT, "downtime"), not_applicable=[])
+    assert open_(lab, **look()).get("reboot") != State.UNPROVABLE
+    broken = CheckAnswer("migration", (Finding("migration", "warning", "rejected", "it fails", "Fix it"),), blocks=True)
+    assert open_(lab, **look(broken))["reboot"] == State.UNPROVABLE
+
+
 def test_the_advice_follows_the_present_shutdown_policy(lab: Lab) -> None:
     lab.snapshot = {"settings": {POLICY: "not set"}}
     lab.run(test=REBOOT, judged=passed(REBOOT, "downtime"), not_applicable=[])
