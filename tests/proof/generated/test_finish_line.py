@@ -79,9 +79,15 @@ class Owner:
         return sum(words[0] == "run" for words in self.typed)
 
     def next_step(self) -> list[list[str]]:
-        """Return the commands of the first printed step; none once there is only the signature left."""
+        """Return the commands of the first printed step; none once there is only the signature left.
+
+        This owner changes nothing on the site, and so takes the signer's decision once that is offered.
+        """
         record = self._here.type("acceptance", SITE).output if self._record is None else self._record
-        first = record.rpartition("\nnext:")[2].partition("\nthen:")[0]
+        steps = record.rpartition("\nnext:")[2].split("\nthen:")
+        first = next(
+            (step for step in steps if re.search(r"^  pveha acceptance .* --accept ", step, re.MULTILINE)), steps[0]
+        )
         return [shlex.split(line) for line in re.findall(r"^  pveha (.+)", first, re.MULTILINE)]
 
     def type(self, words: list[str]) -> None:
