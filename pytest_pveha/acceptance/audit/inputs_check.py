@@ -21,6 +21,7 @@ from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history.runs import run_folders
 from pytest_pveha.results.report.files import environment_of
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.lists import listed
 
 
@@ -34,16 +35,18 @@ class UncountedRun:
     """Whether it ended after the record's date."""
 
 
-def uncounted_runs(site: Path, inputs: RecordInputs) -> list[UncountedRun]:
-    """Return those runs, oldest first."""
-    inventory, counted, runs = inputs.inventory, {run.folder for run in inputs.runs}, []
+def uncounted_runs(site: Path, inputs: RecordInputs, archive: Archive) -> list[UncountedRun]:
+    """Return those runs, oldest first. A copy of a counted run is none."""
+    inventory, runs = inputs.inventory, []
+    counted_folders, counted_ids = {run.folder for run in archive.runs}, {run.id for run in archive.runs}
     identity = [inventory.name, inventory.model.cluster.name, inventory.simulated]
     for folder in run_folders(site):
         with suppress(OSError, ValueError, LookupError, TypeError):  # a folder that can't be read contradicts nothing
-            if folder.name in counted or check_manifest(folder):
+            if folder.name in counted_folders or check_manifest(folder):
                 continue
             judged = json.loads((folder / "verdict.json").read_bytes())
-            if [judged["site"], opening(folder)["cluster"], judged["simulated"]] == identity:
+            is_of_site = [judged["site"], opening(folder)["cluster"], judged["simulated"]] == identity
+            if is_of_site and judged["run"] not in counted_ids:
                 runs.append(UncountedRun(folder.name, judged["verdict"], is_later=_ended(folder) >= inputs.at))
     return runs
 
@@ -61,7 +64,8 @@ def contradictions(
     left_out = set()
     for run in uncounted:
         gap = gaps.get(run_id_of(run.folder))
-        if not run.is_later and not is_harmless(run.verdict) and (gap is None or gap.doubts < run.folder):
+        is_doubted = gap is not None and gap.doubts >= run.folder  # the record has counted it as missing
+        if Outcome.of(run.verdict).is_failure and not run.is_later and not is_doubted:
             left_out.add(run_id_of(run.folder))
             yield _finding(f"leaves out the run {run.folder}, which had ended as {run.verdict} before the record")
     explained = left_out | {run.id for run in archive.runs}

@@ -112,8 +112,10 @@ def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputati
         _compare_files(folder, rendered(site, record), inputs, result)
     else:  # the pages have its checksum, so they differ too
         _report_rows(folder, dumped(record), inputs, result)
-    uncounted = inputs_check.uncounted_runs(site, inputs)
+    uncounted = inputs_check.uncounted_runs(site, inputs, archive)
     result.findings += inputs_check.contradictions(site, inputs, archive, uncounted)
+    if not result.limit and not all(run.is_later for run in uncounted):
+        result.limit = "the archive has earlier runs that the record doesn't count"
     for remark in inputs_check.remarks(site, inputs, uncounted):
         result.says("archive", remark)
     result.says("inputs", "the inventory's facts, the look at the site, the exceptions and the date are the signer's")

@@ -191,6 +191,16 @@ def test_a_rejected_run_cannot_be_dropped(lab: Lab, signer: Signer, is_deleted: 
     assert failing(folder) == [INPUTS]
 
 
+def test_an_earlier_run_that_arrives_later_and_rejects_nothing_only_limits_the_result(lab: Lab, signer: Signer) -> None:
+    rejected, accepted = lab.run("no"), lab.run()
+    elsewhere = shutil.move(accepted, lab.path.with_name("elsewhere"))
+    folder = signer.write()
+    shutil.copytree(rejected, rejected.with_name(f"{rejected.name}.copy"))
+    assert is_confirmed(folder)
+    shutil.move(elsewhere, accepted)
+    assert not is_confirmed(folder)
+
+
 def test_an_rto_cannot_be_relaxed_in_the_name_of_a_runs_inventory(lab: Lab, signer: Signer) -> None:
     lab.promise("2 min").run()
     folder = signer.write()
@@ -247,8 +257,9 @@ def test_what_happens_later_changes_nothing(lab: Lab, signer: Signer) -> None:
     shutil.copytree(whole, killed, dirs_exist_ok=True)
     signer.seal(unsigned)
     later = lab.run("no")
-    (later / "environment.json").write_text(json.dumps({"written": "2026-02-02T08:00:00Z"}))
-    write_manifest(later)
+    for run in (killed, later):
+        (run / "environment.json").write_text(json.dumps({"written": "2026-02-02T08:00:00Z"}))
+        write_manifest(run)
     lab.incident("1", "2026-01-20T08:00:00+00:00")
     lab.promise("1 min")
     signer.write(nodes=frozenset(NODES))
