@@ -247,6 +247,12 @@ def test_what_is_proven_reads_no_file_environment_or_clock() -> None:
     assert found == []
 
 
+def test_what_is_proven_does_not_depend_on_advice() -> None:
+    """Advice and selection read the result, and never take part in it."""
+    advice = {"proving_runs.py", "next_runs.py", "repetition.py", "whose_turn.py", "advice.py"}
+    assert advice & {file.name for file in core_files() if top(file, PACKAGE) == "acceptance"} == set()
+
+
 def test_suites_import_only_the_api() -> None:
     """Users copy the suites, so these use nothing but the documented interface."""
     imported = set()

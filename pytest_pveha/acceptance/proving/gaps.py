@@ -42,7 +42,7 @@ class ProofGap:
     """The facts that make it this gap, as JSON values."""
     why: str = field(compare=False)
     remedy: str = field(compare=False)
-    """These two are whole sentences for people. No rule reads them."""
+    """These two are whole sentences for people. No rule compares them."""
     lacks: Lack | None = field(default=None, compare=False)
     result: Result | None = field(default=None, compare=False)
     """The unaccepted result that a later one must replace."""

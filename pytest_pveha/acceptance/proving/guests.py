@@ -1,7 +1,8 @@
 """An HA guest is proven if a measured failover plus its measured boot is within its RTO.
 
-Each run forecasts that sum for each guest. ``Guest.gap`` has the conditions in their order, and the first that the
-guest doesn't meet is its gap. ``guest_obstacles.py`` then tells whether any run can close that gap.
+Each run forecasts that sum for each guest. ``Guest.gap`` has the conditions, numbered as in
+docs/reference/acceptance.md, and the first that the guest doesn't meet is its gap. ``guest_obstacles.py`` then tells
+whether any run can close that gap.
 """
 
 from __future__ import annotations
@@ -57,10 +58,8 @@ class Guest:
 
     def gap(self) -> ProofGap | None:
         """Return the first condition that the guest doesn't meet; None if it is proven."""
-        if gap := self._known_failure():
+        if gap := self._cannot_keep_a_promise():
             return gap
-        if self.sid not in self.site.rtos and not self.site.inventory.lacks_guests:
-            return gaps.NO_RTO()
         answer = self.answer
         if answer is None or not answer.forecast.ha:
             return gaps.NO_FORECAST()
@@ -73,9 +72,9 @@ class Guest:
             or self._does_not_work_elsewhere(answer)
         )
 
-    # --- 1. HA would restart it, and it wasn't late in a test
+    # --- 1. HA would restart it, it has an RTO, and it wasn't late in a test
 
-    def _known_failure(self) -> ProofGap | None:
+    def _cannot_keep_a_promise(self) -> ProofGap | None:
         if self.has_left_ha:
             return gaps.OUT_OF_HA()
         outlook = self.present.outlook
@@ -87,6 +86,8 @@ class Guest:
             for claim in result.claims:
                 if (claim.subject, claim.measure, claim.outcome) == (self.sid, "recovery_time", Outcome.REJECTED):
                     return gaps.WAS_LATE(stayed_down("It", claim, result.id), result=result)
+        if self.sid not in self.site.rtos and not self.site.inventory.lacks_guests:
+            return gaps.NO_RTO()
         return None
 
     def _stays_down(self, cause: str, *, is_certain: bool) -> ProofGap:
