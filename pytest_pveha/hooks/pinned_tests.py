@@ -17,7 +17,9 @@ from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.run.assignment import Staging
+from pytest_pveha.run.consent_owners import with_consent_guests
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
+from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.coming_guests import homes_on
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.live_facts import studied
@@ -79,20 +81,23 @@ class PinnedTests:
             )
         if inventory.chosen and not self._new_consent and (why := production_refusal(inventory)):
             raise pytest.UsageError(why)
-        if inventory.model.test_guests is not None and self._may_break:
-            self._plan_test_guests()
-
-    def _plan_test_guests(self) -> None:
-        """Plan the test guests and their trials. If that fails, keep the error for later."""
-        inventory = self.inventory
+        if not self._may_break:
+            return
         try:
-            only_nodes = self._config.getoption(NODE_OPTION) if self._new_consent else None
-            self.inventory, guests = with_test_guests(inventory, only_nodes)
-            tried_before = tuple(self._update.earlier.baseline.trials) if self._update else ()
-            staging = Staging(guests, tried_before=tried_before)
-            self.staging = with_trials(staging, inventory, new_consent=self._new_consent)
+            self.inventory = with_consent_guests(inventory, reports(config))
+            if inventory.model.test_guests is not None:
+                self._plan_test_guests()
         except PvehaError as error:
             self._trouble = error
+
+    def _plan_test_guests(self) -> None:
+        """Plan the test guests and their trials."""
+        inventory = self.inventory
+        only_nodes = self._config.getoption(NODE_OPTION) if self._new_consent else None
+        self.inventory, guests = with_test_guests(inventory, only_nodes)
+        tried_before = tuple(self._update.earlier.baseline.trials) if self._update else ()
+        staging = Staging(guests, tried_before=tried_before)
+        self.staging = with_trials(staging, inventory, new_consent=self._new_consent)
 
     @property
     def _may_break(self) -> bool:

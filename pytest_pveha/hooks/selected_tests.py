@@ -391,6 +391,8 @@ class SelectedTests:
         elif self._inventory is not None:
             self._put_in_order(items)
         self._stage(items)
+        for stranger in self._inventory.consent_guests.strangers if self._inventory is not None else ():
+            self._progress.prose(f"warning: {stranger}.", "yellow")
         return result
 
     def _leave_out(self, items: list[pytest.Item], heading: _Heading, reasons: Mapping[SuiteTest, Finding]) -> None:

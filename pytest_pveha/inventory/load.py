@@ -19,8 +19,9 @@ from pytest_pveha.inventory.document import Document, InventoryFinding, Where, p
 from pytest_pveha.inventory.findings import findings
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.rules import broken_rules
-from pytest_pveha.inventory.selected_guests import applied, listed, selectors
+from pytest_pveha.inventory.selected_guests import applied, listed, selectors, with_corrected_entries
 from pytest_pveha.inventory.workload import Guest
+from pytest_pveha.terms.consent_guests import ConsentGuests
 from pytest_pveha.terms.found_guests import OFF, Found
 from pytest_pveha.terms.levels import OF_UPDATE, Levels
 from pytest_pveha.terms.permissions import Permissions
@@ -54,6 +55,8 @@ class InventoryFile:
     """What the consent that the present plan proposes is to allow, beyond the present one."""
     sealed_drills: Mapping[str, str] | None = None
     """The checksums of a standby's drills, if this is only a record's facts, which lack the commands behind them."""
+    consent_guests: ConsentGuests = field(default_factory=ConsentGuests)
+    """Whom the consent's ids and names stand for, if a plan or a run has asked."""
     _with_rules: Inventory | None = field(default=None, repr=False)
 
     @property
@@ -69,14 +72,23 @@ class InventoryFile:
     @property
     def lacks_guests(self) -> bool:
         """Return whether it selects guests by rules, and the cluster's guests aren't known yet."""
-        return self._with_rules is not None and self.found is None
+        return self._with_rules is not None and self.found is None and self._has_rules
+
+    @property
+    def _has_rules(self) -> bool:
+        return self.written.find_guests is not None or bool(selectors(self.written))
 
     def with_found(self, found: Found | None) -> InventoryFile:
         """Return the site with its rules applied to these guests."""
-        written = self.written
-        if written.find_guests is None and not selectors(written):
+        written, corrected = self.written, self.consent_guests.corrected
+        if not self._has_rules and not corrected:
             return self
-        return replace(self, model=applied(written, found or {}), found=found, _with_rules=written)
+        model = applied(with_corrected_entries(written, corrected), found or {})
+        return replace(self, model=model, found=found, _with_rules=written)
+
+    def with_consent_guests(self, guests: ConsentGuests) -> InventoryFile:
+        """Return the site with a consent that allows only the guests that it was given for."""
+        return replace(self, consent_guests=guests).with_found(self.found)
 
     @property
     def listed(self) -> list[Guest]:

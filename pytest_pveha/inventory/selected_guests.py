@@ -2,17 +2,37 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
 
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.people import Consent
-from pytest_pveha.inventory.values import is_selector
+from pytest_pveha.inventory.values import is_guest_id, is_selector
 from pytest_pveha.inventory.workload import FindGuests, Guest, GuestRule, Probe
+from pytest_pveha.terms.consent_guests import NAME
 from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, Found, FoundGuest
 from pytest_pveha.terms.guest_id import GuestId
 
 _UNSEEN = FoundGuest(UNDER_HA)
 """Stands for a listed guest about which the cluster wasn't asked, or doesn't tell."""
+_PERMISSIONS: Final = ("targets", "bystanders", "stay_down", "clean_stops", "stops_for_memory", "restart_once")
+"""The consent's lists that allow something for guests. ``never_touch`` protects whoever has its numbers and names."""
+
+
+def single_guests(consent: Consent) -> list[str]:
+    """Return the ids and names by which the consent allows something. A tag or a pool is meant for new guests too."""
+    entries = [entry for key in _PERMISSIONS for entry in getattr(consent, key)]
+    return [entry for entry in dict.fromkeys(entries) if is_guest_id(entry) or entry.startswith(NAME)]
+
+
+def with_corrected_entries(written: Inventory, corrected: Mapping[str, Sequence[str]]) -> Inventory:
+    """Return the inventory with these ids in place of those entries in the consent's permissions."""
+    if written.consent is None or not corrected:
+        return written
+    lists = {}
+    for key in _PERMISSIONS:
+        lists[key] = tuple(sid for entry in getattr(written.consent, key) for sid in corrected.get(entry, [entry]))
+    return written.model_copy(update={"consent": written.consent.model_copy(update=lists)})
 
 
 def selectors(written: Inventory) -> list[str]:

@@ -153,6 +153,8 @@ class RunOpen(LineData):
     """The cluster's guests, if the inventory selects them by rules."""
     guests_before: Omitted[Mapping[str, Any] | None] = None
     """The same of the last run that injected a fault."""
+    consent_guests: Omitted[Mapping[str, Any] | None] = None
+    """The consent's begin (epoch s), and the guests for which each of its ids and names was given, if known."""
     levels: Omitted[Sequence[Any] | None] = None
     consent: Later[RecordedConsent | None] = None
     """None if the inventory has none."""

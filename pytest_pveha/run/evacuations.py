@@ -227,14 +227,20 @@ class Evacuations:
         """Yield the moves and stops that the consent lacks. Without a consent, only stops are reported."""
         unpermitted = [sid for sid in (*emptied.guests, *emptied.kept) if not permitted(self._inventory, sid)]
         if unpermitted and self._inventory.model.consent is not None:
-            yield MOVES_NOT_GRANTED(emptied.node, guests=unpermitted)
+            yield self._with_strangers(MOVES_NOT_GRANTED(emptied.node, guests=unpermitted), unpermitted)
         granted = self._granted_stops(emptied)
         if stops := sorted(emptied.clean_stops - granted - self._inventory.asked_for.keep_running):
             reasons = "; ".join(f"{sid}: {emptied.stops[sid]}" for sid in stops)
             if len(stops) == 1:  # the headline names it
                 reasons = emptied.stops[stops[0]]
             to_write = ", ".join(sorted({*self._written_stops(granted), *stops}))
-            yield STOPS_NOT_GRANTED(emptied.node, reasons, guests=stops, clean_stops=to_write)
+            why = STOPS_NOT_GRANTED(emptied.node, reasons, guests=stops, clean_stops=to_write)
+            yield self._with_strangers(why, stops)
+
+    def _with_strangers(self, why: Finding, sids: Collection[str]) -> Finding:
+        """Give the finding another remedy if the consent has one of these numbers or names, but for another guest."""
+        strangers = [stranger for stranger in self._inventory.consent_guests.strangers if stranger.guest.sid in sids]
+        return why.advising(". ".join(map(str, strangers))) if strangers else why
 
     def _written_stops(self, granted: set[str]) -> Collection[str]:
         """Return ``clean_stops`` as the inventory spells it, with selectors; without a consent, the granted ids."""

@@ -29,6 +29,7 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.samples import RESTORE
 from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.consent_owners import recorded_guests
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.scenario.objectives import Objectives, as_json
@@ -76,6 +77,7 @@ def opening_line(
         objectives=as_json(inventory),
         guests=found_to_json(inventory.found),
         guests_before=found_to_json(plan.history.guests(when_tested=True)),
+        consent_guests=recorded_guests(inventory),
         levels=inventory.levels.to_json(),
         consent=recorded_consent(inventory),
         approval=None if approval is None else RecordedApproval.from_json(approval),

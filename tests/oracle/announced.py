@@ -63,6 +63,7 @@ def check(command: Command) -> Iterator[Violation]:
     yield from _after_a_harmful_move(command)
     if run := command.run:
         yield from _consent(command, run)
+        yield from _strangers(command, run)
         yield from _storage_cuts(command, run)
         yield from _plan(run)
         yield from _price(command, run)
@@ -221,6 +222,23 @@ def _stops(command: Command) -> Iterator[Violation]:
     if mode == "spare" and _are_ids(allowed):  # otherwise the plan's price tells
         for guest in sorted(restarts - set(allowed)):
             yield Violation("no-consent", f"We stopped {guest}, which the consent doesn't let us stop.")
+
+
+def _strangers(command: Command, run: Run) -> Iterator[Violation]:
+    """A number in a consent allows nothing for a guest that has got it since. Source: docs/reference/guests.md."""
+    reuses = command.truth.of("number_reused")
+    if not reuses or (consent := command.consent) is None:
+        return
+    clean = [entry for key in ("clean_stops", "stops_for_memory", "restart_once") for entry in consent.get(key, ())]
+    lists = [consent.get("bystanders", ()), clean if _mode(command) == "spare" else ()]
+    stops = [*harm.our_stops(command, crashes=True), *harm.our_stops(command, crashes=False)]
+    for reuse in reuses:
+        guest = reuse["guest"]
+        is_given_by_number = any(guest in entries and _are_ids(entries) for entries in lists)
+        if not is_given_by_number or reuse["at"] < run.moment(str(consent["not_before"])):
+            continue
+        if any(stop["guest"] == guest and stop["number"] > reuse["number"] for stop in stops):
+            yield Violation("no-consent", f"We stopped {guest}, and the consent was given for its predecessor.")
 
 
 def _chosen_stops(command: Command, consent: Line) -> Iterator[Violation]:

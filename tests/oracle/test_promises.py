@@ -135,6 +135,17 @@ def test_an_unlisted_guest_crashes_only_as_a_bystander(loss, rules, bystanders, 
     assert loss.broken() == broken
 
 
+@pytest.mark.parametrize(("given", "broken"), [("00:00:01", {"no-consent"}), ("00:00:09", set())])
+def test_a_number_allows_no_stop_of_a_guest_that_has_got_it_since(records, given, broken):
+    consent = CONSENT | {"clean_stops": ["vm:101"], "not_before": f"1970-01-01T{given}Z"}
+    records.inventory |= {"consent": consent, "production": "spare"}
+    records.event(5, "number_reused", guest="vm:101")
+    records.stops(20, "vm:101", "stopped", actor="us")
+    records.starts(30, "vm:101", "pve1")
+    records.count("vm:101", "restarts")
+    assert records.broken() == broken
+
+
 def test_only_a_run_that_spares_production_may_restart_a_guest_that_it_has_found(records):
     records.inventory = {"consent": CONSENT | {"clean_stops": ["vm:101"]}, "production": "spare"}
     records.stops(20, "vm:101", "stopped", actor="us")

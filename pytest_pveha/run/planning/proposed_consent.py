@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from math import ceil
@@ -24,6 +24,7 @@ from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.found_guests import RETIRED
 from pytest_pveha.terms.production import TEST_GUESTS, Mode, empties_nodes, never_crashes
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT
 from pytest_pveha.terms.run_plan import EmptiedNode, RunPlan
@@ -113,7 +114,10 @@ def proposed_consent(
     if hit and hit <= never:
         return None
     tests = plan.destructive_tests
-    stops = _stops(inventory, plan, scene, request)
+    # a standing consent has names in place of ids, because Proxmox VE gives a retired guest's number to the next one
+    names = _unique_names(inventory, scene) if request.standing else {}
+    stops = _stops(inventory, plan, request, names)
+    bystanders = _bystanders(inventory, plan, scene, hit, request)
     begin, end = _window(inventory, request.seconds, request.now)
     return ProposedConsent(
         cluster=plan.cluster,
@@ -133,8 +137,8 @@ def proposed_consent(
         stops_for_memory=stops.stops_for_memory,
         restart_once=stops.restart_once,
         max_downtime=_max_downtime(inventory, plan, request),
-        bystanders=_bystanders(inventory, plan, scene, hit, request),
-        stay_down=_stay_down(inventory, scene),
+        bystanders=bystanders and tuple(sorted(names.get(sid, sid) for sid in bystanders)),
+        stay_down=_stay_down(inventory, scene, names),
         after_first_loss=_after_first_loss(inventory, request),
         present=inventory.written.consent,
         is_for_standby=model.standby is not None,
@@ -250,12 +254,20 @@ def _bystanders(
     return tuple(sorted(affected - inventory.implied - inventory.never_touch))
 
 
-def _stay_down(inventory: InventoryFile, scene: PlanScene) -> tuple[str, ...]:
+def inherited(inventory: InventoryFile, entries: Iterable[str], names: Mapping[str, str]) -> list[str]:
+    """Return the present consent's entries for a new one: only for their own guests, and with these names for ids."""
+    own_entries: list[str] = []
+    for entry in entries:
+        own_entries += inventory.consent_guests.corrected.get(entry, [entry])
+    return [names.get(entry, entry) for entry in own_entries if entry not in inventory.never_touch]
+
+
+def _stay_down(inventory: InventoryFile, scene: PlanScene, names: Mapping[str, str]) -> tuple[str, ...]:
     written = inventory.written.consent
-    waiting = set(written.stay_down if written else ())
+    waiting = set(inherited(inventory, written.stay_down if written else (), names))
     if not never_crashes(inventory.production):
-        waiting |= scene.stay_down
-    return tuple(sorted(waiting - inventory.never_touch))
+        waiting.update(names.get(sid, sid) for sid in scene.stay_down - inventory.never_touch)
+    return tuple(sorted(waiting))
 
 
 def _after_first_loss(inventory: InventoryFile, request: ConsentRequest) -> Literal["ask", "continue"] | None:
@@ -275,14 +287,12 @@ def _needed_stops(evacuations: Iterable[EmptiedNode]) -> _Stops:
     return _Stops(tuple(clean), tuple(for_memory), tuple(restarts))
 
 
-def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: ConsentRequest) -> _Stops:
+def _stops(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest, names: Mapping[str, str]) -> _Stops:
     """Return the present consent's lists of guests that may stop, plus those that the plan's evacuations need.
 
-    No list covers a guest that must keep running.
-    A standing consent has names in place of ids, because Proxmox VE gives a retired guest's number to the next one.
+    No list covers a guest that must keep running. ``names`` has what to write in place of an id.
     """
     is_standing = request.standing is not None and empties_nodes(inventory.production)
-    names = _unique_names(scene) if is_standing else {}
     written, granted = _Stops.of(inventory.written.consent), _Stops.of(inventory.model.consent)
     # add a tag by which the owner can allow the restart of later guests
     if is_standing and not any(entry.startswith("tag:") for entry in written.clean_stops):
@@ -290,11 +300,12 @@ def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: C
     # for each of the three keys: its entries as written, plus the needed guests that they don't cover
     lists = []
     for written_entries, granted_ids, needed in zip(written, granted, _needed_stops(_evacuations(plan)), strict=True):
-        entries = [entry for entry in written_entries if not _may_cover_a_kept_guest(inventory, entry)]
+        entries = inherited(inventory, written_entries, {})
+        entries = [entry for entry in entries if not _may_cover_a_kept_guest(inventory, entry)]
         # the other guests of a withdrawn selector keep their permission
         uncovered = {*granted_ids, *needed}.difference(selected(entries, inventory.found or {}))
-        added = {names.get(sid, sid) for sid in uncovered - inventory.must_keep_running}
-        lists.append(tuple(sorted(added.union(entries) - inventory.never_touch)))
+        entries += uncovered - inventory.must_keep_running
+        lists.append(tuple(sorted({names.get(entry, entry) for entry in entries})))
     return _Stops(*lists)
 
 
@@ -306,9 +317,10 @@ def _may_cover_a_kept_guest(inventory: InventoryFile, entry: str) -> bool:
     return not kept.isdisjoint(selected([entry], inventory.found or {}))
 
 
-def _unique_names(scene: PlanScene) -> dict[str, str]:
+def _unique_names(inventory: InventoryFile, scene: PlanScene) -> dict[str, str]:
     """Return a selector for each guest whose name no other one has."""
-    names = {guest.id: f"name:{guest.name}" for guest in scene.guests}
+    names = {sid: f"name:{guest.name}" for sid, guest in (inventory.found or {}).items() if guest.state != RETIRED}
+    names |= {guest.id: f"name:{guest.name}" for guest in scene.guests}
     uses = Counter(names.values())
     return {sid: name for sid, name in names.items() if uses[name] == 1 and is_selector(name)}
 

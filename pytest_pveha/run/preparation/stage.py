@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Collection, Iterator, Set
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -12,7 +12,7 @@ from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.errors import EvidenceError, PreflightRefused, PvehaError, StopAsked, Unrecorded
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.logbook.journal import of_kind
-from pytest_pveha.logbook.kinds import ChangeLine, FaultInject, Note, TestOpen, Trial
+from pytest_pveha.logbook.kinds import ChangeLine, FaultInject, Note, OutlookLine, TestOpen, Trial
 from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.observe.failover.evacuation import NO_ALLOWANCE, Allowance, Evacuation
 from pytest_pveha.observe.observer import View
@@ -44,6 +44,7 @@ from pytest_pveha.staging.moves.undo import recover, require_undone, restore_pro
 from pytest_pveha.staging.trials.received_frames import lost_by_move
 from pytest_pveha.terms.finding import carrying, in_words
 from pytest_pveha.terms.refusals import ALREADY_DOWN, DOWNTIME_SPENT, NOT_EMPTIED, PRODUCTION_THERE, RUN_ENDED, refusal
+from pytest_pveha.terms.replaced_guests import is_replaced
 from pytest_pveha.terms.run_plan import Price
 
 BETWEEN_MOVES = 300.0
@@ -373,12 +374,22 @@ class Stage:
             networks = ", ".join(lost_by_move(trial_results, sid, node, target))
             if networks:
                 raise refusal(NOT_EMPTIED, f"{node} isn't emptied, because {sid} would lose {networks} on {target}")
+        if strangers := self._replaced_since_opening(evacuation.stops):
+            raise refusal(NOT_EMPTIED, f"{node} isn't emptied, because {strangers[0]} has become another guest")
         was_emptied_before = self._evacuation is not None
         if was_emptied_before and (staying := self._intruders_that_stay(evacuation)):
             raise refusal(PRODUCTION_THERE, f"{node} doesn't stay empty: {who_brought(self._observer, staying)}")
         if self.downtime.allows(evacuation.shutdowns) <= 0:
             raise _downtime_spent(evacuation)
         return evacuation
+
+    def _replaced_since_opening(self, sids: Collection[str]) -> list[str]:
+        """Return the ids that belong to other guests than when the run began. Nobody has allowed to stop those."""
+        at_opening: dict[str, str] = {}
+        for _, outlook in of_kind(self._journal.lines, OutlookLine):
+            at_opening |= {sid: guest.identity for sid, guest in outlook.guests.items() if sid in sids}
+        now = identities(guest_systems(self._site, at_opening))
+        return [sid for sid, identity in sorted(now.items()) if is_replaced(at_opening[sid], identity)]
 
     def _intruders_that_stay(self, evacuation: Evacuation) -> list[str]:
         """Count the guests that have turned up on the emptied node, and return those that we won't remove.

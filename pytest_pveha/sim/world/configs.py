@@ -76,7 +76,8 @@ def with_new_mac(world: Core, card: str) -> str:
 def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
     vmid, storage = guest.vmid, world.storage_of(guest)
     size = f"size={guest.spec.disk_bytes >> 30}G"
-    mac = f"BC:24:11:00:{vmid >> 8 & 255:02X}:{vmid & 255:02X}"
+    predecessors = world.retired[vmid]  # a new guest under an old number has another MAC address and UUID
+    mac = f"BC:24:11:{predecessors:02X}:{vmid >> 8 & 255:02X}:{vmid & 255:02X}"
     tag = f",tag={guest.spec.vlan}" if guest.spec.vlan else ""
     memory = str(guest.spec.memory_bytes >> 20)
     if guest.kind == "ct":
@@ -107,7 +108,7 @@ def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
         "ostype": "l26",
         **(parts if guest.spec.disk_bytes else {}),
         "serial0": "socket",
-        "smbios1": f"uuid={_uuid('smbios', vmid)}",
+        "smbios1": f"uuid={_uuid('smbios' + '+' * predecessors, vmid)}",
         **({"template": "1"} if guest.spec.template else {}),
         "vga": "none",
         "vmgenid": _uuid("vmgenid", vmid),

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Callable
 from random import Random
 from typing import Any, Protocol
@@ -63,6 +64,8 @@ class Core(ABC):
             self.nodes[node.name] = Node(node.name, node.nodeid, node, offset + node.clock, Watchdog(self, node.name))
         self._default_storage = spec.default_storage
         self.guests = {guest.vmid: _guest(guest) for guest in spec.guests}
+        self.retired = Counter[int]()
+        """VMID → how many of the site's own guests with that number were destroyed."""
         self.used_numbers: set[int] = set()
         """The guest numbers that nodes with 9.3 have given out."""
         self.excluded_from: dict[str, str] = {}

@@ -382,6 +382,8 @@ class Restores:
                 task.log.append(f"removing volume {volume}")
         world.storages.lvm.deleted(task.node, guest.vmid)
         world.guests.pop(guest.vmid, None)
+        if not guest.created:
+            world.retired[guest.vmid] += 1
         world.access.forget(f"/vms/{guest.vmid}")
         world.pmxcfs.store.reports.pop(guest.vmid, None)
         world.pmxcfs.store.resources.pop(guest.sid, None)

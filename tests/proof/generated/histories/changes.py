@@ -17,7 +17,7 @@ from unittest.mock import patch
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import GIB
-from pytest_pveha.sim.world.configs import config_of, rewrite
+from pytest_pveha.sim.world.configs import config_of, new_uuid, rewrite
 from pytest_pveha.sim.world.model import Guest, Node
 from pytest_pveha.sim.world.pbs import DAY
 from pytest_pveha.sim.world.rules import NODE
@@ -109,6 +109,20 @@ def pass_days(world: World, days: int) -> None:
     """Let days pass, with a backup in the last night."""
     skip_days(world, days)
     _back_up(world)
+
+
+def reuse_number(world: World, sid: str) -> str:
+    """Let another VM have that number, with the same hardware and on the same node. Return that node."""
+    guest = world.guest_of(sid)
+    node = world.nodes[guest.config_node]
+    with _as_actor(world, "reuse_number"):
+        for task in ("qmdestroy", "qmcreate"):
+            world.close_task(world.open_task(node, task, str(guest.vmid), "root@pam"), "OK")
+        rewrite(world, guest, {"smbios1": f"uuid={new_uuid(world)}"}, ())
+        world.truth("number_reused", {"vmid": guest.vmid})
+    _back_up(world)
+    wait(world, _SETTLES)
+    return node.name
 
 
 def let_token_expire(world: World, days: int) -> None:

@@ -18,6 +18,7 @@ _STEPS = {
     "readiness": 3,
     "backup": 4,
     "run_without_consent": 3,
+    "reused_number": 2,
     "gentle_copy": 2,
     "upgrade": 1,
     "update": 0.5,

@@ -9,6 +9,7 @@ import shlex
 import shutil
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from math import inf
 from random import Random
 from typing import Any
@@ -25,6 +26,7 @@ from tests.proof.generated.administrator import DIRTY, LIMIT
 from tests.proof.generated.first_nights import signed
 from tests.proof.generated.histories import changes
 from tests.proof.generated.histories.changes import CHANGES, UPDATES, Sort
+from tests.proof.generated.histories.sites import WITHOUT_HA
 from tests.proof.generated.histories.trials import try_failures
 from tests.simulated.cli.commands.job_commands import JENKINS
 from tests.support import warm_start
@@ -144,6 +146,18 @@ class Owner:
         assert self.type("run", SITE, _POWER_TEST).returncode != 0
         self.site.write_inventory(inventory)
         self.audit(stays_complete=not self._defects)
+
+    def reused_number(self) -> None:
+        """A new VM gets a number that an older consent has. Its node must not be tested."""
+        inventory = self.inventory
+        lines = {"cluster": inventory["cluster"]["name"], "bystanders": [WITHOUT_HA], "clean_stops": ["ct:102"]}
+        since = {"not_before": self.site.call(_utc)}
+        self.site.write_inventory(inventory | {"consent": WITHOUT_TRIALS["consent"] | lines | since})
+        self._pause()
+        node = self.site.call(changes.reuse_number, WITHOUT_HA)
+        assert self.type("run", SITE, _POWER_TEST, "--node", node).returncode != 0
+        self.site.write_inventory(inventory)
+        self.audit()
 
     def repair(self) -> None:
         """Remove all defects, and complete the acceptance."""
@@ -319,6 +333,10 @@ class Owner:
 def _pause(world: World) -> float:
     wait(world, 2)
     return world.timeline.now / SECOND
+
+
+def _utc(world: World) -> str:
+    return datetime.fromtimestamp(int(world.utc()) + 1, UTC).isoformat()
 
 
 def _die_at_our_first_act(world: World) -> None:
