@@ -235,7 +235,7 @@ class _Runs:
             if result.outcome.is_failure and forecast is not None and forecast.doubt:
                 failures.append(result)
         its_own = [result for result in failures if sid in result.failed_subjects | result.targets]
-        of_nodes = [result for result in failures if result.targets & result.run.tested_nodes]
+        of_nodes = [result for result in failures if result.targets & result.run.nodes]
         causes = its_own or of_nodes
         return repetition(self.site, causes[0]) if causes else QUICK_RUN
 

@@ -406,11 +406,7 @@ class SelectedTests:
         self._own_tests.update(without_target(test.id) for test in tests if acceptance.is_own(test))
         for test in tests:
             _add_missing_mark(test)
-        reasons = {}
-        for test in tests:
-            if not test.wrong_mark and test.not_applicable:
-                code = why.RULED_OUT if test.ruled_out else why.NOT_APPLICABLE
-                reasons[test] = code(why=test.not_applicable)
+        reasons = {test: excuse for test in tests if not test.wrong_mark and (excuse := test.excuse)}
         self._leave_out(items, "not applicable", reasons)
         self._leave_out(items, "waived", {test: test.waived for test in suite_tests(items) if test.waived})
         plans_or_runs = only_plans(config) or not config.option.collectonly

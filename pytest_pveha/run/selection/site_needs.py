@@ -78,8 +78,17 @@ def first_unmet(inventory: InventoryFile, test: MarkedTest) -> str | None:
     return None
 
 
+class NoBlock(str):
+    """The reason that the inventory lacks a block. The record reads ``block``, to see when that excuse ends."""
+
+    __slots__ = ("block",)
+    block: str
+
+
 def no_block(name: str) -> str:
-    return f"the inventory has no {name} block"
+    reason = NoBlock(f"the inventory has no {name} block")
+    reason.block = name
+    return reason
 
 
 @word("nodes", is_number=True)

@@ -23,6 +23,7 @@ from pytest_pveha.run.selection.needs import (
     within_reach,
     without_means,
 )
+from pytest_pveha.run.selection.site_needs import NoBlock
 from pytest_pveha.run.selection.stopped_units import names_vital_unit
 from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.targets import ROLE
@@ -311,6 +312,16 @@ class SuiteTest:
             if len(with_means) >= enough:
                 return None
         return self._without_means(nodes)
+
+    @property
+    def excuse(self) -> Finding | None:
+        """The same as a finding, for the plan and the journal."""
+        why = self.not_applicable
+        if not why:
+            return None
+        if isinstance(why, NoBlock):
+            return left_out.NOT_APPLICABLE(why=str(why), block=why.block)
+        return (left_out.RULED_OUT if self.ruled_out else left_out.NOT_APPLICABLE)(why=why)
 
     @cached_property
     def unprovable(self) -> str | None:
