@@ -181,7 +181,7 @@ def _obstacle_of_the_rest(site: Evidence, result: ClassicResult, gap: ProofGap, 
             return None  # another inventory or version may check the restored copy's content
     if _lacks_a_test(site, result.taken.classic):
         return None
-    remedies = [remedy for caveat, remedy in _REMEDIES.items() if caveat in caveats]
+    remedies = [remedy for code, remedy in _REMEDIES.items() if code in caveats]
     return gaps.ONLY_IN_PART(gap.why, words.joined(*remedies), **gap.fields)
 
 
