@@ -85,7 +85,7 @@ def test_a_repetition_without_a_result_cancels_what_the_failure_did(verdict: str
 def test_a_refused_read_decides_about_one_test_only() -> None:
     """A skipped test neither waits nor changes anything, so nothing else would clear the pass before the next one."""
     clock = LiveClock()
-    run = SimpleNamespace(clock=clock, deciding=Pass(clock), journal=Mock(test=None))
+    run = SimpleNamespace(clock=clock, deciding=Pass(clock), journal=Mock(test=None), _only_watches_update=False)
     ask = Mock(side_effect=[AuthRefused("the ticket has expired"), "quorate"])
 
     def decide(test: str) -> str:

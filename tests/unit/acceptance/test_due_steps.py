@@ -69,7 +69,7 @@ def test_a_plan_keeps_what_its_run_will_find_due(lab: Lab, monkeypatch, new_cons
     preview = MagicMock(tell=lambda width, gaps: ([], True))
     monkeypatch.setattr(session, "Preview", lambda *arguments: preview)
     monkeypatch.setattr(session.acceptance, "is_whole", lambda config: True)
-    plan = session.RunSession(config, None, MagicMock(), selected, *[MagicMock()] * 4)
+    plan = session.RunSession(config, None, MagicMock(), selected, *[MagicMock()] * 5)
     plan._tell_plan(MagicMock(), [MagicMock(id=test, fixtures=[session.EVENT]) for test in LOSSES], lab.inventory())
     assert [call.args[2] for call in selected.keep_due.call_args_list] == lost
     assert preview.narrow.call_count == len(lost)
@@ -88,7 +88,7 @@ def test_a_due_run_that_leaves_out_no_test_still_records_the_obstacles_of_the_ot
 def test_only_the_job_of_a_whole_acceptance_fails_for_what_it_cannot_add(lab: Lab, monkeypatch) -> None:
     turn(lab, "pve1")
     selected = MagicMock(status=lab.status(), nodes_to_lose=lambda tests: set())
-    job = session.RunSession(MagicMock(), None, MagicMock(), selected, *[MagicMock()] * 4)
+    job = session.RunSession(MagicMock(), None, MagicMock(), selected, *[MagicMock()] * 5)
 
     def ask(*, is_whole: bool) -> DueRun:
         monkeypatch.setattr(session.acceptance, "is_whole", lambda config: is_whole)

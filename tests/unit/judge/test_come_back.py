@@ -305,6 +305,13 @@ def test_a_boot_after_a_crash_is_kept_without_its_mounts(disks: int, bounds: tup
     assert (round(boot.low), round(boot.high)) == bounds
 
 
+def test_a_restart_without_a_fault_has_waited_for_no_mount() -> None:
+    first, *rest = accepted_run()
+    outlook = Entry("outlook", OutlookLine({"vm:101": replace(GUEST, late_mounts=1)}).to_json())
+    entries = [first, outlook, *(entry for entry in rest if not entry.kind.startswith("fault."))]
+    assert round(measured(gather(chained(entries))).boots["vm:101"].low) == 20
+
+
 def test_a_lack_of_memory_neither_proves_a_guest_nor_rejects_the_run() -> None:
     entries = journal(booted(20, 25), *SHOWN, lacks_memory=2**32)
     assert outcome(entries) == ("accepted", "shown in part", [])
