@@ -26,7 +26,7 @@ from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.terms.boot_settings import changed_settings
 from tests.support.api_kit import CLOCK, PlayedApi, observer_of
 from tests.support.fake_site import NOW, fake_api, fake_node, reply, state
-from tests.support.servers_kit import PlayingGate, shell, small_site
+from tests.support.servers_kit import PlayingGate, shell, small_site, told
 
 TAG = "pveha-0a1b2c3d-guest-restored-1"
 VM, CT = (Guest(sid, "gold", None, ()) for sid in ("vm:101", "ct:102"))
@@ -62,7 +62,10 @@ def node_of(gate: PlayingGate, name: str) -> Node:
             {one.sid: 1 for one in gate.world.guests.values() if name in one.processes}, "a boot", NOW, NOW
         )
 
-    return fake_node(name, act=act, processes=processes, clock_offset=ClockOffset(0.0, 0.1))
+    def command(deadline: object, *words: str) -> str:
+        return told(gate, quote(*words), name)
+
+    return fake_node(name, act=act, command=command, processes=processes, clock_offset=ClockOffset(0.0, 0.1))
 
 
 class Lab:

@@ -85,7 +85,7 @@ def test_a_level_that_cannot_be_changed_is_refused_with_its_line(code: str, told
         check_levels(with_lines(f"levels:\n  {code}: {{level: warning, reason: why}}"))
 
 
-def test_help_has_ten_commands_and_fits_80_columns() -> None:
+def test_help_has_eleven_commands_and_fits_80_columns() -> None:
     shown = re.findall(r"^  ([a-z]+)  ", cli.parser().format_help(), re.M)
-    assert shown == ["demo", "assess", "init", "check", "plan", "run", "acceptance", "update", "explain", "heal"]
+    assert " ".join(shown) == "demo assess init check plan run acceptance verify update explain heal"
     assert max(map(len, cli.parser(lists_all=True).format_help().splitlines())) <= 80

@@ -6,6 +6,7 @@ from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.run.update import meant_changes
 from pytest_pveha.sim.defects.site import Site
+from pytest_pveha.terms.configuration import RUNS
 from tests.support.provision_kit import Played
 
 NODE = "pve2"
@@ -45,7 +46,7 @@ def test_the_command_may_retire_a_service_that_the_cluster_does_not_need(unit, i
     observer = Played().observer
     found = configuration.read(observer, [NODE])
     assert unit not in found[PART]
-    found[PART][unit] = configuration.RUNS
+    found[PART][unit] = RUNS
     meant_changes.explain(observer, NODE, found)
     assert failures(observer, found) == ["lost-with-reboot"] * is_lost
 
