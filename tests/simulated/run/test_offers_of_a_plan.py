@@ -11,12 +11,16 @@ import pytest
 
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run.assignment import Plan, Staging
+from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import live_scene
+from pytest_pveha.run.planning import gaps
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.offers import Offers
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.planner import Planner
+from pytest_pveha.run.planning.preview import Preview
 from pytest_pveha.run.planning.price import Rates
+from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import longest
@@ -25,6 +29,7 @@ from tests.simulated.run.test_pins import loss
 from tests.simulated.staging.moves.test_allowed_stops import sized
 from tests.support.moves_kit import Moving
 from tests.support.plan_kit import run_plan
+from tests.support.report_samples import found
 
 REFUSED: Any = SimpleNamespace(
     pin=Pin("pve1", emptied=True), declared=None, role="", of_all_roles="", footprint=SimpleNamespace(node="")
@@ -74,3 +79,29 @@ def test_no_room_is_offered_for_a_container_that_must_keep_running(tmp_path) -> 
     site = Moving(tmp_path, sized(110, 20, ha=True, kind="ct"), *OTHERS)
     assert list(offers_for(site).to_empty_nodes())
     assert list(offers_for(site, "ct:110").to_empty_nodes()) == []
+
+
+@pytest.mark.parametrize(
+    ("rejecting", "offered"),
+    [((), [["vm:111", "vm:112"]]), (("vm:111",), [["vm:111", "vm:112"]]), (("vm:111", "vm:112"), [])],
+)
+def test_no_permission_is_offered_only_for_guests_that_reject_the_site(tmp_path, rejecting, offered) -> None:
+    site = Moving(tmp_path, sized(111, 1, storage="local-lvm"), sized(112, 1, storage="local-lvm"))
+    rejections = [replace(found("it can't fail over"), subject=sid) for sid in rejecting]
+    findings = SimpleNamespace(offers=list(offers_for(site).to_empty_nodes()), rejections=rejections)
+    useful = Preview._useful_offers(SimpleNamespace(_findings=findings), gaps=())
+    assert [list(offer.guests) for offer in useful] == offered
+
+
+@pytest.mark.parametrize(("rejects", "reason"), [(True, "no-failover"), (False, "no-permission")])
+def test_a_nodes_gap_names_the_guest_that_rejects_the_site_before_a_permission(tmp_path, rejects, reason) -> None:
+    site = Moving(tmp_path, sized(111, 1, storage="local-lvm"))
+    site.consent()
+    rejection = replace(found("it can't fail over", code="no-failover"), subject="vm:111")
+    not_emptied = replace(found("it may not stop", "not proven", "no-permission"), subject="pve1")
+    gate = Gate(narrow=(rejection,) if rejects else ())
+    known = DecisionFacts(site.inventory(), Plan("covering", []).history, live_scene(site.site), gate)
+    test = loss(site)
+    test.fixtures = frozenset({EVENT})
+    unproven = gaps._nodes(known, Staging(without_turn=(not_emptied,)), [test], {})
+    assert {node: why.code for node, why in unproven} == {"pve1": reason}
