@@ -4,4 +4,4 @@ docs/explanation/architecture.md shows the packages as layers, and each one's do
 also import ``terms`` and the small modules here, such as ``clock`` and ``errors``.
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
