@@ -13,7 +13,7 @@ from ruamel.yaml import YAML
 from tests.proof.generated.administrator import LIMIT, SITE, described
 from tests.proof.generated.first_nights import signed
 from tests.proof.generated.healthy_site import ZFS, Site, draw
-from tests.support import whole_run
+from tests.support.lasting_site import LastingSite, lasting_site
 
 SITES = {
     "zfs-on-two-nodes": 3,
@@ -50,8 +50,9 @@ def may_lack_a_proof(site: Site) -> set[str]:
 def test_the_printed_commands_complete_an_acceptance(seed: int) -> None:
     """That takes at most one run more than the site has nodes."""
     site = draw(seed)
-    with whole_run.place() as here:
-        owner = Owner(here, described(site, "spare"))
+    inventory = described(site, "spare")
+    with lasting_site(inventory) as here:
+        owner = Owner(here, inventory)
         while commands := owner.next_step():
             for words in commands:
                 owner.type(words)
@@ -67,12 +68,11 @@ def test_the_printed_commands_complete_an_acceptance(seed: int) -> None:
 class Owner:
     """Types what the last ``pveha acceptance`` has printed, and pastes each consent that a plan proposes."""
 
-    def __init__(self, here: whole_run.Place, inventory: dict[str, Any]) -> None:
+    def __init__(self, here: LastingSite, inventory: dict[str, Any]) -> None:
         self._here, self._inventory = here, inventory
         self._record: str | None = None
         """The output of ``pveha acceptance``, unless another command has followed it."""
         self.typed: list[list[str]] = []
-        self._write()
 
     @property
     def runs(self) -> int:
@@ -97,12 +97,10 @@ class Owner:
         self._record = ended.output if words[0] == "acceptance" else None
         if "--consent" in words:
             self._inventory |= YAML(typ="safe").load(signed(ended.output))
-            self._write()
+            self._here.write_inventory(self._inventory)
 
     def completeness(self) -> dict[str, Any]:
         records = self._here.reports.glob("*/acceptance/*/acceptance.json")
-        newest = max((json.loads(path.read_bytes()) for path in records), key=lambda record: record["at"])
-        return newest["completeness"]
-
-    def _write(self) -> None:
-        (self._here.folder / SITE).write_text(json.dumps(self._inventory, default=lambda when: when.isoformat()))
+        # the site's clock stands still between commands, so several records have the same date
+        newest = max(records, key=lambda path: path.stat().st_mtime_ns)
+        return json.loads(newest.read_bytes())["completeness"]
