@@ -55,7 +55,7 @@ def _what_is_proven(status: Status) -> Iterator[str]:
     proven_guests = [guest for guest in guests if guest.state is State.PROVEN]
     if proven_guests:
         yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
-        yield "That is a forecast from each guest's measured boot."
+        yield "That is a forecast from each guest's measured boot, for a node that stays off."
         yield "An application may need longer than its system to start."
     elif guests:
         yield "No HA guest is proven to return within the RTO."

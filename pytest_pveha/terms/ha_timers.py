@@ -38,6 +38,10 @@ and the CRM needs two tries to take it."""
 MASTER_FENCED: Final = (170.0, 190.0)
 """The same for the CRM master. Its own lock must expire first, and only then does the fence delay begin."""
 
+LOCKS_ANEW: Final = FENCED[1]
+"""What a lost node may add by booting before it is fenced. The member with the lowest id decides when a lock expires,
+and counts from its own start (pve-cluster, pmxcfs/memdb.c; measured on PVE 9.1.9)."""
+
 RESET: Final = 80.0
 """The most time from the failure of an HA daemon until the watchdog has reset its node: a round, 60 s in watchdog-mux,
 and 10 s in the hardware."""

@@ -16,6 +16,7 @@ from pytest_pveha.results.report.values import Claim, Forecast, InTime
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit
+from pytest_pveha.terms.ha_timers import LOCKS_ANEW
 from pytest_pveha.terms.lists import listed
 
 _MOST_NAMED: Final = 3
@@ -232,6 +233,8 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
         yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first ping or agent response."
     if unseen := _never_seen_starting(site, proven):
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
+    longest = max(guest.seconds for guest in proven) + LOCKS_ANEW
+    yield f"If the node restarts before HA has fenced it, guests may need up to {length(longest)}."
     if any(guest.boot.by != Timed.RESTART for guest in proven):
         yield "Copies were timed one at a time."
     yield "An application may need longer to start."
