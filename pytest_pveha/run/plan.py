@@ -91,6 +91,8 @@ class PlanScene:
     """The guests that may have a disk on Ceph."""
     stay_down: frozenset[str] = frozenset()
     """The HA guests whose rules leave them no other node."""
+    start_seconds: Mapping[str, int] = field(default_factory=dict)
+    """VMID → the seconds of its slowest recent start task."""
     late_mounts: Mapping[str, int] = field(default_factory=dict)
     """Container → how many of its disks wait after a crash before they mount."""
 

@@ -34,7 +34,7 @@ def outlook(
     guests = {}
     with_service_probe = {guest.sid for guest in state.site.guests if guest.probes or guest.served_slowly}
     guest_storage_pairs = set(test_guests.items())
-    start_seconds_by_vmid = _start_tasks(state)
+    start_seconds_by_vmid = longest_starts(state)
     for node in state.online:
         lost = outcomes(state, [node], MeasuredTimes(tasks=start_seconds_by_vmid))
         waits = _waits(lost, start_seconds_by_vmid)
@@ -85,7 +85,7 @@ def _networks_and_storages(hardware: Hardware | None) -> list[str]:
     return sorted([*networks, *storages])
 
 
-def _start_tasks(state: ClusterState) -> dict[str, int]:
+def longest_starts(state: ClusterState) -> dict[str, int]:
     """Return VMID → the seconds of the longest of its newest successful start tasks."""
     took = dict(state.start_tasks)
     for vmid, tasks in state.past_starts.items():

@@ -15,9 +15,11 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph, has_one_network
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History
+from pytest_pveha.run.forecast.outlook import longest_starts
 from pytest_pveha.run.gate import Gate, shared_checks, site_terms
 from pytest_pveha.run.plan import PlanScene, found_scene, live_scene, plan
 from pytest_pveha.run.planning.coming_guests import lacked, remaining, scene_with
@@ -37,7 +39,7 @@ from pytest_pveha.terms.guest_id import GuestId
 
 
 def with_storage_facts(scene: PlanScene, observer: Observer, tests: Iterable[SuiteTest]) -> PlanScene:
-    """Return the scene with the containers' disks, Ceph's guests and networks, and whether Ceph can spare two hosts."""
+    """Return the scene with what delays guests' starts, Ceph's guests and networks, and whether it spares two hosts."""
     site = observer.site
     destructive = [test for test in tests if test.declared is not None]
     if not destructive:
@@ -46,6 +48,8 @@ def with_storage_facts(scene: PlanScene, observer: Observer, tests: Iterable[Sui
     with one_pass(site.clock), suppress(SiteError):  # the readiness checks say why Ceph doesn't respond
         containers = [sid for sid in homes if GuestId.of(sid).is_container]
         scene = replace(scene, late_mounts=in_parallel(containers, lambda sid: _late_mounts(site, sid, homes[sid])))
+        if homes and site.cluster.proxmox:
+            scene = replace(scene, start_seconds=longest_starts(ClusterState.of_pass(site)))
         if not site.has_ceph:
             return scene
         scene = replace(scene, on_ceph=guests_on_ceph(site, homes))

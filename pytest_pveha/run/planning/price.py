@@ -116,7 +116,7 @@ class Rates:
 
     def of_timed_restart(self, guest: PlacedGuest) -> Cost:
         """Return the cost of a VM's restart on another node."""
-        return Cost(restarts=1, downtime=round(VM_SHUTDOWN + self.guest_boots.get(guest.id, UNTIMED_VM_BOOT)))
+        return Cost(restarts=1) + self._down(guest, VM_SHUTDOWN, untimed_boot=UNTIMED_VM_BOOT)
 
     def _move(self, guest: PlacedGuest) -> Cost:
         return Cost(migrations=1) if GuestId.of(guest.id).is_vm else self._restart(guest)
@@ -124,8 +124,10 @@ class Rates:
     def _restart(self, guest: PlacedGuest) -> Cost:
         return Cost(restarts=1) + self._down(guest, ha_timers.ROUND)
 
-    def _down(self, guest: PlacedGuest, until_start: float) -> Cost:
-        return Cost(downtime=round(until_start + self.guest_boots.get(guest.id, GUEST_BOOT)))
+    def _down(self, guest: PlacedGuest, until_start: float, untimed_boot: float = GUEST_BOOT) -> Cost:
+        start_task = self.scene.start_seconds.get(GuestId.of(guest.id).number, 0)
+        slow_start = max(0.0, start_task - ha_timers.QUICK_START)
+        return Cost(downtime=round(until_start + slow_start + self.guest_boots.get(guest.id, untimed_boot)))
 
     def _mounts(self, guest: PlacedGuest) -> float:
         """Return the seconds for which the guest's disks wait after its node has crashed."""

@@ -14,7 +14,7 @@ from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
-from pytest_pveha.run.forecast.outlook import _start_tasks, _waits
+from pytest_pveha.run.forecast.outlook import _waits, longest_starts
 from pytest_pveha.terms.completeness import State
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_changing_site import web_now
@@ -64,7 +64,7 @@ def test_only_a_start_after_a_crash_contains_the_mounts(between: str, node: str,
     cluster = SimpleNamespace(node_tasks=lambda node, since: tasks, recent_tasks=lambda since: ())
     state = ClusterState(SimpleNamespace(cluster=cluster))
     state.online, state.hardware = ["pve1"], lambda sid: hardware({"rootfs": "rbd:vm-1-disk-0"})
-    assert _start_tasks(state) == {"1": counted}
+    assert longest_starts(state) == {"1": counted}
 
 
 def test_the_newest_good_starts_in_the_nodes_lists_count() -> None:
@@ -78,7 +78,7 @@ def test_the_newest_good_starts_in_the_nodes_lists_count() -> None:
     cluster = SimpleNamespace(node_tasks=lambda node, since: lists[node], recent_tasks=lambda since: ())
     state = ClusterState(SimpleNamespace(cluster=cluster))
     state.online = list(lists)
-    assert _start_tasks(state) == {"1": 70}
+    assert longest_starts(state) == {"1": 70}
 
 
 @pytest.mark.parametrize(("waits", "within"), [(0, 225), (10, 225), (70, 285)])

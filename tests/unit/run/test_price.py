@@ -180,3 +180,10 @@ def test_only_a_crash_makes_a_containers_disks_wait(priced: Any, fault: str, add
 
     shop, wiki, build = downtimes(SCENE)
     assert downtimes(replace(SCENE, late_mounts={"ct:102": 2})) == [shop, wiki + added, build]
+
+
+def test_each_start_of_a_guest_costs_its_slow_start_task(priced: Any) -> None:
+    def downtime(scene: PlanScene) -> int:
+        return priced(breaking("maintenance", node="pve1"), scene=scene).guests[1].downtime
+
+    assert downtime(replace(SCENE, start_seconds={"102": 70})) == downtime(SCENE) + 2 * 67
