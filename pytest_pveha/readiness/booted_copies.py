@@ -8,10 +8,10 @@ from typing import Final
 
 from pytest_pveha.errors import AuthRefused
 from pytest_pveha.handles.guests import guest_system
-from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
+from pytest_pveha.handles.guests.agent import AgentAway, AgentForbids, CannotRun, Inside
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.answer import Answer, never, no, wrong, yes
-from pytest_pveha.observe.copies import RestoredCopy
+from pytest_pveha.observe.copies import NO_AGENT, RestoredCopy
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.inside_copies import GUEST_TIMEOUT, soon
@@ -97,6 +97,10 @@ class _BootWatch:
             self.state = _state(observer, self.inside)
         except (CannotRun, AuthRefused) as error:
             self.is_forbidden = isinstance(error, AgentForbids)
+            return never(str(error))
+        except AgentAway as error:
+            if NO_AGENT not in str(error):  # it may still be starting
+                raise
             return never(str(error))
         saw = f"its state is “{self.state}”"
         if self.state in _STARTED:
