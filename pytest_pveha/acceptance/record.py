@@ -162,9 +162,9 @@ def _tickets(runs: list[SourceRun]) -> list[str]:
 
 def _consent(run: SourceRun) -> rows.ConsentRow:
     stored = run.opened.get("consent")
-    if not stored:
-        return rows.ConsentRow(recorded="consent" in run.opened, ticket=run.environment.get("ticket"), **stamp(run))
-    consent = RecordedConsent.from_json(stored)
+    consent = RecordedConsent.from_json(stored or {})
+    if not consent.granted_by:
+        return rows.ConsentRow(recorded=stored is not None, ticket=run.environment.get("ticket"), **stamp(run))
     return rows.ConsentRow(
         recorded=True,
         granted_by=consent.granted_by,

@@ -156,8 +156,8 @@ class RunOpen(LineData):
     consent_guests: Omitted[Mapping[str, Any] | None] = None
     """The consent's begin (epoch s), and the guests for which each of its ids and names was given, if known."""
     levels: Omitted[Sequence[Any] | None] = None
-    consent: Later[RecordedConsent | None] = None
-    """None if the inventory has none."""
+    consent: Omitted[RecordedConsent | None] = None
+    """Its fields are empty if the inventory has none. Earlier versions didn't record it."""
     approval: Later[RecordedApproval | None] = None
     campaign: Later[Draw | None] = None
     rules: Omitted[int | None] = None

@@ -85,11 +85,11 @@ def opening_line(
     )
 
 
-def recorded_consent(inventory: InventoryFile) -> RecordedConsent | None:
+def recorded_consent(inventory: InventoryFile) -> RecordedConsent:
     """Return what the journal keeps of the consent, which the next one replaces in the inventory."""
     consent = inventory.model.consent
     if consent is None:
-        return None
+        return RecordedConsent()
     begin, end = (moment.astimezone(UTC).isoformat() for moment in (consent.not_before, consent.not_after))
     window = str(consent.window) if consent.window else None
     return RecordedConsent(consent.granted_by, consent.ticket, begin, end, window)

@@ -13,6 +13,7 @@ from pytest_pveha.acceptance.document import NOT_TESTED, WHO_ALLOWED, document
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
 from pytest_pveha.judge.classic import RESTORE
+from pytest_pveha.logbook.kinds import RecordedConsent
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.opening import recorded_consent
 from pytest_pveha.run.plan import proves
@@ -119,7 +120,7 @@ def test_each_run_keeps_who_allowed_it_and_an_earlier_version_is_named_as_such(l
     lab.blocks["consent"] = CONSENT | {"not_before": "2026-01-01T09:00:00+01:00", "window": window}
     consent = recorded_consent(lab.inventory()).to_json()
     lab.run()
-    lab.run(consent=None)
+    lab.run(consent=RecordedConsent().to_json())
     lab.run(consent=consent)
     lab.run(consent=consent)
     lab.run(consent=consent | {"granted_by": "Not needed"}, test=None)
