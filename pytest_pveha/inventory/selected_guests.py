@@ -22,7 +22,11 @@ _PERMISSIONS: Final = ("targets", "bystanders", "stay_down", "clean_stops", "sto
 def single_guests(consent: Consent) -> list[str]:
     """Return the ids and names by which the consent allows something. A tag or a pool is meant for new guests too."""
     entries = [entry for key in _PERMISSIONS for entry in getattr(consent, key)]
-    return [entry for entry in dict.fromkeys(entries) if is_guest_id(entry) or entry.startswith(NAME)]
+    return [entry for entry in dict.fromkeys(entries) if is_single_guest(entry)]
+
+
+def is_single_guest(entry: str) -> bool:
+    return is_guest_id(entry) or entry.startswith(NAME)
 
 
 def with_corrected_entries(written: Inventory, corrected: Mapping[str, Sequence[str]]) -> Inventory:

@@ -1,28 +1,36 @@
-"""Find the guests for which the consent's ids and names were given, by what the site's earlier runs saw."""
+"""Find the guests for which the consent's ids and names were given, by earlier runs, proposals and the nodes' tasks."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
-from itertools import takewhile
+from itertools import takewhile, zip_longest
 from pathlib import Path
 from typing import Any, Final
 
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import Consent
-from pytest_pveha.inventory.selected_guests import single_guests
+from pytest_pveha.inventory.selected_guests import is_single_guest, single_guests
 from pytest_pveha.logbook.journal import Line, of_kind, parse
 from pytest_pveha.logbook.kinds import OutlookLine, ProductionLine, RunOpen
 from pytest_pveha.passes import one_pass
 from pytest_pveha.results.history import history
+from pytest_pveha.run.consent_notes import ConsentNote, add_note, marks, read_notes, sources
 from pytest_pveha.run.read_only import visited
-from pytest_pveha.terms.consent_guests import ConsentGuests, KnownGuest
+from pytest_pveha.terms.consent_guests import DESTROYED, ConsentGuests, KnownGuest
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import REMOVALS
 
-_CREATIONS: Final = ("qmcreate", "vzcreate", "qmrestore", "vzrestore")
+_Owners = dict[str, list[KnownGuest]]
+
+_RESTORES: Final = ("qmrestore", "vzrestore")
+_CREATIONS: Final = ("qmcreate", "vzcreate", *_RESTORES)
 _OPENING_LINES: Final = 20
 """A journal has its outlook within so many lines."""
 _LOOK_BACK: Final = 10
@@ -49,7 +57,7 @@ class EarlierRun:
             guests += [KnownGuest(sid, guest.name, guest.identity) for sid, guest in outlook.guests.items()]
         return [guest for guest in guests if guest.matches(entry)]
 
-    def owners(self, consent: Consent) -> dict[str, list[KnownGuest]] | None:
+    def owners(self, consent: Consent) -> _Owners | None:
         """Return the owners of its consent's entries; None if that was another consent, or it has recorded none."""
         _, opening = next(of_kind(self._lines, RunOpen))
         recorded = opening.consent_guests
@@ -86,33 +94,99 @@ def with_consent_guests(inventory: InventoryFile, reports: Path) -> InventoryFil
         if run.identities:
             ended = datetime.fromisoformat(run.past.at)
             runs.append(EarlierRun(ended, reports / inventory.name / run.folder / "journal.jsonl"))
-    if not runs:
+    notes = read_notes(inventory, reports)
+    # only these inventories have their site read before the tests are known
+    reads_guests = inventory.model.test_guests is not None or inventory.found is not None
+    if not (runs or notes or reads_guests):
         return inventory
     with visited(inventory, probes=False) as site, one_pass(site.clock):
-        return inventory.with_consent_guests(consent_guests(consent, runs, site))
+        return inventory.with_consent_guests(consent_guests(consent, runs, site, notes))
 
 
-def consent_guests(consent: Consent, runs: Sequence[EarlierRun], site: Site) -> ConsentGuests:
-    """Return whom the consent's ids and names stand for on the site. ``runs`` are the earlier ones, oldest first."""
+def note_proposal(inventory: InventoryFile, reports: Path, entries: Iterable[str], not_before: datetime) -> None:
+    """Remember whom the ids and names among a proposed consent's entries stand for today, if the site tells."""
+    unowned: _Owners = {entry: [] for entry in entries if is_single_guest(entry)}
+    if not unowned:
+        return
+    with suppress(SiteError), visited(inventory, probes=False) as site:
+        note = ConsentNote(
+            cluster=inventory.model.cluster.name,
+            simulated=inventory.simulated,
+            at=LiveClock().utc().timestamp(),
+            not_before=not_before.timestamp(),
+            owners=ConsentGuests.of(unowned, _todays_guests(site, unowned)).owners,
+            present=marks(inventory.written.consent),
+        )
+        add_note(inventory, reports, note)
+
+
+def consent_guests(
+    consent: Consent, runs: Sequence[EarlierRun], site: Site, notes: Sequence[ConsentNote] = ()
+) -> ConsentGuests:
+    """Return whom the consent's ids and names stand for on the site. ``runs`` and ``notes`` are oldest first."""
     entries = single_guests(consent)
-    if (recorded := runs[-1].owners(consent)) is not None:
-        # an entry that the last run didn't have was written for today's guest
-        owners = {entry: recorded.get(entry, []) for entry in entries}
-        return ConsentGuests.of(owners, _todays_guests(site, owners))
-
+    proposed = _proposed_owners(consent, notes, runs)
     under_consent = [run for run in runs if run.ended >= consent.not_before]
-    before_consent = [run for run in runs if run.ended < consent.not_before][-_LOOK_BACK:]
-    if under_consent:
-        owners = {entry: _first_owners(consent, entry, under_consent) for entry in entries}
-        return ConsentGuests.of(owners, _todays_guests(site, owners))
-
-    owners = {entry: _first_holders(entry, reversed(before_consent)) for entry in entries}
+    if runs and (recorded := runs[-1].owners(consent)) is not None:
+        # an entry that neither the last run nor a proposal had was written for today's guest
+        owners = {entry: recorded.get(entry) or proposed.get(entry, []) for entry in entries}
+        unseen = [entry for entry in entries if entry in recorded]
+    elif under_consent:
+        owners = {entry: proposed.get(entry) or _first_owners(consent, entry, under_consent) for entry in entries}
+        unseen = [entry for entry in entries if not _first_holders(entry, under_consent)]
+    else:
+        owners = _last_owners(consent, runs[-_LOOK_BACK:], site) | proposed
+        unseen = entries
     today = _todays_guests(site, owners)
-    for stranger in ConsentGuests.of(owners, today).strangers:
-        arrival = _arrival(site, stranger.guest.sid, since=before_consent[0].ended)
+    without_owner = [guest.sid for guest in today if guest.sid in unseen and not owners[guest.sid]]
+    for sid in _reused(site, without_owner, since=consent.not_before):
+        owners[sid] = [KnownGuest(sid, identity=DESTROYED)]
+    return ConsentGuests.of(owners, today)
+
+
+def _proposed_owners(consent: Consent, notes: Sequence[ConsentNote], runs: Sequence[EarlierRun]) -> _Owners:
+    """Return the guests for which the entries were proposed.
+
+    A consent with another begin may have been written by hand, for a new guest that a run has seen since.
+    """
+    owners = {}
+    for entry, note in sources(consent, notes).items():
+        later_runs = [run for run in runs[-_LOOK_BACK:] if run.ended.timestamp() > note.at]
+        seen_since = _first_holders(entry, reversed(later_runs))
+        is_outdated = bool(ConsentGuests.of({entry: note.owners[entry]}, seen_since).strangers)
+        if note.has_begin_of(consent) or not is_outdated:
+            owners[entry] = list(note.owners[entry])
+    return owners
+
+
+def _last_owners(consent: Consent, runs: Sequence[EarlierRun], site: Site) -> _Owners:
+    """Return each entry's last holders in these runs before the consent, unless another came before it began."""
+    owners = {entry: _first_holders(entry, reversed(runs)) for entry in single_guests(consent)}
+    if not runs:
+        return owners
+    for stranger in ConsentGuests.of(owners, _todays_guests(site, owners)).strangers:
+        arrival = _arrival(site, stranger.guest.sid, since=runs[0].ended)
         if arrival is not None and arrival <= consent.not_before.timestamp():  # so the consent was given for it
             owners[stranger.entry] = []
-    return ConsentGuests.of(owners, today)
+    return owners
+
+
+def _reused(site: Site, sids: Sequence[str], since: datetime) -> list[str]:
+    """Return the ids whose guest was destroyed since then and not restored, as far as the nodes' tasks tell."""
+    if not sids:
+        return []
+    tasks = []
+    for node in site.cluster.online_nodes():
+        with suppress(SiteError):  # the readiness checks report a node that doesn't respond
+            tasks += [task for task in site.cluster.node_tasks(node, since.timestamp()) if not task.error]
+    tasks.sort(key=lambda task: (task.began, task.type not in REMOVALS))
+    reused = []
+    for sid in sids:
+        number = GuestId.of(sid).number
+        types = [task.type for task in tasks if task.id == number]
+        if any(first in REMOVALS and then not in _RESTORES for first, then in zip_longest(types, types[1:])):
+            reused.append(sid)
+    return reused
 
 
 def _first_owners(consent: Consent, entry: str, runs: Sequence[EarlierRun]) -> list[KnownGuest]:
@@ -130,7 +204,7 @@ def _first_holders(entry: str, runs: Iterable[EarlierRun]) -> list[KnownGuest]:
     return next((holders for run in runs if (holders := run.holders(entry))), [])
 
 
-def _todays_guests(site: Site, owners: dict[str, list[KnownGuest]]) -> list[KnownGuest]:
+def _todays_guests(site: Site, owners: _Owners) -> list[KnownGuest]:
     """Return the guests that have an entry's number or name, or the number of an owner."""
     rows, online = site.cluster.guests(), site.cluster.online_nodes()
     former_ids = {owner.sid for guests in owners.values() for owner in guests}

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 NAME: Final = "name:"
+DESTROYED: Final = "destroyed"
+"""The identity of a guest of which we know only that it was destroyed."""
 
 
 class KnownGuest(NamedTuple):
@@ -24,6 +26,8 @@ class KnownGuest(NamedTuple):
 
     def is_same_as(self, other: KnownGuest) -> bool:
         """A renamed or restored guest keeps its identity. Without one, number and name must tell."""
+        if DESTROYED in (self.identity, other.identity):
+            return False
         if self.identity and other.identity:
             return self.identity == other.identity
         return self.sid == other.sid and (self.name == other.name or not (self.name and other.name))
@@ -41,8 +45,9 @@ class Stranger(NamedTuple):
 
     @property
     def why(self) -> str:
+        owner = "a guest that has since been destroyed" if self.owner.identity == DESTROYED else self.owner
         return (
-            f"The consent's {self.entry} was given for {self.owner}. "
+            f"The consent's {self.entry} was given for {owner}. "
             f"Today's {self.guest} is another guest, so that entry allows nothing for it"
         )
 

@@ -18,7 +18,9 @@ from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.run.approval import needed
 from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.consent_owners import note_proposal
 from pytest_pveha.run.evacuations import MOVES_NOT_GRANTED
+from pytest_pveha.run.folder import reports
 from pytest_pveha.run.found_guests import unmatched
 from pytest_pveha.run.plan import canonical, digest, refusals
 from pytest_pveha.run.planning import watchdogs
@@ -127,7 +129,7 @@ class Preview:
     ) -> tuple[list[str], bool]:
         """Return the plan as lines of text, and whether the whole plan can run now, and isn't known to fail.
 
-        Writes the plan to the file that ``--pveha-plan-json`` names.
+        Writes the plan to the file that ``--pveha-plan-json`` names, and notes the guests of a proposed consent.
 
         Args:
             foresee_record: predicts the acceptance record from the requirements that the tests won't reach.
@@ -160,6 +162,8 @@ class Preview:
         proposal = []
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
+            if self._proposal is not None and document.connected:
+                self._note_guests(self._proposal)
             offers = self._useful_offers(gaps)
             will_be_asked = self._hand_over(steps, document, offers, hindered=hindered)
             questions = _offer_lines([] if will_be_asked else offers, steps)
@@ -273,6 +277,11 @@ class Preview:
             own_tests={acceptance.own_name(test) for test in acceptance.with_own_faults(self._tests)},
         )
         return proposed_consent(self._inventory, findings.document, findings.scene, request)
+
+    def _note_guests(self, proposal: ProposedConsent) -> None:
+        stops = (*proposal.clean_stops, *proposal.stops_for_memory, *proposal.restart_once)
+        entries = (*proposal.targets, *(proposal.bystanders or ()), *proposal.stay_down, *stops)
+        note_proposal(self._inventory, reports(self._config), entries, proposal.not_before)
 
     def _plan_understates_proposal(self) -> bool:
         """Return whether tests are refused for guests that the present consent lacks, and that a new one would name.
