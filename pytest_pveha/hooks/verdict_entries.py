@@ -24,11 +24,16 @@ class VerdictEntries:
         self._progress = progress
         self._failed_tests: set[str] = set()
         self._failed_entries: list[pytest.TestReport] = []
+        self._without_teardown: dict[str, pytest.TestReport] = {}
+        """The failures of tests whose teardown pytest hasn't reported, by the test's id."""
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Note the tests that pytest already shows as failed."""
         if report.failed:
             self._failed_tests.add(report.nodeid)
+            self._without_teardown[report.nodeid] = report
+        if report.when == "teardown":
+            self._without_teardown.pop(report.nodeid, None)
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         """Count the failed entries. pytest has printed its section FAILURES by now, which would repeat our summary."""
@@ -36,6 +41,9 @@ class VerdictEntries:
             terminalreporter._add_stats("failed", self._failed_entries)
 
     def add_verdict(self, verdict: StoredVerdict) -> None:
+        # pytest-html shows a test only after its teardown, which Ctrl-C or leaving the debugger may have cut off
+        for failure in self._without_teardown.values():
+            self._add_to_html(pytest.TestReport(failure.nodeid, failure.location, {}, "passed", None, "teardown"))
         self._add(junit.entries(verdict, self._failed_tests))
 
     def add_record(self, verdict: StoredVerdict, completeness: Completeness) -> None:
@@ -67,13 +75,13 @@ class VerdictEntries:
                 self._failed_entries.append(call)
                 self._add_to_html(call, teardown)
 
-    def _add_to_html(self, call: pytest.TestReport, teardown: pytest.TestReport) -> None:
+    def _add_to_html(self, *reports: pytest.TestReport) -> None:
         try:
             for writer in self._writers(HtmlWriter):
-                writer.pytest_runtest_logreport(call)
-                writer.pytest_runtest_logreport(teardown)
+                for report in reports:
+                    writer.pytest_runtest_logreport(report)
         except Exception as error:  # a user's hook may expect an attribute that another one gives only to real tests
-            self._progress.prose(f"warning: pytest.html lacks the failure {call.nodeid}: {error!r}", "yellow")
+            self._progress.prose(f"warning: pytest.html lacks the failure {reports[0].nodeid}: {error!r}", "yellow")
 
 
 def _reports(entry: junit.Entry) -> tuple[pytest.TestReport, pytest.TestReport]:
