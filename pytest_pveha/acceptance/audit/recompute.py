@@ -124,11 +124,15 @@ def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputati
             result.says("inputs", f"{row.objective} was relaxed after the last run, from {row.old} to {row.new}")
     summary = document(record, grouped=True).summary
     result.says("answer", summary.answer.lead if summary.answer else summary.sentence)
+    result.says("attests", record.completeness.attestation)
     result.says("verdict", f"{summary.title}, computed for {inputs.at.date()}: {record.verdict}")
 
 
 def _check_names(folder: Path, inputs: RecordInputs, result: Recomputation) -> None:
-    """Compare the inputs' folders with SOURCES, and their key with the signature. Neither needs a run."""
+    """Compare the inputs' folders with SOURCES and the record, and their key with the signature. That needs no run."""
+    in_record = {mapping(row).get("folder") for row in _json_in(folder / RECORD).get("runs", ())}
+    if invented := sorted({run.folder for run in inputs.runs} - in_record):
+        result.fails(RECORD, f"runs lacks {listed(invented)}, which {INPUTS} names")
     named = {*(run.folder for run in inputs.runs), *inputs.incidents}
     if differing := sorted(named ^ sources_of(folder).keys()):
         result.fails(SOURCES, f"doesn't agree with {INPUTS} about {listed(differing)}")
@@ -164,7 +168,12 @@ def _judged_again(site: Path, inputs: RecordInputs, result: Recomputation) -> Ar
 def _compare_files(folder: Path, files: Mapping[str, bytes], inputs: RecordInputs, result: Recomputation) -> None:
     """Compare the folder's files with those that the computed record gives."""
     differing = [name for name, content in files.items() if not _is_same(folder / name, content)]
-    unchecked = sorted({path.name for path in folder.iterdir()} - {*files, *UNLISTED, INPUTS, SIMULATED})
+    unchecked = []
+    for name in sorted({path.name for path in folder.iterdir()} - {*files, *UNLISTED, INPUTS, SIMULATED}):
+        if _is_our_code(inputs.writer.build):
+            result.fails(name, "is no part of a record")
+        else:
+            unchecked.append(name)
     for name in differing:
         draws_alike = _is_our_code(inputs.writer.build) and (name != PDF or inputs.writer.renderer == RENDERER)
         if draws_alike or name == SOURCES or not is_plain_file(folder / name):
@@ -176,7 +185,7 @@ def _compare_files(folder: Path, files: Mapping[str, bytes], inputs: RecordInput
     if unchecked:
         names = listed(unchecked, len(unchecked))
         result.says("pages", f"NOT CHECKED, because this installation doesn't write them alike: {names}")
-        result.limit = "not all pages were checked, so compare the answer and the verdict above with the paper"
+        result.limit = "not all pages were checked, so compare the lines above with the paper, and read acceptance.json"
 
 
 def _is_same(path: Path, content: bytes) -> bool:

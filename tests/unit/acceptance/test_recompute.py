@@ -231,6 +231,23 @@ def test_a_record_names_the_key_that_signs_it(lab: Lab, signer: Signer) -> None:
     assert failing(folder) == [RECORD]
 
 
+def test_an_invented_run_is_no_way_around(lab: Lab, signer: Signer) -> None:
+    lab.run()
+    folder, invented = signer.write(), "20260101T000000Z-0000aaaa"
+    with (folder / SOURCES).open("a") as sources:
+        sources.write(f"{'0' * 64}  ../../{invented}/MANIFEST\n")
+    signer.edit(folder / INPUTS, lambda inputs: inputs["runs"].append(inputs["runs"][0] | {"folder": invented}))
+    assert failing(folder) == [RECORD]
+
+
+def test_a_further_page_is_no_part_of_a_record(lab: Lab, signer: Signer) -> None:
+    lab.run()
+    folder = signer.write()
+    shutil.copy(folder / PDF, folder / "acceptance-final.pdf")
+    signer.seal(folder)
+    assert failing(folder) == ["acceptance-final.pdf"]
+
+
 def test_a_missing_run_limits_the_result(lab: Lab, signer: Signer) -> None:
     first = lab.run()
     lab.run()
