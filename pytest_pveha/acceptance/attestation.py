@@ -35,6 +35,9 @@ def closing(status: Status) -> Iterator[str]:
     """Yield the last sentences of a complete acceptance."""
     if excepted := [requirement.label for requirement in status.having(State.EXCEPTED)]:
         yield f"I accept {listed(excepted, len(excepted))} without proof."
+    first_day = min((needed.exception.given for needed in status.requirements if needed.exception), default=None)
+    if first_day not in (None, str(status.evidence.today)):
+        yield f"The oldest exception was given on {first_day}."
     yield f"This acceptance is valid until {status.until}."
     yield "The acceptance ends earlier if a node is updated, added or removed, or if a tested setting changes."
 

@@ -18,6 +18,7 @@ import reportlab
 
 from pytest_pveha.acceptance.advice import next_steps
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
+from pytest_pveha.acceptance.earlier_records import newest_record, record_folders
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs, Writer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
@@ -89,6 +90,7 @@ def write_record(
     *,
     signing_key: Path | None = None,
     accepted: Collection[str] = (),
+    withdrawn: Collection[str] = (),
     tell: Tell = lambda done, of: None,
     name: str | None = None,
 ) -> WrittenRecord:
@@ -99,7 +101,7 @@ def write_record(
 
     Raises:
         EvidenceError: the site has no intact run.
-        UsageError: the record can't be signed or written, or an accepted name is unknown.
+        UsageError: the record can't be signed or written, or an accepted or withdrawn name is unknown.
     """
     files, site = ResultFiles(inventory, reports, signing_key, ""), reports / inventory.name
     try:
@@ -109,7 +111,11 @@ def write_record(
     try:
         now = LiveClock().utc()
         archive, present = read_archive(reports, inventory, present, tell, every_run=True)
-        inputs = RecordInputs.of(inventory, archive, present, now, accepted, Writer.here(key, signer, RENDERER))
+        writer, earlier = Writer.here(key, signer, RENDERER), newest_record(reports, inventory)
+        unusable = [] if earlier else record_folders(site)[-1:]
+        inputs = RecordInputs.of(
+            inventory, archive, present, now, writer, accepted=accepted, withdrawn=withdrawn, earlier=earlier
+        )
         status = inputs.status(archive)
         inputs = replace(inputs, advice=next_steps(reports, status, signing_key))
         record = inputs.record(status)
@@ -119,6 +125,7 @@ def write_record(
                 raise UsageError(f"no record was written. {lines[0]}")
     except OSError as error:
         raise UsageError(f"no record was written: {error.filename or site}: {error.strerror}") from None
+    lines += [f"NOT CONTINUED: {old} is no intact record of this cluster, so no exception lasts" for old in unusable]
     lines += list_site(reports, inventory, status)
     return WrittenRecord(folder, status, document(record, grouped=True), lines)
 

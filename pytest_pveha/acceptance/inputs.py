@@ -14,10 +14,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha import __version__, extensions
+from pytest_pveha.acceptance.earlier_records import RECORD_NAME
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.record import combine
 from pytest_pveha.acceptance.requirements import evaluate
-from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.acceptance.rows import EarlierRecord, Record
 from pytest_pveha.acceptance.sealed_runs import MissingRun
 from pytest_pveha.acceptance.status import Archive, evidence_of
 from pytest_pveha.build import build
@@ -70,6 +71,9 @@ class RecordInputs:
     at: datetime
     """With the offset of the writer's time zone, in which days end."""
     accepted: Sequence[str]
+    withdrawn: Sequence[str]
+    earlier: EarlierRecord | None
+    """The record that this one continues."""
     inventory: InventoryFile
     present: PresentSite
     runs: Sequence[ReadRun]
@@ -89,13 +93,18 @@ class RecordInputs:
         archive: Archive,
         present: PresentSite,
         now: datetime,
-        accepted: Collection[str],
         writer: Writer,
+        *,
+        accepted: Collection[str],
+        withdrawn: Collection[str],
+        earlier: EarlierRecord | None,
     ) -> RecordInputs:
         """Return the inputs as a reader of their file gets them, so that a record can't depend on anything else."""
         whole = cls(
             at=now.astimezone(),
             accepted=list(accepted),
+            withdrawn=list(withdrawn),
+            earlier=earlier,
             inventory=inventory,
             present=present,
             runs=[ReadRun(run.folder, run.key is not None, run.is_healed) for run in archive.runs],
@@ -113,6 +122,8 @@ class RecordInputs:
             "rules": RULES,
             "at": self.at.isoformat(),
             "accepted": self.accepted,
+            "withdrawn": self.withdrawn,
+            "earlier_record": asdict(self.earlier) if self.earlier else None,
             "writer": asdict(self.writer),
             "inventory": {"sha256": inventory.sha256, "facts": facts_of(inventory), "drills": drills(inventory)},
             "look": self.present.to_json() | {"unchecked": self.present.unchecked},
@@ -132,6 +143,8 @@ class RecordInputs:
         inputs = cls(
             at=datetime.fromisoformat(data["at"]),
             accepted=data["accepted"],
+            withdrawn=data["withdrawn"],
+            earlier=EarlierRecord.from_json(data["earlier_record"]) if data["earlier_record"] else None,
             inventory=from_facts(inventory["facts"], inventory_path, inventory["sha256"], inventory["drills"]),
             present=replace(PresentSite.from_json(look), after=look["after"], unchecked=look["unchecked"]),
             runs=[ReadRun(**row) for row in data["runs"]],
@@ -145,6 +158,8 @@ class RecordInputs:
         for name in inputs.folders:
             if not _FOLDER.fullmatch(name):
                 raise ValueError(f"{name!r} is no folder of the site")
+        if inputs.earlier and not RECORD_NAME.fullmatch(inputs.earlier.folder):
+            raise ValueError(f"{inputs.earlier.folder!r} is no record of the site")
         return inputs
 
     @property
@@ -155,7 +170,8 @@ class RecordInputs:
     def status(self, archive: Archive) -> Status:
         """Return what the rules make of these inputs and their folders. UsageError for an unknown accepted name."""
         evidence = evidence_of(self.inventory, archive, self.present, self.at.astimezone(UTC))
-        return evaluate(replace(evidence, zone=self.at.tzinfo), self.accepted)
+        evidence = replace(evidence, zone=self.at.tzinfo)
+        return evaluate(evidence, self.accepted, earlier=self.earlier, withdrawn=self.withdrawn)
 
     def record(self, status: Status) -> Record:
         """Return the record of that status."""

@@ -8,6 +8,7 @@ from datetime import date
 from typing import Final, Generic, TypeVar
 
 from pytest_pveha.acceptance.proving.gaps import FORESEEN, GapCode, ProofGap
+from pytest_pveha.acceptance.rows import AcceptedGap
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report import words
@@ -72,6 +73,8 @@ class Requirement:
     """The worst figure first."""
     since: SourceRun | None = None
     """The oldest run that it can't do without. It expires with that run."""
+    exception: AcceptedGap | None = None
+    """The signer's decision by which it is accepted without proof."""
 
     def proven(self, *runs: SourceRun, limits: str = "") -> Requirement:
         """Return it as proven by these runs together. It expires with the oldest."""
@@ -86,6 +89,11 @@ class Requirement:
         if self.state is State.MISSING and self.id in foreseen:
             return self.lacking(FORESEEN.because_of(foreseen[self.id]))
         return self
+
+    def is_proven_by(self, runs: Collection[SourceRun]) -> bool:
+        """Return whether it is proven, and one of these runs has a part in that."""
+        sources = [self.since, *(proof.run for proof in self.proofs)]
+        return self.state is State.PROVEN and any(run in runs for run in sources)
 
     def has_gap(self, *codes: GapCode) -> bool:
         return self.gap is not None and self.gap.code in codes
@@ -120,9 +128,11 @@ class StatusOf(Generic[R_co]):
     verdict: str
     """As acceptance.json stores it, such as ``accepted (partial)``."""
     until: date | None
-    """The last whole day before a proof or a waiver expires; None if there is neither."""
+    """The last whole day before a proof, a waiver or an exception expires; None if there is none."""
     testable_nodes: frozenset[str]
     """The nodes that a run can take down, whether they are proven or not."""
+    exceptions: tuple[AcceptedGap, ...] = ()
+    """All that haven't ended, also those whose requirement has another gap now."""
 
     def of(self, kind: Kind) -> list[R_co]:
         return [requirement for requirement in self.requirements if requirement.kind is kind]

@@ -447,9 +447,7 @@ def _is_granted(site: Evidence, consent: Consent, run: _AdvisedRun, at: datetime
 def _decision(status: AdvisedStatus, commands: NextCommands) -> NextStep:
     """Return the step in which the signer accepts without proof what no run can prove."""
     unprovable = status.unprovable
-    # the command must repeat what is already accepted
-    to_accept = [needed for needed in status.requirements if needed.state in (State.UNPROVABLE, State.EXCEPTED)]
-    names = ",".join(_name_to_accept(needed, status.requirements) for needed in to_accept)
+    names = ",".join(_name_to_accept(needed, status.requirements) for needed in unprovable)
     them = "it" if len(unprovable) == 1 else "them"
     # the steps before this one have the remedies that a run must follow
     remedy = next((needed.remedy for needed in unprovable if needed.retry is None), "")

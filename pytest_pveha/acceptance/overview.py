@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from pathlib import Path
 from typing import Final
 
@@ -14,13 +12,11 @@ from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.completeness import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.open_run import open_run
-from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.logbook.evidence.manifest import RECORD, RECORDS
 from pytest_pveha.results.overview.index import INDEX, known_sites, write_index
 from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, DueFaults, OpenRun, RunSummary, SiteStatus
 from pytest_pveha.results.report import results, words
@@ -38,11 +34,7 @@ MOST_RUNS: Final = 6
 
 def standing(reports: Path, inventory: InventoryFile, now: datetime) -> SiteStatus:
     """Return the row of a site as it was seen last."""
-    status = read_status(reports, inventory, None, now)
-    row = site_row(status)
-    if status.unprovable and row.acceptance:
-        row = replace(row, acceptance=_acceptance(_as_signed(status, reports / inventory.name)))
-    return _with_open_run(reports, row)
+    return _with_open_run(reports, site_row(read_status(reports, inventory, None, now)))
 
 
 def known_standings(reports: Path) -> list[SiteStatus]:
@@ -53,16 +45,6 @@ def known_standings(reports: Path) -> list[SiteStatus]:
 def _with_open_run(reports: Path, row: SiteStatus) -> SiteStatus:
     last_test = row.tested[-1].folder if row.tested else ""
     return replace(row, open_run=open_run(reports / row.declared.site, after=last_test))
-
-
-def _as_signed(status: Status, site: Path) -> Status:
-    """Return the status in which the gaps that the newest record accepted without proof are accepted again."""
-    with suppress(OSError, ValueError, LookupError, TypeError):  # there may be no record
-        newest = max((site / RECORDS).glob(f"*/{RECORD}"))
-        signed = Completeness.from_json(json.loads(newest.read_bytes())["completeness"])
-        excepted = {need.id for need in signed.requirements if need.state is State.EXCEPTED}
-        return evaluate(status.evidence, [gap.id for gap in status.unprovable if gap.id in excepted])
-    return status
 
 
 def list_site(reports: Path, inventory: InventoryFile, status: Status | None = None) -> list[str]:
@@ -123,7 +105,7 @@ def _acceptance(status: Status) -> AcceptanceState:
 
 
 def _due(status: Status) -> tuple[DueFaults, ...]:
-    """Return what falls due, grouped by date and reason, earliest first: requirements and expiring waivers.
+    """Return what falls due, grouped by date and reason, earliest first: requirements, exceptions and waivers.
 
     A requirement that is already open counts as due since the newest run.
     """
@@ -134,14 +116,20 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
             key = min(site.now, site.runs[-1].began), requirement.explanation or "No run has proven it yet."
         elif requirement.since is not None:
             key = site.expiry(requirement.since), f"The proof of run {requirement.since.id} expires."
+        elif requirement.exception is not None:
+            key = _end_of(requirement.exception.last_day), "Its exception expires."
         else:
             continue
         names.setdefault(key, []).append(words.clean(requirement.name))
     for waiver in in_force(site.inventory, site.today):
-        end = datetime.combine(waiver.expires + timedelta(days=1), time()).astimezone(UTC)
+        end = _end_of(waiver.expires)
         names.setdefault((end, "Its waiver expires."), []).append(words.clean(results.name(waiver.test)))
     by_date = sorted(names, key=lambda date_and_reason: date_and_reason[0])
     return tuple(DueFaults(tuple(names[at, why]), at.isoformat(), words.clean(why)) for at, why in by_date)
+
+
+def _end_of(day: date) -> datetime:
+    return datetime.combine(day + timedelta(days=1), time()).astimezone(UTC)
 
 
 def _in_short(run: SourceRun, *, with_page_one: bool = False) -> RunSummary:

@@ -72,7 +72,9 @@ def with_proving_runs(status: Status) -> AdvisedStatus:
             requirements.append(AdvisedRequirement(**values, proving_run=runs.of(requirement)))
         else:
             requirements.append(AdvisedRequirement(**values, retry=runs.of(requirement)))
-    return StatusOf(status.evidence, tuple(requirements), status.verdict, status.until, status.testable_nodes)
+    return StatusOf(
+        status.evidence, tuple(requirements), status.verdict, status.until, status.testable_nodes, status.exceptions
+    )
 
 
 def _is_ready_for_a_run(requirement: Requirement) -> bool:

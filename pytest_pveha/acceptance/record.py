@@ -73,6 +73,7 @@ def combine(status: Status) -> Record:
         relaxed=relaxed(runs, inventory),
         lowered=lowered(runs, inventory),
         waivers=list(_waivers(site)),
+        exceptions=status.exceptions,
         never_tested=[rows.Untested(name, why) for name, why in tests.never.items()],
         unfinished_tests=sorted(tests.never.keys() & tests.selected),
         never_proven=_never_proven(site),

@@ -12,6 +12,7 @@ from datetime import date, timedelta
 from functools import partial
 from typing import Final
 
+from pytest_pveha.acceptance.exceptions import carried_over, excepted, given_today
 from pytest_pveha.acceptance.model import Requirement, Status, StatusOf
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.classic_tests import classic_tests
@@ -20,10 +21,10 @@ from pytest_pveha.acceptance.proving.guests import guests_of
 from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.proving.standby_guests import standby_guests
 from pytest_pveha.acceptance.proving.whole_site import other_tests, with_objections
-from pytest_pveha.acceptance.what_counts import (
-    Evidence,
-)
+from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.errors import UsageError
+from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import verdicts
@@ -31,6 +32,7 @@ from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 
 ACCEPT: Final = "--accept"
+WITHDRAW: Final = "--withdraw"
 ANYTHING: Final = "classic"
 """The id of the requirement that at least one other is proven."""
 
@@ -40,6 +42,9 @@ def evaluate(
     accepted: Collection[str] = (),
     foreseen: Mapping[str, Finding] | None = None,
     testable: Collection[str] = (),
+    *,
+    earlier: EarlierRecord | None = None,
+    withdrawn: Collection[str] = (),
 ) -> Status:
     """Return the state of each requirement. The site needs no run yet.
 
@@ -49,9 +54,11 @@ def evaluate(
         accepted: the names of what the signer accepts without proof.
         foreseen: id of a requirement → why a plan has found that its tests can't prove it.
         testable: the nodes that a plan can test, whatever earlier runs found against that.
+        earlier: the record whose exceptions carry over.
+        withdrawn: the names of the requirements whose exceptions end now.
 
     Raises:
-        UsageError: an accepted name is unknown or ambiguous.
+        UsageError: an accepted or withdrawn name is unknown or ambiguous.
     """
     foreseen = foreseen or {}
     nodes = Nodes(site, foreseen, cleared=testable)
@@ -65,24 +72,40 @@ def evaluate(
     requirements = with_objections(site, requirements)
     requirements += other_tests(site)
     requirements = _with_guest_names(site, requirements)
-    requirements = _with_exceptions(requirements, accepted)
+    exceptions = _lasting_exceptions(site, earlier, requirements) if earlier else {}
+    exceptions |= {new.id: new for new in given_today(site, [by_name(name, requirements) for name in accepted])}
+    for name in withdrawn:
+        exceptions.pop(by_name(name, requirements, WITHDRAW).id, None)
+    requirements = _with_exceptions(site, requirements, exceptions)
     verdict, until = _verdict(site, requirements), _last_day(site, requirements)
-    return StatusOf(site, tuple(requirements), verdict, until, testable_nodes)
+    return StatusOf(site, tuple(requirements), verdict, until, testable_nodes, tuple(exceptions.values()))
 
 
 # --- 7 and 8: the signer accepts only what no run can prove, and never everything
 
 
-def _with_exceptions(requirements: Sequence[Requirement], accepted: Collection[str]) -> list[Requirement]:
-    """Return the requirements with the ``accepted`` unprovable ones as excepted.
+def _lasting_exceptions(
+    site: Evidence, earlier: EarlierRecord, requirements: Sequence[Requirement]
+) -> dict[str, AcceptedGap]:
+    """Return by id the exceptions that carry over. A proof since that record ends one, even if it no longer counts."""
+    lasting = {exception.id: exception for exception in carried_over(site, earlier, requirements)}
+    for count, run in enumerate(site.runs, start=1):
+        if lasting and run.folder > earlier.last_run and run.has_disturbed:
+            then = replace(site, runs=site.runs[:count], present=PresentSite(), now=run.began)
+            for requirement in evaluate(then).requirements:
+                if requirement.is_proven_by([run]):
+                    lasting.pop(requirement.id, None)
+    return lasting
+
+
+def _with_exceptions(
+    site: Evidence, requirements: Sequence[Requirement], exceptions: Mapping[str, AcceptedGap]
+) -> list[Requirement]:
+    """Return the requirements, as excepted where an exception fits.
 
     If none is proven or due, this adds one for “At least one proof”.
     """
-    chosen = [by_name(name, requirements) for name in accepted]
-    decided = []
-    for requirement in requirements:
-        is_accepted = requirement in chosen and requirement.state is State.UNPROVABLE
-        decided.append(replace(requirement, state=State.EXCEPTED) if is_accepted else requirement)
+    decided = [excepted(site, requirement, exceptions.get(requirement.id)) for requirement in requirements]
     if not any(requirement.state is State.PROVEN or requirement.is_due for requirement in decided):
         decided.append(_at_least_one_proof(decided))
     return decided
@@ -95,17 +118,19 @@ def _at_least_one_proof(unprovable: Sequence[Requirement]) -> Requirement:
     return Requirement(Kind.OTHER, ANYTHING, "At least one proof").lacking(gaps.NOTHING_PROVEN(remedy=remedy))
 
 
-def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
+def by_name(name: str, requirements: Sequence[Requirement], option: str = ACCEPT) -> Requirement:
     """Return the requirement with that id, or else with that name. Raises UsageError unless there is exactly one."""
     matches = [requirement for requirement in requirements if requirement.id == name]
     matches = matches or [requirement for requirement in requirements if requirement.name == name]
     if len(matches) == 1:
         return matches[0]
     if matches:
-        raise UsageError(f"{ACCEPT} {name}: that name is ambiguous; write {' or '.join(match.id for match in matches)}")
+        raise UsageError(f"{option} {name}: that name is ambiguous; write {' or '.join(match.id for match in matches)}")
     possible = ", ".join(requirement.id for requirement in requirements if requirement.state is State.UNPROVABLE)
-    advice = f"these can be accepted without proof: {possible}" if possible else f"leave {ACCEPT} out"
-    raise UsageError(f"{ACCEPT} {name}: the cluster has no such classic test, node or HA guest; {advice}")
+    advice = f"leave {option} out"
+    if possible and option == ACCEPT:
+        advice = f"these can be accepted without proof: {possible}"
+    raise UsageError(f"{option} {name}: the cluster has no such classic test, node or HA guest; {advice}")
 
 
 def _verdict(site: Evidence, requirements: Sequence[Requirement]) -> str:
@@ -163,9 +188,11 @@ def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> 
 
 
 def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | None:
-    """Return the last whole day before the first proof or waiver expires."""
+    """Return the last whole day before the first proof, waiver or exception expires."""
     days = [waiver.expires for waiver in site.waivers]
     for requirement in requirements:
+        if requirement.exception is not None:
+            days.append(requirement.exception.last_day)
         if requirement.since is not None:
             days.append((site.expiry(requirement.since) - timedelta(days=1)).astimezone(site.zone).date())
     return min(days, default=None)

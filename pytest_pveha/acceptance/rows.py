@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass
+from datetime import date, timedelta
 from typing import Any, Final, TypedDict
 
 from pytest_pveha.acceptance.sealed_runs import SourceRun
@@ -146,6 +147,46 @@ class WaiverRow:
 
 
 @dataclass(frozen=True)
+class AcceptedGap:
+    """An exception: a person has accepted one requirement without proof, for one reason."""
+
+    kind: Kind
+    id: str
+    name: str
+    identity: str
+    """What tells a guest from others under its number; empty if that is unknown."""
+    reason: str
+    given: str
+    """The day on which the person gave it."""
+
+    @classmethod
+    def from_json(cls, row: Json) -> AcceptedGap:
+        given = str(date.fromisoformat(row["given"]))
+        return cls(Kind(row["kind"]), row["id"], row["name"], row["identity"], row["reason"], given)
+
+    @property
+    def last_day(self) -> date:
+        """The 365th day, counting the one on which it was given."""
+        return date.fromisoformat(self.given) + timedelta(days=364)
+
+
+@dataclass(frozen=True)
+class EarlierRecord:
+    """What a record takes from the one that it continues. inputs.json has it."""
+
+    folder: str
+    sha256: str
+    """Of its acceptance.json, as at the foot of its pages."""
+    last_run: str
+    """The folder of its newest run."""
+    exceptions: tuple[AcceptedGap, ...]
+
+    @classmethod
+    def from_json(cls, row: Json) -> EarlierRecord:
+        return cls(**{**row, "exceptions": tuple(map(AcceptedGap.from_json, row["exceptions"]))})
+
+
+@dataclass(frozen=True)
 class Untested:
     id: str
     reason: str
@@ -271,6 +312,8 @@ class Record:
     relaxed: Sequence[Relaxed]
     lowered: Sequence[Lowered]
     waivers: Sequence[WaiverRow]
+    exceptions: Sequence[AcceptedGap]
+    """All that the next record carries over, also those whose requirement has another gap now."""
     never_tested: Sequence[Untested]
     unfinished_tests: Sequence[str]
     never_proven: Sequence[UnprovenFault]

@@ -13,6 +13,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.corrected_limits import with_present_limits
 from pytest_pveha.acceptance.counting.check_answers import lasting_answer
+from pytest_pveha.acceptance.earlier_records import newest_record
 from pytest_pveha.acceptance.incidents import read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
@@ -72,7 +73,7 @@ def read_status(
         present: the site now. If it wasn't read, the last look or the newest run tells how it is.
     """
     archive, present = read_archive(reports, inventory, present, tell, every_run=False)
-    return evaluate(evidence_of(inventory, archive, present, now), accepted)
+    return evaluate(evidence_of(inventory, archive, present, now), accepted, earlier=newest_record(reports, inventory))
 
 
 def read_archive(
@@ -101,7 +102,7 @@ def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | 
     gaps = [gap for gap in gaps if gap.name not in (this_run.folder, this_run.id)]
     present = _with_open_failures(present, _last_look(reports, inventory), runs)
     archive = Archive(runs, gaps, *read_incidents(reports, DeclaredSite.by(inventory), runs))
-    return evaluate(evidence_of(inventory, archive, present, now))
+    return evaluate(evidence_of(inventory, archive, present, now), earlier=newest_record(reports, inventory))
 
 
 def evidence_of(inventory: InventoryFile, archive: Archive, present: PresentSite, now: datetime) -> Evidence:

@@ -9,13 +9,15 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
+from pytest_pveha.acceptance.earlier_records import read_record, record_folders
 from pytest_pveha.acceptance.incidents import analyses_in
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs
+from pytest_pveha.acceptance.rows import EarlierRecord
 from pytest_pveha.acceptance.sealed_runs import MissingRun
 from pytest_pveha.acceptance.sources import is_harmless, remembered_runs, run_id_of
 from pytest_pveha.acceptance.status import Archive
 from pytest_pveha.inventory.objectives import as_json
-from pytest_pveha.logbook.evidence.manifest import INCIDENTS, SealFinding, check_manifest
+from pytest_pveha.logbook.evidence.manifest import INCIDENTS, RECORDS, SealFinding, check_manifest
 from pytest_pveha.logbook.later_heals import was_healed
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.comparison.changes import opening
@@ -75,6 +77,13 @@ def contradictions(
             verdict = remembered.verdict or "no verdict"
             yield _finding(f"leaves out the run {run_id} ({verdict}), which a later run or the list of runs names")
     yield from _other_objectives(inputs, archive)
+    if (claimed := inputs.earlier) and _sealed_earlier(site, inputs) not in (None, claimed):
+        yield _finding(f"misstates the record {claimed.folder}, which it continues")
+
+
+def _sealed_earlier(site: Path, inputs: RecordInputs) -> EarlierRecord | None:
+    """Return the record that the inputs continue, as the archive has it; None if it isn't there and intact."""
+    return read_record(site / RECORDS / inputs.earlier.folder, inputs.inventory) if inputs.earlier else None
 
 
 def _is_admitted(site: Path, gap: MissingRun | None, verdict: str) -> bool:
@@ -112,3 +121,14 @@ def remarks(site: Path, inputs: RecordInputs, uncounted: list[UncountedRun]) -> 
         yield f"NOT COUNTED, because the record doesn't rest on these analyses: {listed(incidents)}"
     if unhealed := [run.folder for run in inputs.runs if run.healed and not was_healed(site / run.folder)]:
         yield f"NOT CHECKED, because their heals are not here: that the site was repaired after {listed(unhealed)}"
+
+
+def about_exceptions(site: Path, inputs: RecordInputs, own_name: str) -> Iterator[str]:
+    """Yield a line if the record that hands exceptions on isn't here, or if a newer one may have ended them."""
+    if inputs.earlier is None or not inputs.earlier.exceptions:
+        return
+    source = inputs.earlier.folder
+    if _sealed_earlier(site, inputs) is None:
+        yield f"NOT CHECKED, because no intact record {source} is here: the exceptions that it hands on"
+    if skipped := [folder.name for folder in record_folders(site) if source < folder.name < own_name]:
+        yield f"NOT COUNTED, although they may have ended an exception: the newer records {listed(skipped)}"

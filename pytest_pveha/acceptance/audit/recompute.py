@@ -116,7 +116,8 @@ def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputati
     result.findings += inputs_check.contradictions(site, inputs, archive, uncounted)
     if not result.limit and not all(run.is_later for run in uncounted):
         result.limit = "the archive has earlier runs that the record doesn't count"
-    for remark in inputs_check.remarks(site, inputs, uncounted):
+    about_exceptions = inputs_check.about_exceptions(site, inputs, folder.resolve().name)
+    for remark in (*inputs_check.remarks(site, inputs, uncounted), *about_exceptions):
         result.says("archive", remark)
     result.says("inputs", "the inventory's facts, the look at the site, the exceptions and the date are the signer's")
     for row in record.relaxed:

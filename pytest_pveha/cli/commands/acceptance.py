@@ -36,11 +36,19 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--accept",
         metavar="NAMES",
         action="extend",
-        type=lambda names: [name.strip() for name in names.split(",")],
+        type=_names,
         default=[],
-        help="the tests, nodes and guests that can't be proven here and that the signer accepts, with commas",
+        help="the tests, nodes and guests that can't be proven here and that the signer accepts, with commas; "
+        "later records keep that for up to a year",
+    )
+    parser.add_argument(
+        "--withdraw", metavar="NAMES", action="extend", type=_names, default=[], help="end an earlier --accept of these"
     )
     parser.set_defaults(run=run)
+
+
+def _names(text: str) -> list[str]:
+    return [name.strip() for name in text.split(",")]
 
 
 def run(options: argparse.Namespace, *, brief: bool = False) -> int:
@@ -57,7 +65,13 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     load_usable(complain)  # runs may have used a site's own measures
     site_now = unseen(inventory, "--no-connect") if options.no_connect else look(inventory)
     written = write_record(
-        options.reports, inventory, site_now, signing_key=options.signing_key, accepted=options.accept, tell=reading
+        options.reports,
+        inventory,
+        site_now,
+        signing_key=options.signing_key,
+        accepted=options.accept,
+        withdrawn=options.withdraw,
+        tell=reading,
     )
     gc.freeze()  # the runs stay to the end, and searching them for garbage at the exit takes long
     for name in options.accept:

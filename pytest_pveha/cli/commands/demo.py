@@ -175,7 +175,9 @@ def _selected_tests(cluster: str, selection: list[str], *, with_record: bool) ->
         code = run_tests()
     if code == 0 and with_record:
         say()
-        asked = argparse.Namespace(inventory=inventory, reports=REPORTS, signing_key=key, no_connect=False, accept=[])
+        asked = argparse.Namespace(
+            inventory=inventory, reports=REPORTS, signing_key=key, no_connect=False, accept=[], withdraw=[]
+        )
         acceptance.run(asked, brief=True)
     return code
 

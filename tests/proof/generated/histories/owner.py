@@ -7,7 +7,8 @@ import os
 import re
 import shlex
 import shutil
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from math import inf
@@ -306,7 +307,15 @@ class Owner:
         """Act as a signer who wants to be done."""
         self._pause()
         names = [row["id"] for row in self.record.requirements if row["state"] != "proven"]
-        return self._write_record(*(f"--accept={name}" for name in names))
+        with self._forgetting_new_records():  # later records would keep these exceptions
+            return self._write_record(*(f"--accept={name}" for name in names))
+
+    @contextmanager
+    def _forgetting_new_records(self) -> Iterator[None]:
+        earlier = set(self.site.reports.glob("*/acceptance/*"))
+        yield
+        for folder in set(self.site.reports.glob("*/acceptance/*")) - earlier:
+            shutil.rmtree(folder)
 
     def _try_job(self) -> tuple[bool, bool]:
         """Start the job in a branch that ends at its first change. Return whether it was idle, and whether it ran."""

@@ -1,0 +1,103 @@
+"""Reads the record that a new one continues."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
+from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.errors import EvidenceError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.manifest import (
+    ALLOWED_SIGNERS,
+    MANIFEST,
+    RECORD,
+    RECORDS,
+    SIGNATURE,
+    check_manifest,
+    digest,
+)
+from pytest_pveha.terms.completeness import Completeness, State
+
+RECORD_NAME: Final = re.compile(r"(\d{8}T\d{6}Z)(?:-(\d+))?")
+
+_BY_A_RESTORE: Final = "Only a restore can time its boot without stopping it. "
+_RELEASED_REASONS: Final = {
+    "Nothing can switch a node's power, so": "no-power-control",
+    "HA stops guests for a reboot instead of migrating them": "policy-stops-guests",
+    "Ceph has no place to rebuild a lost OSD.": "no-place-to-rebuild",
+    "No HA guest can be restored.": "nothing-to-restore",
+    "It missed its objective, and the inventory makes that only a warning.": "objective-missed",
+    "Its main figure wasn't measured.": "no-figure",
+    "The consent protects it from all tests.": "node-protected",
+    "The inventory gives it no RTO.": "no-rto",
+    "Its recovery may take ": "may-miss-rto",
+    "It was still booting when we stopped waiting": "boot-unfinished",
+    "It was restarted, but we couldn't see when it was ready.": "boot-unseen",
+    f"{_BY_A_RESTORE}It runs no QEMU guest agent": "no-agent",
+    f"{_BY_A_RESTORE}The inventory allows no restore.": "restore-not-allowed",
+}
+"""Released records have no codes. These beginnings of their sentences each stand for exactly one reason."""
+
+
+def record_folders(site: Path) -> list[Path]:
+    """Return the folders of the site's records, oldest first."""
+    folders = {}
+    for folder in (site / RECORDS).glob("*"):
+        if name := RECORD_NAME.fullmatch(folder.name):
+            folders[name[1], int(name[2] or 1)] = folder
+    return [folders[key] for key in sorted(folders)]
+
+
+def newest_record(reports: Path, inventory: InventoryFile) -> EarlierRecord | None:
+    """Return the site's newest record; None if there is none, or if it isn't intact.
+
+    No older one stands in for a damaged record, because that may have withdrawn an exception.
+    """
+    folders = record_folders(reports / inventory.name)
+    return read_record(folders[-1], inventory) if folders else None
+
+
+def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
+    """Return what a later record takes from this one; None unless it is intact, and of the inventory's cluster."""
+    with suppress(OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError, EvidenceError):
+        if check_manifest(folder):
+            return None
+        content = json.loads((folder / RECORD).read_bytes())
+        if (content["cluster"], content["simulated"]) != (inventory.model.cluster.name, inventory.simulated):
+            return None
+        exceptions = tuple(_exceptions(content))
+        if exceptions and content["key"]:
+            _check_signature(folder)
+        return EarlierRecord(
+            folder=folder.name,
+            sha256=digest(folder / RECORD),
+            last_run=content["runs"][-1]["folder"],
+            exceptions=exceptions,
+        )
+    return None
+
+
+def _check_signature(folder: Path) -> None:
+    """Raise OSError or EvidenceError unless the folder's signature fits its manifest."""
+    signature, allowed = ((folder / name).read_text(encoding="utf-8") for name in (SIGNATURE, ALLOWED_SIGNERS))
+    sshsig.signers((folder / MANIFEST).read_bytes(), signature, allowed)
+
+
+def _exceptions(content: Json) -> Iterator[AcceptedGap]:
+    """Yield a record's exceptions. In a released record, a person gave each on the day of writing."""
+    if "exceptions" in content:
+        yield from map(AcceptedGap.from_json, content["exceptions"])
+        return
+    day = str(datetime.fromisoformat(content["at"]).date())
+    for row in Completeness.from_json(content["completeness"]).requirements:
+        for beginning, reason in _RELEASED_REASONS.items():
+            if row.state is State.EXCEPTED and row.why.startswith(beginning):
+                yield AcceptedGap(row.kind, row.id, row.name, "", reason, day)
