@@ -71,9 +71,9 @@ pipeline {
                     }
                 }
 
-                // A run writes the record itself. Without a run, the record says what is still needed.
+                // A run writes the record itself. If nothing was due, this writes one only if the cluster's state has changed.
                 stage('Record') {
-                    when { expression { !(tested in [0, 10]) && !wrote('acceptance.json') } }
+                    when { expression { !wrote('acceptance.json') } }
                     steps {
                         script {
                             exitCode('pveha acceptance "$INVENTORY" --reports "$REPORTS" --signing-key "$KEY" >pveha-record.txt 2>&1')
@@ -109,7 +109,7 @@ pipeline {
                     archiveArtifacts(artifacts: 'pveha-build/**', allowEmptyArchive: true)
                     script {
                         // The job's page has a link only if the last successful build has published something.
-                        if (tested in [0, 10] && !wrote('journal.jsonl')) {
+                        if (tested in [0, 10] && !wrote('journal.jsonl') && !wrote('acceptance.json')) {
                             sh 'cd "$REPORTS" && ls -t */acceptance/*/acceptance.html 2>/dev/null | head -n 1 | xargs -r dirname | xargs -r cp -r --parents -t "$WORKSPACE/pveha-build"'
                         }
                     }

@@ -46,6 +46,7 @@ WITHOUT_HA: Final = "Guests without HA"
 NODE_TIMES: Final = "Each node's times"
 NOT_TESTED: Final = "What wasn't tested"
 WHO_ALLOWED: Final = "Who allowed the faults"
+SINCE_THE_LAST: Final = "Since the last record"
 HOW_TO_CHECK: Final = "How to check this record"
 FACTS: Final = {"Fact": 16, "Value": 84}
 """The columns of a table that needs no headings on paper."""
@@ -53,6 +54,7 @@ FACTS: Final = {"Fact": 16, "Value": 84}
 _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-manager", "corosync", "ceph-osd")))
 _OF_NODES: Final = {"power-cut": "Power cut", "network-loss": "Network loss", "reboot": "Clean reboot"}
 _MOST_NAMED: Final = 4
+_MOST_CHANGES: Final = 8
 _IN_A_ROW: Final = 12
 """The most guests without HA that share a row, which must fit on a page."""
 _OWN_ROWS, _SUBJECTS_IN_A_ROW = 3, 100
@@ -89,6 +91,7 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = _printable(record)
     all_tables = (
+        _since_the_last(record),
         *_guests(record),
         *_exceptions(record, grouped),
         _without_proof(record.completeness),
@@ -125,6 +128,21 @@ def _printable(value: Any) -> Any:
     if isinstance(value, Enum):
         return value
     return words.clean(re.sub("`([^`]+)`", r"“\1”", value) if isinstance(value, str) else value)
+
+
+def _since_the_last(record: Record) -> RecordTable:
+    """Return which record this one continues, what has changed, and what was proven since."""
+    rows = []
+    if earlier := record.continues:
+        changes, further = list(earlier.changes[:_MOST_CHANGES]), earlier.changes[_MOST_CHANGES:]
+        if further:
+            changes.append(f"and {len(further)} more, which {RECORD} lists")
+        rows = [
+            ["Continues", _lines(f"the record {earlier.folder}", f"SHA-256: {earlier.sha256}")],
+            ["Changed", _lines(*changes) or "no version, setting or state"],
+            ["Proven since", _some(earlier.proven, 12) if earlier.proven else "nothing"],
+        ]
+    return RecordTable(SINCE_THE_LAST, FACTS, rows)
 
 
 def _without_proof(progress: Completeness) -> RecordTable:

@@ -81,6 +81,8 @@ def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
             sha256=digest(folder / RECORD),
             last_run=content["runs"][-1]["folder"],
             exceptions=exceptions,
+            software=content["software"],
+            states={row["id"]: row["state"] for row in content["completeness"]["requirements"]},
         )
     return None
 

@@ -17,6 +17,7 @@ from typing import Final
 import reportlab
 
 from pytest_pveha.acceptance.advice import next_steps
+from pytest_pveha.acceptance.after_a_job import says_the_same
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
 from pytest_pveha.acceptance.earlier_records import newest_record, record_folders
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs, Writer
@@ -48,6 +49,8 @@ class WrittenRecord:
     page: AcceptanceDocument
     lines: Sequence[str]
     """What the terminal says about the seal."""
+    is_new: bool = True
+    """False if the folder is that of an earlier record, which says the same."""
 
     @property
     def pdf(self) -> Path:
@@ -93,11 +96,13 @@ def write_record(
     withdrawn: Collection[str] = (),
     tell: Tell = lambda done, of: None,
     name: str | None = None,
+    only_if_changed: bool = False,
 ) -> WrittenRecord:
     """Write and seal the record of the runs in ``reports/SITE``, and link the page of all sites to it.
 
     Args:
         name: of its folder, if a run's report already links to it.
+        only_if_changed: return the newest record instead, if that has the same state.
 
     Raises:
         EvidenceError: the site has no intact run.
@@ -119,6 +124,9 @@ def write_record(
         status = inputs.status(archive)
         inputs = replace(inputs, advice=next_steps(reports, status, signing_key))
         record = inputs.record(status)
+        if only_if_changed and earlier and says_the_same(site / RECORDS / earlier.folder / RECORD, dumped(record)):
+            page, lines = document(record, grouped=True), list_site(reports, inventory, status)
+            return WrittenRecord(site / RECORDS / earlier.folder, status, page, lines, is_new=False)
         with _written(site, {INPUTS: inputs.dump(), **rendered(site, record)}, name or record_name(now)) as folder:
             lines = files.seal_folder(folder)
             if key and not (folder / SIGNATURE).is_file():  # page one says that it is signed

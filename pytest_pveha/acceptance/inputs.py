@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha import __version__, extensions
+from pytest_pveha.acceptance.continuation import continuation
 from pytest_pveha.acceptance.earlier_records import RECORD_NAME
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.record import combine
@@ -183,6 +184,7 @@ class RecordInputs:
             build=writer.build,
             key=writer.key,
             signer=writer.signer,
+            continues=continuation(status, self.earlier) if self.earlier else None,
         )
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pytest_pveha import __version__
 from pytest_pveha.acceptance import rows, standby
 from pytest_pveha.acceptance.answer import owners_answer
-from pytest_pveha.acceptance.changes import SiteState, differences
+from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
 from pytest_pveha.acceptance.model import Requirement, Status
@@ -288,12 +288,11 @@ def _of_verdicts(key: str, runs: list[SourceRun]) -> list[Json]:
 
 def _reconfigured(site: Evidence) -> list[rows.ChangeRow]:
     """Return how the configuration changed after results that still count."""
-    present, used = site.present, {result.run for result in site.fresh}
-    now = SiteState(present.configuration, present.settings) if present.configuration else site.runs[-1].state
+    used = {result.run for result in site.fresh}
     changes: dict[str, SourceRun] = {}
     for run in site.runs:
         if run in used:
-            changes |= dict.fromkeys(differences(run.state, now), run)
+            changes |= dict.fromkeys(differences(run.state, site.state), run)
     return [rows.ChangeRow(change, **stamp(run)) for change, run in changes.items()]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields, is_dataclass
+from dataclasses import dataclass, field, fields, is_dataclass
 from datetime import date, timedelta
 from typing import Any, Final, TypedDict
 
@@ -180,10 +180,24 @@ class EarlierRecord:
     last_run: str
     """The folder of its newest run."""
     exceptions: tuple[AcceptedGap, ...]
+    software: Mapping[str, str] = field(default_factory=dict)
+    states: Mapping[str, str] = field(default_factory=dict)
+    """The id of each requirement → its state."""
 
     @classmethod
     def from_json(cls, row: Json) -> EarlierRecord:
         return cls(**{**row, "exceptions": tuple(map(AcceptedGap.from_json, row["exceptions"]))})
+
+
+@dataclass(frozen=True)
+class Continuation:
+    """The record that this one continues, and what has happened since."""
+
+    folder: str
+    sha256: str
+    changes: Sequence[str]
+    proven: Sequence[str]
+    """The names of the requirements that later runs have proven."""
 
 
 @dataclass(frozen=True)
@@ -329,6 +343,7 @@ class Record:
     unusable: Sequence[UnusableRun]
     key: str | None = None
     signer: str | None = None
+    continues: Continuation | None = None
 
     @property
     def outcome(self) -> Outcome:
@@ -347,7 +362,7 @@ class Record:
 
 
 def _fields_as_json(row: Any) -> dict[str, Any]:
-    stored = [field.name for field in fields(row) if field.metadata.get("stored", True)]
+    stored = [column.name for column in fields(row) if column.metadata.get("stored", True)]
     return {name: _as_json(getattr(row, name)) for name in stored}
 
 

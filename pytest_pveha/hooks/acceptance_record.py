@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from pytest_pveha.acceptance.after_a_job import mark_end_of_job
 from pytest_pveha.acceptance.folder import ComingRecord, WrittenRecord, write_record
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.proving_runs import QUICK_RUN, with_proving_runs
@@ -92,9 +93,12 @@ class FinalRecord:
         try:
             with progress.busy("writing the acceptance record"):
                 folder, key = reports(config), coming.signing_key
-                return cls(write_record(folder, coming.inventory, coming.present, signing_key=key, name=coming.name))
+                written = write_record(folder, coming.inventory, coming.present, signing_key=key, name=coming.name)
         except PvehaError as error:
             return cls(None, str(error))
+        if config.option.pveha_if_due:
+            mark_end_of_job(folder / coming.inventory.name)
+        return cls(written)
 
     @property
     def exit_code(self) -> int:

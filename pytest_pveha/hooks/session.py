@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 
 import pytest
 
+from pytest_pveha.acceptance.after_a_job import mark_end_of_job
 from pytest_pveha.acceptance.folder import ComingRecord
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
@@ -41,7 +42,7 @@ from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.crash_notice import type_heal, unhealed_notice
 from pytest_pveha.run.current import OPEN_RUN
-from pytest_pveha.run.folder import RunFolder, given_key, signing_key
+from pytest_pveha.run.folder import RunFolder, given_key, reports, signing_key
 from pytest_pveha.run.notify import notify_verdict
 from pytest_pveha.run.plan import found_scene
 from pytest_pveha.run.planning.coming_guests import scene_with
@@ -307,6 +308,7 @@ class RunSession:
         if not due.is_finished and acceptance.is_whole(self._config):  # a smaller job answers only for its own tests
             self._not_proven(inventory, f"nothing was touched. {incomplete_note}")
         self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")
+        mark_end_of_job(reports(self._config) / inventory.name)
         if not due.is_finished:
             self._progress.prose(incomplete_note)
         # no run opens, so warn here of an expiring token, consent or certificate

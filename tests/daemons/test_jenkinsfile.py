@@ -21,6 +21,7 @@ case "$1 $WRITES" in
     run*journal*) write 2027-new journal.jsonl; write 2027-new report.html; write 2027-new summary.md "the summary" ;;
 esac
 case "$1 $WRITES" in
+    acceptance*unchanged) ;;
     run*record* | acceptance*) write acceptance/2027-new acceptance.json; echo "what is lacking" ;;
 esac
 exit "$code"
@@ -41,7 +42,10 @@ def mail(subject: str, first_line: str) -> str:
     ("pveha", "noticed"),
     [
         ({"WRITES": "journal record"}, ["run", *BOTH, "passed: accepted"]),
-        ({}, ["run", "link: prod/acceptance/2026-old/acceptance.html", "passed: nothing was due"]),
+        (
+            {"WRITES": "unchanged"},
+            ["run", "acceptance", "link: prod/acceptance/2026-old/acceptance.html", "passed: nothing was due"],
+        ),
         ({"run": "1", "WRITES": "journal record"}, ["run", *BOTH, mail("REJECTED", "the summary"), "failed"]),
         (
             {"run": "9", "WRITES": "journal record"},

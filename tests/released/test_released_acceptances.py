@@ -43,6 +43,7 @@ def test_the_run_still_completes_a_record_with_the_same_keys(shell: Shell, site:
     assert run.name in (new / "SOURCES").read_text(encoding="utf-8")
     then, now = (json.loads((folder / "acceptance.json").read_bytes()) for folder in (old, new))
     assert (done.code, now["verdict"]) == (0, then["verdict"]), done.out
+    assert now["continues"]["folder"] == old.name
     again = recompute(new)
     assert (again.findings, again.limit) == ([], "")
     assert shell.pveha("due", "site.yml").code == 0

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import date, datetime, tzinfo
 from functools import cached_property
 
-from pytest_pveha.acceptance.changes import Versions
+from pytest_pveha.acceptance.changes import SiteState, Versions
 from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.acceptance.stored import Json, Setting, settings_of
@@ -72,6 +72,12 @@ class SiteAsSeen:
         for run in self.runs:
             values |= run.settings
         return values | settings_of(self.present.settings, self.present.configuration)
+
+    @property
+    def state(self) -> SiteState:
+        """The configuration as it is now, or else as the newest run found it."""
+        present = self.present
+        return SiteState(present.configuration, present.settings) if present.configuration else self.runs[-1].state
 
     @cached_property
     def undescribed(self) -> dict[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import gc
+import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -53,6 +54,7 @@ def _names(text: str) -> list[str]:
 
 def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     """Write, seal and print the record, or with ``brief`` only its verdict. Return the verdict's exit code."""
+    from pytest_pveha.acceptance.after_a_job import take_mark_of_job
     from pytest_pveha.acceptance.folder import PAGE, write_record
     from pytest_pveha.acceptance.requirements import by_name
     from pytest_pveha.extensions import load_usable
@@ -63,6 +65,8 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
 
     inventory = load(options.inventory)
     load_usable(complain)  # runs may have used a site's own measures
+    follows_a_job = take_mark_of_job(options.reports / inventory.name)
+    is_a_person = options.accept or options.withdraw or (sys.stdin is not None and sys.stdin.isatty())
     site_now = unseen(inventory, "--no-connect") if options.no_connect else look(inventory)
     written = write_record(
         options.reports,
@@ -72,6 +76,7 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
         accepted=options.accept,
         withdrawn=options.withdraw,
         tell=reading,
+        only_if_changed=follows_a_job and not is_a_person,
     )
     gc.freeze()  # the runs stay to the end, and searching them for garbage at the exit takes long
     for name in options.accept:
@@ -80,6 +85,9 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     page = written.page
     if brief:
         prose(f"acceptance record: {page.summary.headline}")
+    elif not written.is_new:
+        prose(f"acceptance record: {page.summary.headline}")
+        prose(f"Nothing has changed since the record {written.folder.name}, so this job writes no new one.")
     else:
         for line in lines(page):
             prose(line)
@@ -94,7 +102,7 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
 
 def lines(page: AcceptanceDocument) -> Iterator[str]:
     """Yield the acceptance record for the terminal: its facts, the first rows of its main tables, and its summary."""
-    from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN
+    from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS
     from pytest_pveha.results.report import terminal
 
     summary = page.summary
@@ -102,7 +110,7 @@ def lines(page: AcceptanceDocument) -> Iterator[str]:
     yield from (f"  {name:<15}{text}" for name, text in summary.facts.items())
     for table in (table for table in page.tables if not table.background):
         yield from ("", table.title)
-        columns = [column.lower() for column in list(table.columns)[1:]]
+        columns = [""] if table.columns == FACTS else [column.lower() for column in list(table.columns)[1:]]
         for first, *cells in table.rows[:_MOST_ROWS]:
             yield f"  {first}"
             yield from _labelled(columns, cells)

@@ -67,6 +67,7 @@ class Owner:
     step: str = "the beginning"
     is_thorough: bool = False
     """Whether an audit also tries the job, and an --accept that wasn't advised. That triples its cost."""
+    _follows_a_job: bool = False
 
     def play(self, steps: Sequence[str], *, always_thorough: bool = False) -> None:
         """Play the steps, repair the site, and complete its acceptance. Raises Broken with all that went wrong."""
@@ -207,6 +208,7 @@ class Owner:
         """Type a command that may make a run, and heal the site if it says so."""
         began, known_lines = self._pause(), len(self.site.truth)
         code = self.type(*words).returncode
+        self._follows_a_job = "--if-due" in words
         if code == DIRTY:
             self.type("heal", SITE)
         self.runs.append(TypedRun(Spell(began, self._pause()), code))
@@ -300,6 +302,10 @@ class Owner:
         earlier = set(self.site.reports.glob(pattern))
         ended = self.type("acceptance", SITE, *words)
         written = set(self.site.reports.glob(pattern)) - earlier
+        if not written and self._follows_a_job:  # that was the job's own command, and nothing had changed
+            self._follows_a_job = False
+            return self._write_record(*words)
+        self._follows_a_job = False
         assert written, ended.output
         return Record(json.loads(written.pop().read_text()), ended.returncode)
 

@@ -52,14 +52,14 @@ def test_the_job_runs_once_and_writes_the_record(shell: Shell, log: Path, comman
     assert bool(record["key"]) == (commands is JENKINS)
 
 
-def test_the_released_jenkinsfile_writes_one_record_in_each_build(shell: Shell, log: Path) -> None:
+def test_the_released_jenkinsfile_writes_no_record_in_an_idle_build(shell: Shell, log: Path) -> None:
     run, record, _ = commands_of(ROOT / "tests" / "released" / "7ad88293" / "Jenkinsfile")
     run += " -k test_clean_reboot"
     records = []
     for command in (run, record, record, "rm junit.xml", run, record):  # each build begins in an empty folder
         begin(shell, command, log).wait(BACKSTOP)
         records.append(len(list(shell.place.glob("kept/*/acceptance/*/acceptance.pdf"))))
-    assert records == [0, 1, 1, 1, 1, 2], log.read_text()
+    assert records == [0, 1, 1, 1, 1, 1], log.read_text()
 
 
 def test_an_idle_job_warns_of_a_token_that_expires(shell: Shell, log: Path) -> None:
