@@ -136,7 +136,7 @@ def answer(summary: Summary) -> Iterator[Part]:
 def of_acceptance(
     run: StoredRun, record: Summary, *, left: Sequence[Part], evidence: Sequence[Part], asks_for_a_run: bool
 ) -> list[Part]:
-    """Return the end of a run that has written its record. The results are the record's.
+    """Return the end of a run that has written its record. The results are the record's, and the harm is the run's.
 
     The verdict is the one that gives the exit code: the run's if that isn't accepted, and otherwise the record's.
 
@@ -146,7 +146,9 @@ def of_acceptance(
         asks_for_a_run: the record's steps have a run, which replaces the steps of this one.
     """
     of_this_run = summarise(run)
-    parts = [Part(Need.NOTES, [Styled(terminal.heading(run))]), *measured(record)]
+    scope = [fact for fact in record.scope if not fact.is_about_production]
+    scope += [fact for fact in of_this_run.scope if fact.is_about_production]
+    parts = [Part(Need.NOTES, [Styled(terminal.heading(run))]), *measured(replace(record, scope=tuple(scope)))]
     verdict_lines = [terminal.verdict_line(record)]
     # if the verdicts differ, show both, and the run's last; if only their reasons differ, add the run's reason
     if not run.verdict.is_accepted and words.word(of_this_run.verdict) != words.word(record.verdict):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -200,6 +201,20 @@ def test_the_last_screen_keeps_the_first_step_the_answer_and_the_verdict(lab: La
     assert last_screen.rows(shown) <= last_screen.ROWS
     assert texts.index("  pveha run 0") < texts.index(record.answer.lead) < len(texts) - 1
     assert texts[-1].startswith("verdict: REJECTED")
+
+
+def test_the_last_screen_counts_only_the_moves_of_its_run(lab: Lab) -> None:
+    for node, migrations in (("pve1", 40), ("pve2", 4)):
+        stops = [{"guest": "vm:101", "complete": True, "migrations": migrations}]
+        turn(lab, node, judged={"stops": stops})
+    _, verdict, environment = last_run(lab)
+    record = document(lab.combined(), grouped=True).summary
+    parts = last_screen.of_acceptance(
+        StoredRun.read(verdict, environment), record, left=[], evidence=[], asks_for_a_run=True
+    )
+    on_screen = " ".join(line.text for line in last_screen.whole(parts).shown)
+    assert re.findall(r"(\d+) live migrations", on_screen) == ["4"]
+    assert re.findall(r"(\d+) live migrations", str(record.scope)) == ["44"]
 
 
 def test_the_pdf_has_a_row_for_each_of_many_guests_and_only_embedded_fonts(lab: Lab) -> None:
