@@ -42,6 +42,7 @@ from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.crash_notice import type_heal, unhealed_notice
 from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.evacuations import NOT_GRANTED
 from pytest_pveha.run.folder import RunFolder, given_key, reports, signing_key
 from pytest_pveha.run.notify import notify_verdict
 from pytest_pveha.run.plan import found_scene
@@ -187,6 +188,7 @@ class RunSession:
         """Plan the tests, and open the run if the consent allows it. With ``--pveha-if-due``, keep only what is due."""
         asked = self._selected.plan(session, tests)
         if session.config.option.pveha_if_due:
+            self._tell_blocked_nodes(asked)
             due = self._due(tests, inventory)
             if not due.reasons:
                 session.items.clear()
@@ -268,6 +270,12 @@ class RunSession:
             self._refuse(inventory, refusal, *advice)
         if notice := unnamed_purpose(inventory, asked.purpose):
             self._progress.prose(notice, "yellow")
+
+    def _tell_blocked_nodes(self, asked: Plan) -> None:
+        """Warn of guests that the consent lacks. Otherwise a job would only name them once their node is due."""
+        for why in asked.staging.without_turn:
+            if why.code in NOT_GRANTED:
+                self._progress.prose(clean(f"warning: {why.text}. {why.remedy}."), "yellow")
 
     def _due(self, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
         """Return what is due, and print why. If nothing is, exit as not proven unless the site is known to be fine."""

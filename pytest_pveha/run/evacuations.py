@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -20,7 +21,8 @@ from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.plan import permitted
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.finding import Finding, define
-from pytest_pveha.terms.permissions import KEEP_RUNNING
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.permissions import KEEP_RUNNING, RESTART_TAG
 
 UPDATE_TARGETS = 3
 """How many nodes an update fills with a node's guests before it uses others. A test guest tries each route twice."""
@@ -235,7 +237,20 @@ class Evacuations:
                 reasons = emptied.stops[stops[0]]
             to_write = ", ".join(sorted({*self._written_stops(granted), *stops}))
             why = STOPS_NOT_GRANTED(emptied.node, reasons, guests=stops, clean_stops=to_write)
-            yield self._with_strangers(why, stops)
+            yield self._with_strangers(self._with_tag(why, emptied, stops), stops)
+
+    def _with_tag(self, why: Finding, emptied: Evacuation, stops: Sequence[str]) -> Finding:
+        """Advise a tag if the consent has the one for restarts, and these guests are containers that only restart."""
+        consent, found = self._inventory.written.consent, self._inventory.found or {}
+        if consent is None or f"tag:{RESTART_TAG}" not in consent.clean_stops:
+            return why
+        if any(sid in emptied.shutdowns or sid not in found for sid in stops):
+            return why
+        commands = []
+        for sid in stops:
+            tags = ";".join([*found[sid].tags, RESTART_TAG])  # the option replaces all tags: pve-container, pct(1)
+            commands.append(shlex.join(["pct", "set", str(GuestId.of(sid).number), "--tags", tags]))
+        return why.advising(f"If a clean restart is acceptable, run this on {emptied.node}: `{' && '.join(commands)}`")
 
     def _with_strangers(self, why: Finding, sids: Collection[str]) -> Finding:
         """Give the finding another remedy if the consent has one of these numbers or names, but for another guest."""

@@ -10,6 +10,9 @@ MAY_SHUT_DOWN: Final = "--may-shut-down"
 MAY_RESTART: Final = "--may-restart"
 KEEP_RUNNING: Final = "--keep-running"
 
+RESTART_TAG: Final = "pveha-restart"
+"""A standing consent lets guests with this tag restart, so that a new container needs no new consent."""
+
 OPTIONS: Final = {
     MAY_SHUT_DOWN: "ask to shut down these guests if they can't leave their node, or if memory is short",
     MAY_RESTART: "ask to restart these VMs once on another node, so that their boot is timed",

@@ -25,13 +25,14 @@ from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import RETIRED
+from pytest_pveha.terms.permissions import RESTART_TAG
 from pytest_pveha.terms.production import TEST_GUESTS, Mode, empties_nodes, never_crashes
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT
 from pytest_pveha.terms.run_plan import EmptiedNode, RunPlan
 
 STEP = timedelta(minutes=30)
 YEAR = timedelta(days=366)
-MAY_RESTART = "tag:pveha-restart"
+MAY_RESTART = f"tag:{RESTART_TAG}"
 ALL: Final = ("all",)
 
 

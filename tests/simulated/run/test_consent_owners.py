@@ -17,7 +17,7 @@ from pytest_pveha.run.evacuations import STOPS_NOT_GRANTED, Evacuations
 from pytest_pveha.run.planning.proposed_consent import inherited
 from pytest_pveha.terms.consent_guests import ConsentGuests, KnownGuest
 from pytest_pveha.terms.found_guests import WITHOUT_HA, FoundGuest
-from tests.simulated.staging.moves.night_kit import HOME, INVENTORY, Night, local
+from tests.simulated.staging.moves.night_kit import HOME, INVENTORY, Night, guest, local
 from tests.support.provision_kit import Played
 from tests.support.spared_site import WITHOUT_TRIALS
 
@@ -131,6 +131,21 @@ def test_the_refusal_says_how_to_allow_the_stranger():
     inventory = inventory.with_consent_guests(ConsentGuests.of({"vm:111": [TESTBOX]}, [PAYROLL]))
     (why,) = Evacuations(inventory, played.site, ()).refusals(HOME)
     assert (why.code, "name:payroll" in why.remedy) == (STOPS_NOT_GRANTED.name, True)
+
+
+@pytest.mark.parametrize(
+    ("clean_stops", "tags", "advice"),
+    [
+        (["tag:pveha-restart"], ("web",), ["pct set 111 --tags 'web;pveha-restart'"]),
+        (["tag:pveha-restart"], ("web", "pveha-restart"), []),
+        ([], (), ["clean_stops: [ct:111]"]),
+    ],
+)
+def test_the_refusal_of_a_new_container_has_the_command_that_tags_it(clean_stops, tags, advice):
+    played = Played(guests=[guest(111, kind="ct", node=HOME, ha=True)])
+    inventory = inventory_with(clean_stops=clean_stops, bystanders=["all"])
+    inventory = inventory.with_found({"ct:111": FoundGuest(WITHOUT_HA, tags=tags)})
+    assert [why.remedy.split("`")[1] for why in Evacuations(inventory, played.site, ()).refusals(HOME)] == advice
 
 
 def test_a_guest_that_gets_the_number_during_the_run_is_not_stopped():
