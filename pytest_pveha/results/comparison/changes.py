@@ -57,9 +57,10 @@ def updates(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
     """
     both_list_packages = _has_packages(old) and _has_packages(new)
     parts = {*old, *new} if both_list_packages else old.keys() & new.keys()
-    newly_recorded = {PACKAGE + name for name in ADDED_PACKAGES}  # earlier versions didn't record these packages
-    if newly_recorded.isdisjoint(old) or newly_recorded.isdisjoint(new):
-        parts -= newly_recorded
+    for group in ADDED_PACKAGES:  # earlier versions didn't record these packages
+        newly_recorded = {PACKAGE + name for name in group}
+        if newly_recorded.isdisjoint(old) or newly_recorded.isdisjoint(new):
+            parts -= newly_recorded
     parts.discard(f"{PACKAGE}pve-manager")  # the version of Proxmox VE is that of this package
     rows = []
     for part in sorted(parts, key=lambda part: (part != PROXMOX, part.startswith(PACKAGE), part)):

@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.changes import Versions
 from pytest_pveha.acceptance.proving.restores import restore_test
+from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.watched_packages import PACKAGES, REOPENS_ONLY, Proofs
 from tests.unit.acceptance.conftest import NODES, Lab
@@ -89,4 +91,19 @@ def test_the_manual_has_the_same_table() -> None:
             names, *cells = line.strip("| ").split(" | ")
             proofs = {column for column, cell in zip(columns, cells, strict=True) if cell == "yes"}
             shown |= dict.fromkeys(names.split("`")[1::2], proofs)
-    assert shown == {name: set(REOPENS_ONLY.get(name, Proofs.ALL)) for name in PACKAGES}
+    assert shown == {name: set(proofs) for name, proofs in REOPENS_ONLY.items()}
+
+
+def test_what_a_recovery_uses_is_watched_and_the_web_interface_is_not() -> None:
+    used = {"libpve-guest-common-perl", "libpve-rs-perl", "librbd1", "openvswitch-switch", "intel-microcode"}
+    assert {*used, *REOPENS_ONLY} <= set(PACKAGES)
+    assert {"pve-docs", "proxmox-widget-toolkit"}.isdisjoint(PACKAGES)
+
+
+def test_a_package_that_the_earlier_run_did_not_record_is_not_compared() -> None:
+    def versions(**more: str) -> Versions:
+        return Versions(software={"pve1": {"packages": {"corosync": "1", "lvm2": "1", **more}}})
+
+    released, first, second = versions(), versions(librbd1="1"), versions(librbd1="2")
+    assert (second.updates_since(released), updates(released.by_part(), second.by_part())) == ([], [])
+    assert second.updates_since(first) == updates(first.by_part(), second.by_part()) == ["librbd1: 1 → 2"]
