@@ -256,7 +256,7 @@ def test_a_missing_run_limits_the_result(lab: Lab, signer: Signer) -> None:
     assert not is_confirmed(folder)
     assert pveha("verify", folder) == 0
     signer.edit(folder / INPUTS, lambda data: data["runs"][0].update(folder="never-made"))
-    assert failing(folder) == [SOURCES]
+    assert failing(folder) == [RECORD, SOURCES]
 
 
 def test_what_happens_later_changes_nothing(lab: Lab, signer: Signer) -> None:
