@@ -155,7 +155,7 @@ def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.F
         if fact.label == scope.NODES and record.lost_as_master:
             yield scope.Fact("Lost as CRM master", listed(record.lost_as_master))
         elif fact.label == scope.NODES:
-            yield scope.Fact("Lost as CRM master", "no node", "That failover is the slowest, and wasn't measured.")
+            yield scope.Fact("Lost as CRM master", "not proven", "That failover is the slowest.")
     yield from scope.production(_harm(record), names.guests)
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from math import ceil
 from typing import Any, Final, Literal
 
 from pytest_pveha.judge import recovery_times
@@ -18,7 +19,7 @@ from pytest_pveha.judge.shown_on_nodes import FAILED, UNSEEN, ShownOnNodes
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.boot_settings import changed_settings
-from pytest_pveha.terms.come_back import MAY_MISS_RTO, NOTHING_UNDER_HA, QUESTION, WOULD_MISS_RTO
+from pytest_pveha.terms.come_back import MAY_MISS_RTO, NOTHING_UNDER_HA, QUESTION, SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.levels import Levels
@@ -37,6 +38,11 @@ LONGEST_FAILOVER: Final = ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]
 def least_recovery(failovers: Mapping[str, Timed], boot: Timed | None) -> float:
     """Return the sum of the measured lower bounds. Any node may be CRM master, so the slower failover counts."""
     return (boot.low if boot else 0.0) + max((timed.low for timed in failovers.values()), default=0.0)
+
+
+def mostly_waits(waits: float | None, boot: Timed | None) -> bool:
+    """Return whether a guest waits longer for a free worker and for its mounts than its measured boot takes."""
+    return waits is not None and boot is not None and not boot.unfinished and waits > boot.high
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +136,9 @@ class GuestRecovery:
         if self.in_time == "no":
             yield WOULD_MISS_RTO(self.sid, rto=self.guest.rto, least=round(self._at_least, 1))
         elif self.in_time == "maybe":
-            late = MAY_MISS_RTO(self.sid, rto=self.guest.rto, latest=round(self.latest))
+            late = MAY_MISS_RTO(self.sid, rto=self.guest.rto, latest=ceil(round(self.latest, 1)))  # as from its row
+            if mostly_waits(self._waits, self.boot):
+                late = late.advising(SHORTER_WAITS)
             if self._was_still_booting:
                 yield late.noting("or longer, because it was still booting when we stopped waiting")
             else:

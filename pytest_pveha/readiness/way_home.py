@@ -33,7 +33,7 @@ STRANDED = "stranded"
     "Remove that setting, the snapshot (`qm delsnapshot`) or the detached disk (`qm disk unlink VMID --idlist unused0` "
     "deletes it); eject the medium. After a failover, delete the old cloud-init drive on the guest's former node",
     short="Migration back home",
-    headline="a setting or a local volume keeps {subject} from migrating, now or after a recovery",
+    headline="a setting or a local volume may keep {subject} from migrating, at least after a recovery",
     level="warning",
     code="cannot-migrate",
     blocks=True,

@@ -11,6 +11,11 @@ from pytest_pveha.terms.sizes import gib
 QUESTION: Final = "Would it come back?"
 
 _FASTER: Final = "Shorten the boot of {subject} and measure that again, or agree on a longer RTO"
+SHORTER_WAITS: Final = (
+    "Raise `max_workers`, give that node's containers fewer disks to mount, or agree on a longer RTO in "
+    "`objectives.tiers`"
+)
+"""The remedy for a guest that waits longer for its start than it boots."""
 
 WOULD_MISS_RTO: Final = define(
     "would-miss-rto",

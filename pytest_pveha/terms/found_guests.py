@@ -108,7 +108,8 @@ def _changes(sid: str, old: FoundGuest | None, new: FoundGuest | None) -> Iterat
 def _differences(guest: str, old: FoundGuest, new: FoundGuest) -> Iterator[str]:
     """Yield a sentence for each change of the guest's name, state and node. An unknown name or node is no change."""
     if old.name and new.name and old.name != new.name:
-        yield f"{guest} was called {old.name} before"
+        # it may have been renamed, or be another guest with the same number
+        yield f"{guest} is listed in place of {old.name}"
     if old.state != new.state:
         yield f"{guest} {_BECAME.get(str(new.state), 'has changed')}"
     if old.node and new.node and old.node != new.node:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
+from math import ceil
 
 from pytest_pveha.acceptance.boots import timed_in
 from pytest_pveha.acceptance.counting.expiry import OF_A_FAILOVER, OF_A_FORECAST
@@ -20,13 +21,13 @@ from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.judge.come_back import least_recovery
+from pytest_pveha.judge.come_back import least_recovery, mostly_waits
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.results.report.answer import stayed_down
 from pytest_pveha.results.report.come_back import ONLY_AGENT
 from pytest_pveha.results.report.stored_verdict import ComeBack
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
-from pytest_pveha.terms.come_back import WOULD_MISS_RTO
+from pytest_pveha.terms.come_back import SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.found_guests import WITHOUT_HA
 from pytest_pveha.terms.guest_id import GuestId
@@ -154,7 +155,8 @@ class Guest:
         if rto is not None and (forecast.in_time is InTime.MAYBE or (misses_new_rto and not self.is_boot_outdated)):
             if self._is_surely_later_than(rto, answer):
                 return self._at_level_of_site(gaps.MISSES_NEW_RTO(rto=rto))
-            return gaps.MAY_MISS_RTO(latest=forecast.latest, rto=rto)
+            remedy = gaps.as_sentence(SHORTER_WAITS) if mostly_waits(forecast.waits, forecast.boot) else ""
+            return gaps.MAY_MISS_RTO(remedy=remedy, latest=ceil(forecast.latest), rto=rto)
         return gaps.RTO_ADDED() if forecast.rto is None else None
 
     def _is_surely_later_than(self, rto: float, answer: GuestAnswer) -> bool:

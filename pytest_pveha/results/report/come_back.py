@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from math import ceil
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
@@ -121,7 +122,9 @@ def _row(guest: Forecast, result_word: str) -> ComeBackRow:
     nodes = " or ".join(guest.nodes) or "none"
     if not guest.expected:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
-    expected = span(*guest.expected) if guest.boot else f"{span(*guest.expected)}, plus its boot"
+    earliest, latest = guest.expected
+    times = span(earliest, ceil(latest))
+    expected = times if guest.boot else f"{times}, plus its boot"
     seen = "\n".join([*_shown(guest), *_boot(guest.boot)])
     if guest.late_mounts:
         seen += f"\nAfter a crash, mounting its disks adds {length(guest.late_mounts * LONGEST_MOUNT)}."

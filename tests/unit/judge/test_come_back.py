@@ -78,6 +78,17 @@ WARNED = ("accepted", "warning", ["may-miss-rto"])
 REJECTED = ("rejected", "rejected", ["would-miss-rto"])
 
 
+@pytest.mark.parametrize(("boot", "waits", "blames_waits"), [(12.2, 150, True), (110.2, 52, False)])
+def test_the_bound_is_rounded_up_and_the_remedy_is_for_its_larger_part(
+    boot: float, waits: float, blames_waits: bool
+) -> None:
+    whole = verdict(journal(booted(10, boot), *SHOWN, waits=waits))
+    (late,) = next(test["findings"] for test in whole["tests"] if test["id"] == "come-back")
+    _, latest = whole["come_back"]["guests"][0]["expected"]
+    assert latest < late["fields"]["latest"] < latest + 1
+    assert ("max_workers" in late["remedy"]) == blames_waits
+
+
 @pytest.mark.parametrize(
     ("earlier", "guest", "expected"),
     [
