@@ -30,6 +30,19 @@ def test_the_classic_power_cut_answers_for_production(lab: Lab, boot: float, sho
     assert lab.record()["classic"][1]["shown"] == shown
 
 
+@pytest.mark.parametrize(("boot", "waits", "blames_waits"), [(12.2, 150, True), (110.2, 52, False)])
+def test_a_guest_that_may_be_late_has_its_bound_rounded_up_and_the_remedy_for_its_larger_part(
+    lab: Lab, boot: float, waits: float, blames_waits: bool
+) -> None:
+    settings = {"memory": "2048"}
+    outlook = GuestOutlook("db", ha=True, restarts=True, nodes=["pve2"], rto=300, waits=waits, settings=settings)
+    earlier = RecoveryTimes(boots={"vm:102": Timed(boot, boot, "r0", Timed.RESTART, ended=True, settings=settings)})
+    lab.run(more=(Entry("outlook", OutlookLine({"vm:102": outlook}, [], earlier).to_json()),))
+    (guest,) = (needed for needed in lab.status().requirements if needed.id == "vm:102")
+    assert guest.gap is not None
+    assert (guest.gap.fields["latest"], "max_workers" in guest.remedy) == (368, blames_waits)
+
+
 def test_a_rejection_stays_until_the_guest_boots_faster(lab: Lab) -> None:
     lab.run(more=boots_in(245))
     lab.run(test=None, more=boots_in(245))
