@@ -50,7 +50,7 @@ def _what_is_proven(status: Status) -> Iterator[str]:
     proven_nodes = sum(node.state is State.PROVEN for node in nodes)
     if proven_nodes:
         yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if proven_nodes > 1 else ''}."
-        yield "That includes the CRM master." if status.master_loss else "No node was lost as the CRM master."
+        yield "That includes the CRM master." if status.master_loss else "The loss of the CRM master isn't proven."
     else:
         yield "It isn't proven to survive the loss of a node."
     if any(result.on_test_guests for result in status.evidence.fresh):
