@@ -259,7 +259,7 @@ def test_whole_cluster_power_loss(seed: int) -> None:
     for name in site.world.nodes:
         site.world.chassis(name, "on")
     start = site.now
-    site.play(400)
+    site.play(400 + 45)  # the crashed container's disk mounts late
     userland = min(moment for moment, kind, _ in site.truth if kind == "booted")
     assert 118 <= site.during(start, "guest_process_start", vmid=101) + start - userland <= 150
     assert 118 <= site.during(start, "master") + start - userland <= 140
