@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from pytest_pveha.judge.crash import is_by_healer, was_closed_by_heal
@@ -77,19 +77,28 @@ def _nodes_in_turn(sid: str, of_the_run: Sequence[Line], of_heals: Sequence[Line
 
     Only a guest that the run had moved is followed from the crash on. HA may have recovered any other meanwhile.
     """
-    nodes = []
-    for _, seen in _told(of_heals, f"service/{sid}"):
-        place = Placement.of(seen.new)
-        nodes.append(place.node if place.state in _RUNNING else "")
+    places = [Placement.of(seen.new) for _, seen in _told(of_heals, f"service/{sid}")]
+    nodes = [place.node if place.state in _RUNNING else "" for place in places]
     move = next((change for change in open_changes(of_the_run) if change.change == f"moved {sid}"), None)
     if move is None:
-        return nodes
+        # HA still calls a guest started on a node that has just been lost, and no heal moves a guest from its home
+        at_home = Placement("started", _first_node(sid, of_the_run))
+        first_looks = len(list(takewhile(lambda place: place == at_home, places)))
+        return nodes[first_looks:]
     params = move.params or {}
     if not nodes and _told(of_heals, f"responds/{sid}"):  # the heal has watched it on its way home
         nodes.append(str(params.get("target") or ""))
     if any(state == ChangeLine.UNDONE for state in _states_of(move.change, of_heals)):
         nodes.append(str(params.get("home") or ""))
     return [_node_at_crash(sid, of_the_run), *nodes]
+
+
+def _first_node(sid: str, of_the_run: Sequence[Line]) -> str:
+    """Return the node on which the run first saw the guest's process."""
+    for _, seen in of_kind(of_the_run, Seen):
+        if on_any_node(seen.what) == seen_name("runs", sid) and seen.new == "running":
+            return node_in(seen.what)
+    return ""
 
 
 def _node_at_crash(sid: str, of_the_run: Sequence[Line]) -> str:

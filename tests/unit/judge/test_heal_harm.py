@@ -44,6 +44,12 @@ AWAY, HOME = change("moved", VM), change("moved", VM, "undone")
         pytest.param([change("stopped", VM)], [change("stopped", VM)], (0, 0), id="the run had stopped it"),
         pytest.param([runs_on(VM, "pve1")], service(VM, "fence@pve1", "started@pve2"), (0, 0), id="HA's recovery"),
         pytest.param([runs_on(VM, "pve1")], service(VM, "started@pve2", "started@pve1"), (0, 1), id="HA's failback"),
+        pytest.param(
+            [runs_on(VM, "pve1")],
+            service(VM, "started@pve1", "started@pve2", "started@pve1"),
+            (0, 1),
+            id="a recovery between two looks",
+        ),
         pytest.param([], service(VM, "stopped@pve2", "stopped@pve1"), (0, 0), id="it is off"),
     ],
 )
