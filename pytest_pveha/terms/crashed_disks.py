@@ -14,9 +14,10 @@ LONGEST_MOUNT: Final = 46.0
 
 
 def without_mounts(seconds: float, disks: int) -> float:
-    """Return a time that was measured after a crash, less what these disks have surely waited.
+    """Return a time that was measured after a crash, less what a forecast adds for these disks.
 
     A time that is too short to contain the waits stays as it is.
     """
-    waited = disks * SHORTEST_MOUNT
-    return seconds - waited if seconds >= waited else seconds
+    if seconds < disks * SHORTEST_MOUNT:
+        return seconds
+    return max(0.0, seconds - disks * LONGEST_MOUNT)

@@ -53,7 +53,7 @@ def test_only_the_writable_images_of_a_container_mount_late(config: dict[str, st
 
 @pytest.mark.parametrize(
     ("between", "node", "took", "counted"),
-    [("vzdump", "pve2", 48, 6), ("vzdump", "pve2", 30, 30), ("vzmigrate", "pve2", 48, 48), ("vzdump", "pve1", 48, 48)],
+    [("vzdump", "pve2", 52, 6), ("vzdump", "pve2", 30, 30), ("vzmigrate", "pve2", 48, 48), ("vzdump", "pve1", 48, 48)],
 )
 def test_only_a_start_after_a_crash_contains_the_mounts(between: str, node: str, took: int, counted: int) -> None:
     tasks = [

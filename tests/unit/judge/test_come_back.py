@@ -300,7 +300,7 @@ def test_the_mounts_after_a_crash_come_on_top_of_a_copys_slow_start() -> None:
     assert (row["late_mounts"], row["expected"][1]) == (2, 205 + 10 + 92 + 20)
 
 
-@pytest.mark.parametrize(("disks", "bounds"), [(0, (108, 110)), (2, (16, 26)), (3, (0, 110))])
+@pytest.mark.parametrize(("disks", "bounds"), [(0, (108, 110)), (2, (16, 18)), (3, (0, 110))])
 def test_a_boot_after_a_crash_is_kept_without_its_mounts(disks: int, bounds: tuple[int, int]) -> None:
     """Otherwise they would count twice. A boot of 110 s can't contain three of them."""
     first, *rest = accepted_run()
