@@ -58,7 +58,6 @@ TOGETHER = (
         "ring-token-differs",
         "host-key-unknown",
         "large-packets-lost",
-        "network-change-waits",
         "boot-disk-gone",
         "root-disk-full",
         "own-name-at-loopback",
@@ -68,7 +67,7 @@ TOGETHER = (
         "cluster-database-damaged",
     ),
     ("card-renamed-at-boot", "argument-names-local-file", "ha-guest-paused", "maintenance-forgotten"),
-    ("name-server-is-a-guest", "time-server-is-a-guest"),
+    ("name-server-is-a-guest", "time-server-is-a-guest", "network-change-waits"),
     (
         "stays-off-after-outage",
         "pool-not-in-cache",
