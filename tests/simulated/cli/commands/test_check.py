@@ -107,16 +107,16 @@ def test_a_question_without_an_answer_is_neither_ok_nor_a_warning(capsys: pytest
 
 @pytest.mark.slow
 def test_a_site_that_is_not_ready_says_so(shell: Shell) -> None:
-    """A silent BMC is named with its node and what to do. Readiness fails for it, so the exit code is 1."""
+    """A silent BMC is named with its node and what to do. A failover needs no BMC, but our undo does."""
     path = shell.place / "sim.yml"
     text = SIMULATED.read_text(encoding="utf-8").replace("defects: []", "defects: [bmc-unreachable]")
     path.write_text(text, encoding="utf-8")
     done = shell.pveha("check", path)
-    assert done.code == 1
+    assert done.code == 6
     silent = done.starting("CAN'T TELL")
     assert len(silent) == 3
     assert all("BMC of pve" in line and "check its cable" in line for line in silent)
-    assert done.lines[-1].startswith("NOT READY: 3 of ")
+    assert done.lines[-1].startswith("CAN'T TELL: 3 of ")
 
 
 def test_an_unknown_defect_is_refused(shell: Shell) -> None:
