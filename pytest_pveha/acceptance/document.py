@@ -297,7 +297,7 @@ def _background(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield RecordTable("Warnings", {"Warning": 81, "Date and run": 19}, cells, background=True, whole=True)
     cells = [[row.change, _when(row)] for row in record.reconfigured]
     yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, cells, background=True)
-    columns = {"Folder": 27, "Verdict": 25, "Signed": 12, "pytest-pveha": 36}
+    columns = {"Folder": 27, "Verdict": 36, "Signed": 12, "pytest-pveha": 25}
     yield RecordTable("Runs", columns, [_run(record, run) for run in reversed(record.runs)], background=True)
 
 
@@ -422,7 +422,8 @@ def _run(record: Record, run: RunRow) -> list[str]:
     if run.key:
         signed = "yes" if record.key in (None, run.key) else "another key"
     build = (run.build or "build unknown").partition(",")[0]
-    return [run.folder, badges.of_run(run.verdict).text, signed, f"{run.pveha}, {build}"]
+    qualifiers = run.verdict.removeprefix(words.word(run.verdict))
+    return [run.folder, badges.of_run(run.verdict).text + qualifiers, signed, f"{run.pveha}, {build}"]
 
 
 def _stall(row: Stall) -> list[str]:

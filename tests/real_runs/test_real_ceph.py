@@ -74,7 +74,8 @@ def test_every_true_stall_is_announced_and_reported(name: str, shortest: int, co
 
 def test_the_summary_has_the_three_long_stalls() -> None:
     assert [round(row.low) for row in stalls.notable(Stall.each(verdict(QUICK)["stalls"]))] == [12, 25, 22]
-    assert stalls.in_short(StoredVerdict.read(verdict(QUICK)).stalls) == "writes stalled for up to 24.6 s"
+    longest = stalls.in_short(StoredVerdict.read(verdict(QUICK)).stalls)
+    assert longest == "writes stalled for up to 24.6 s (seen in a test guest)"
 
 
 def test_without_a_canary_elsewhere_a_stall_has_no_upper_bound() -> None:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -57,7 +58,10 @@ def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> Loss
     # guests that missed their RTO come before all others
     slowest_first = sorted(row.recoveries, key=lambda claim: (claim.verdict != "rejected", -claim.at_worst))
     shown = slowest_first[:_MOST_GUESTS]
-    stages = [Stage(name, _when(phases[phase])) for phase, name in _STAGES.items() if phase in phases]
+    times = {name: _when(phase) for name, phase in phases.items()}
+    if _RUNNING in phases:
+        times[_RUNNING] = _restarted_within(phases[_RUNNING], row.phases)
+    stages = [Stage(name, times[phase]) for phase, name in _STAGES.items() if phase in phases]
     stages += _response(shown[0] if shown else None)
 
     lanes = [_lane_of_guest(claim, names, is_accepted=row.verdict is Outcome.ACCEPTED) for claim in shown]
@@ -71,16 +75,16 @@ def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> Loss
     return LossTimeline(
         title="Measured after a node was isolated" if row.isolated else "Measured after a node lost power",
         stages=tuple(stages),
-        picture=picture.draw(lanes, _marks(phases, is_isolated=row.isolated)),
+        picture=picture.draw(lanes, _marks(phases, times, is_isolated=row.isolated)),
         note=f"These are the worst {len(shown)} of the node's {len(slowest_first)} guests." if more else "",
     )
 
 
-def _marks(phases: Mapping[str, Phase], *, is_isolated: bool) -> list[Mark]:
+def _marks(phases: Mapping[str, Phase], times: Mapping[str, str], *, is_isolated: bool) -> list[Mark]:
     marks = [Mark(0.0, "node isolated" if is_isolated else "power cut")]
     for phase, label in _MARKS.items():
         if phase in phases:
-            marks.append(Mark(phases[phase].start, f"{label}: {_when(phases[phase])}"))
+            marks.append(Mark(phases[phase].start, f"{label}: {times[phase]}"))
     return marks
 
 
@@ -106,6 +110,12 @@ def _when(phase: Phase) -> str:
     if durations.is_wide(phase.low, phase.high):
         return durations.between(max(phase.low, 0.0), phase.high)
     return durations.length(max(phase.start, 0.0))
+
+
+def _restarted_within(restart: Phase, phases: Sequence[Phase]) -> str:
+    """Return the restart's upper bound as the answer's text has it: from the fault's earliest moment, rounded up."""
+    earliest_fault = next((phase.low for phase in phases if phase.name == "fault"), 0.0)
+    return f"within {durations.length(math.ceil(restart.high - earliest_fault))}"
 
 
 def _response(claim: Claim | None) -> list[Stage]:

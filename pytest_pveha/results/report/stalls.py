@@ -29,12 +29,14 @@ def notable(stalls: Sequence[Stall]) -> list[Stall]:
 
 
 def in_short(stalls: Sequence[Stall]) -> str:
-    """Return the longest stall that all guests on Ceph had; empty if there was none."""
+    """Return the longest stall that all guests on Ceph had, and where it was seen; empty if there was none."""
     of_all = [row for row in stalls if row.low and not row.cut_off]
     if not of_all:
         return ""
     longest = max(of_all, key=middle)
-    return f"writes stalled for {'up to ' if longest.high is not None else ''}{_length(longest)}"
+    # a canary of the inventory exists for tests too, and we never write into production
+    source = "seen in a test guest" if longest.observed == "writes" else "until Ceph noticed the loss"
+    return f"writes stalled for {'up to ' if longest.high is not None else ''}{_length(longest)} ({source})"
 
 
 def exceptions(stalls: Sequence[Stall]) -> str:

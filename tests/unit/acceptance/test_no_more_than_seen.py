@@ -10,11 +10,12 @@ import pytest
 
 from pytest_pveha.acceptance import untested
 from pytest_pveha.acceptance.document import NOT_TESTED, WHO_ALLOWED, document
+from pytest_pveha.acceptance.page_one import page_one
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
 from pytest_pveha.judge.classic import RESTORE
-from pytest_pveha.logbook.kinds import RecordedConsent
-from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.logbook.kinds import RecordedConsent, Timed
+from pytest_pveha.results.report.values import Outcome, Phase
 from pytest_pveha.run.opening import recorded_consent
 from pytest_pveha.run.plan import proves
 from pytest_pveha.terms.finding import Code
@@ -136,6 +137,26 @@ def test_the_chart_has_the_slowest_guest_although_it_is_unproven(lab: Lab) -> No
     lab.run(judged=answers(db={"expected": [154, 440], "in_time": "maybe", "result": "warning"}))
     labels = [label.text for label in document(lab.combined(), grouped=True).summary.timeline.picture.labels]
     assert "7 min 20 s" in labels[labels.index("db", labels.index("responds")) + 1]
+
+
+def test_the_chart_rounds_a_restart_up_as_the_text_does(lab: Lab) -> None:
+    """Both say 3 min 8 s for at most 187.1 s since the fault's earliest moment. The middle would be 3 min 6 s."""
+    phases = [Phase("fault", 0, -0.2, 0.2), Phase("membership lost", 5, 4, 6), Phase("running", 186.4, 185.9, 186.9)]
+    failovers = {"crm-master": Timed(185.7, 187.1).to_json()}
+    judged = answers()
+    lab.run(judged={**judged, "come_back": {**judged["come_back"], "failovers": failovers}})
+    record = lab.combined()
+    summary = page_one(replace(record, classic=[replace(row, phases=phases) for row in record.classic]))
+    assert "restarted a guest (up to 3 min 8 s)" in summary.answer.basis
+    assert "restarted: within 3 min 8 s" in [label.text for label in summary.timeline.picture.labels]
+    assert "start on other nodes: within 3 min 8 s." in summary.timeline.description
+
+
+def test_the_table_of_runs_keeps_the_qualifiers_of_each_verdict(lab: Lab) -> None:
+    lab.promise("2 min").run()
+    lab.promise("10 min").run(partial=True)
+    (runs,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == "Runs")
+    assert [row[1] for row in runs.rows] == ["Accepted (partial, simulated)", "Rejected"]
 
 
 def test_each_fault_of_the_suites_has_plain_words() -> None:

@@ -6,6 +6,8 @@ import json
 
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.logbook.evidence.manifest import write_manifest
+from pytest_pveha.results.report.stalls import in_short
+from pytest_pveha.results.report.stored_verdict import Stall
 
 
 def test_a_long_stall_is_on_the_first_page_and_in_a_table(lab) -> None:
@@ -15,5 +17,9 @@ def test_a_long_stall_is_on_the_first_page_and_in_a_table(lab) -> None:
     path.write_text(json.dumps(json.loads(path.read_text()) | {"stalls": stalls}))
     write_manifest(path.parent)
     page = document(lab.combined(), grouped=False)
-    assert page.summary.scope[-1].value.endswith("writes stalled for up to 24.6 s")
+    assert page.summary.scope[-1].value.endswith("writes stalled for up to 24.6 s (seen in a test guest)")
     assert [row[1] for table in page.tables if "Lasted" in table.columns for row in table.rows] == ["24.6 s"]
+
+
+def test_a_stall_that_no_guest_measured_names_ceph_as_its_source() -> None:
+    assert in_short([Stall(observed="ceph", low=21.0)]).endswith(" (until Ceph noticed the loss)")

@@ -128,7 +128,7 @@ def test_the_scope_is_that_of_the_site_if_its_other_runs_are_known() -> None:
 @pytest.mark.parametrize(("rejected", "response"), [(False, "2 min 22 s"), (True, "not within 10 min")])
 def test_the_timeline_goes_from_the_power_cut_to_the_rto(*, rejected: bool, response: str) -> None:
     timeline = summary(quick_run(rejected=rejected)).timeline
-    assert [stage.time for stage in timeline.stages] == ["2 s", "1 min 2 s", "2 min 11 s", response, "4 min"]
+    assert [stage.time for stage in timeline.stages] == ["2 s", "1 min 2 s", "within 2 min 13 s", response, "4 min"]
     down = next(box for box in timeline.picture.boxes if box.look == "down")
     assert (down.x + down.width > timeline.picture.limits[0].x) == rejected
 
