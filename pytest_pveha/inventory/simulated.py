@@ -60,6 +60,19 @@ Seconds = Annotated[
 ]
 
 
+class SimulatedService(Block):
+    """A further service in a simulated guest. It runs when the site begins."""
+
+    port: Annotated[int, Field(ge=1, le=65535)]
+    """Its TCP port."""
+    late: Annotated[float, Field(ge=0, le=86400)] = 0.0
+    """Seconds from the end of the guest's boot until that port opens."""
+    starts: Literal["yes", "fails", "by hand"] = "yes"
+    """What becomes of it at a boot."""
+    needs: GuestIdText | None = None
+    """A guest without which it doesn't start."""
+
+
 class SimulatedGuest(Block):
     """How the simulator plays one guest. Guests listed here alone exist on the site, and no test is about them."""
 
@@ -109,6 +122,12 @@ class SimulatedGuest(Block):
     """A guest agent runs in it."""
     guest_exec: bool = True
     """`false`: its agent runs no programs, like that of RHEL."""
+    programs: bool = True
+    """`false`: it has no ordinary programs, like Talos or a distroless container."""
+    services: tuple[SimulatedService, ...] = ()
+    """Its services besides those of its system."""
+    firewall: bool = False
+    """Its own firewall hides every port from a stranger."""
     freeze_seconds: Annotated[float, Field(ge=0, le=600)] = 0.0
     """How long its agent is busy with the freeze for a replication or a backup."""
     storage: StorageId | None = None
@@ -558,6 +577,9 @@ def _guest_behaviour(play: SimulatedGuest) -> dict[str, Any]:
         "acpi": play.acpi,
         "agent": play.agent,
         "guest_exec": play.guest_exec,
+        "programs": play.programs,
+        "services": [service.model_dump(exclude_none=True) for service in play.services],
+        "firewall": play.firewall,
         "freeze_seconds": play.freeze_seconds,
         "storage": play.storage or "",
         "start_failures": play.start_failures,

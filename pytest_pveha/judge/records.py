@@ -240,6 +240,7 @@ class TestFacts:
     paths: list[PathLine] = field(default_factory=list)
     echoes: list[Echo] = field(default_factory=list)
     rings: list[kinds.RingLine] = field(default_factory=list)
+    boots: list[kinds.BootLine] = field(default_factory=list)
     nic_loads: list[kinds.NicLoad] = field(default_factory=list)
     asks: dict[str, int] = field(default_factory=dict)
     """Step that people were asked to do → when they were asked (mono ns)."""

@@ -1085,6 +1085,46 @@ class ProductionLine(LineData):
 
 
 @model
+class Services(Shape):
+    """What a guest offered at the end of a boot."""
+
+    ports: Sequence[int] = ()
+    """The TCP ports that accepted connections."""
+    compared: bool = False
+    """Whether we knew which ports to expect. Otherwise ``ports`` are those that happened to open."""
+    closed: Omitted[Sequence[int]] = ()
+    """The expected ports that stayed closed."""
+    failed_units: Omitted[Sequence[str]] = ()
+    """The systemd units that have failed, and had worked before."""
+    elsewhere: Omitted[Sequence[int]] = ()
+    """The ports that we no longer expected, because one of the guest's addresses had gone to another machine."""
+
+    @property
+    def missing(self) -> list[str]:
+        """What the guest no longer offers, such as ``port 5432``."""
+        return [*(f"port {port}" for port in self.closed), *self.failed_units]
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the guest was seen to offer all that it had offered before."""
+        return self.compared and not (self.missing or self.elsewhere)
+
+
+@model
+class BootLine(LineData):
+    """How far a guest that we have restarted, or its restored copy, had come by ``at`` (mono ns)."""
+
+    KIND = "boot"
+
+    guest: str = ""
+    of_copy: bool = False
+    at: int = 0
+    ended: bool = False
+    """Whether its system had finished the boot. Otherwise it was still booting when we stopped waiting."""
+    services: Omitted[Services | None] = None
+
+
+@model
 class Timed(Shape):
     """The bounds of a failover or a boot in seconds, and the run that measured them."""
 
@@ -1108,6 +1148,18 @@ class Timed(Shape):
     """Whether the system said that it was still booting when we stopped waiting. Then ``high`` is no upper bound."""
     slow_start: Omitted[float] = 0.0
     """The seconds by which a copy's start task took longer than a quick one."""
+    services: Omitted[Services | None] = None
+    """What it offered by ``high``; None if we saw none of its ports and units."""
+
+    @property
+    def missing(self) -> list[str]:
+        """The ports and units that didn't come back. With any, the boot proves nothing."""
+        return self.services.missing if self.services else []
+
+    @property
+    def shows_services(self) -> bool:
+        """Whether the boot was timed until the guest offered all that it had offered before."""
+        return self.ended and self.services is not None and self.services.is_complete
 
     @property
     def shows_system(self) -> bool:

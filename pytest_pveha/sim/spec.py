@@ -150,6 +150,19 @@ class NodeSpec:
 
 
 @dataclass(frozen=True, slots=True)
+class GuestServiceSpec:
+    """A service in a guest. It runs when the site begins; ``starts`` says what becomes of it at a boot."""
+
+    port: int
+    late: float = 0.0
+    """Seconds from the end of the system's boot until its port opens."""
+    starts: str = "yes"
+    """``yes``, ``fails`` or ``by hand``."""
+    needs: str = ""
+    """The guest without which it doesn't start."""
+
+
+@dataclass(frozen=True, slots=True)
 class GuestSpec:
     """A VM or container. ``boot_seconds``: from its process's start until its application answers."""
 
@@ -193,6 +206,11 @@ class GuestSpec:
     agent: bool = True
     guest_exec: bool = field(default=True, kw_only=True)
     """Whether its agent may run programs."""
+    programs: bool = field(default=True, kw_only=True)
+    """Whether it has ordinary programs. Talos and distroless containers have none."""
+    services: tuple[GuestServiceSpec, ...] = field(default=(), kw_only=True)
+    firewall: bool = field(default=False, kw_only=True)
+    """Whether its own firewall hides every port from a stranger."""
     freeze_seconds: float = field(default=0.0, kw_only=True)
     """How long its agent needs to freeze the file systems, and takes no other command."""
     storage: str = ""
@@ -604,7 +622,11 @@ def _build(kind: type[_Spec], data: Mapping[str, Any]) -> _Spec:
 
 
 def _guests(guests: Sequence[Mapping[str, Any]]) -> tuple[GuestSpec, ...]:
-    return tuple(_build(GuestSpec, _tuples(guest, "tls", "texts", "settings")) for guest in guests)
+    specs = []
+    for guest in guests:
+        services = tuple(_build(GuestServiceSpec, service) for service in guest.get("services", ()))
+        specs.append(_build(GuestSpec, _tuples(guest, "tls", "texts", "settings") | {"services": services}))
+    return tuple(specs)
 
 
 def _tuples(data: Mapping[str, Any], *keys: str) -> dict[str, Any]:

@@ -11,7 +11,8 @@ from typing import Any
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.servers.api_guests import guest_at
 from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, route
-from pytest_pveha.sim.world.guest_programs import installed, is_windows
+from pytest_pveha.sim.world.guest_programs import installed
+from pytest_pveha.sim.world.guest_services import is_windows
 from pytest_pveha.sim.world.model import Guest, GuestProcess
 
 _AGENT = "/nodes/{node}/qemu/{vmid}/agent"

@@ -6,8 +6,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.sim.world import guest_services
 from pytest_pveha.sim.world.model import Guest
 
 if TYPE_CHECKING:
@@ -19,25 +18,17 @@ LINUX: Final = CLIENTS | {"/bin/sh", "env", "true", "cat", "dd", "sha256sum", "s
 WINDOWS: Final = CLIENTS | {"certutil", "netstat"}
 
 
-def is_windows(world: Core, guest: Guest) -> bool:
-    """Return whether the guest runs Windows, as its ``ostype`` says. A test guest runs Linux with any."""
-    config = config_of(world, guest)
-    return config.get("ostype", "").startswith("w") and config.get("tags") != "pveha-test"
-
-
 def installed(world: Core, guest: Guest) -> frozenset[str]:
     """Return the programs that the guest can run."""
-    return WINDOWS if is_windows(world, guest) else LINUX
+    if not guest.spec.programs:
+        return frozenset()
+    return WINDOWS if guest_services.is_windows(world, guest) else LINUX
 
 
 def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]:
     """Run an installed program in the guest; return its status, output and errors."""
     ask = world.points.ask
-    is_booting = bool(guest.content) and not any(process.answering for process in guest.processes.values())
-    if guest.kind == "ct":
-        for process in guest.processes.values():
-            age = (world.timeline.now - process.booted_at) / SECOND
-            is_booting = is_booting or (not process.answering and age < process.boot_seconds)
+    is_booting = not guest_services.has_booted(world, guest)
     match list(words):
         case ["env", program, *_]:
             missing = 127, "", f"env: '{program}': No such file or directory\n"
@@ -56,18 +47,18 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
         case ["systemctl", "is-system-running"] if is_booting:
             return 1, "starting\n", ""
         case ["systemctl", "is-system-running"]:
-            return (1, "degraded\n", "") if ask("failed_units", (), guest) else (0, "running\n", "")
-        case ["systemctl", "list-units", "--state=failed", *_]:
-            units: Sequence[str] = ask("failed_units", (), guest)
+            return (1, "degraded\n", "") if guest_services.failed_units(world, guest) else (0, "running\n", "")
+        case ["systemctl", "list-units", *_]:
+            units = guest_services.failed_units(world, guest)
             return 0, "".join(f"{unit} loaded failed failed {unit}\n" for unit in units), ""
         case ["grep", _, _, "/proc/net/tcp", *_]:
             rows = (
                 f"{number:4}: 00000000:{port:04X} 00000000:0000 0A 00000000:00000000\n"
-                for number, port in enumerate(ask("listening_ports", (22, 80), guest))
+                for number, port in enumerate(guest_services.listening(world, guest))
             )
             return 0, "  sl  local_address rem_address   st tx_queue rx_queue\n" + "".join(rows), ""
         case ["netstat", "-an"]:
-            ports = ask("listening_ports", (135,) if is_booting else (135, 445), guest)
+            ports = guest_services.listening(world, guest)
             return 0, "".join(f"  TCP    0.0.0.0:{port}    0.0.0.0:0    LISTENING\r\n" for port in ports), ""
         case [program, *_] if program in CLIENTS:
             error = ask("application_error", "connection refused" if is_booting else "", guest)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world import bridges, identities, migratable
 from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.sim.world.guest_services import EARLY
 from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, PveTask, Report
 
 if TYPE_CHECKING:
@@ -42,8 +43,6 @@ _SURVIVES = 20.0
 """Seconds until a VM executes an instruction that its new CPU lacks. The figure is arbitrary."""
 _MOUNT = 45.0
 """Seconds that ext4's multi-mount protection delays a disk that wasn't unmounted (measured on PVE 9.2.11)."""
-_AGENT = 0.6
-"""The part of the boot time after which the agent answers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +157,7 @@ class GuestActs:
         boot = self._world.points.ask("boot_seconds", boot, guest, process)
         process.boot_seconds = mounting + boot
         after = self._world.timeline.after
-        after(mounting + boot * _AGENT, lambda: self._agent(guest, process), f"{guest.sid}: the agent answers")
+        after(mounting + boot * EARLY, lambda: self._agent(guest, process), f"{guest.sid}: the agent answers")
         after(process.boot_seconds, lambda: self.answer(guest, process), f"{guest.sid}: the application answers")
         self._world.points.tell("guest_started", guest, node, process.boot_seconds)
         return process
@@ -202,8 +201,9 @@ class GuestActs:
         self.fall_silent(guest, process)
         self._canaries.ended(guest, process, clean=True)
         process.agent_up, process.booted_at = False, self._world.timeline.now
-        boot = guest.spec.boot_seconds
-        self._world.timeline.after(boot * _AGENT, lambda: self._agent(guest, process), "the agent answers")
+        boot = process.boot_seconds = guest.spec.boot_seconds
+        process.is_from_before, process.open_ports = False, set()
+        self._world.timeline.after(boot * EARLY, lambda: self._agent(guest, process), "the agent answers")
         self._world.timeline.after(boot, lambda: self.answer(guest, process), "the application answers")
 
     def power_off(self, guest: Guest, node: Node) -> None:
@@ -425,7 +425,7 @@ class GuestActs:
     def _hand_over(self, guest: Guest, old: GuestProcess, new: GuestProcess) -> None:
         new.answering, new.agent_up = old.answering, old.agent_up
         new.recovered, new.booted_at = old.recovered, old.booted_at
-        new.boot_seconds = old.boot_seconds
+        new.boot_seconds, new.is_from_before, new.open_ports = old.boot_seconds, old.is_from_before, old.open_ports
         self._canaries.moved(guest, old, new)
         if old.answering:
             return
@@ -433,7 +433,7 @@ class GuestActs:
         boot, elapsed = old.boot_seconds, (timeline.now - old.booted_at) / SECOND
         if elapsed >= boot:  # it has fallen silent after its boot, and takes as long to recover
             boot, elapsed = guest.spec.boot_seconds, 0.0
-        timeline.after(max(0.0, boot * _AGENT - elapsed), lambda: self._agent(guest, new), "the agent answers")
+        timeline.after(max(0.0, boot * EARLY - elapsed), lambda: self._agent(guest, new), "the agent answers")
         timeline.after(boot - elapsed, lambda: self.answer(guest, new), "the application answers")
 
     def gone(self, guest: Guest, node: str, why: str, *, obeyed: bool = False, hard: bool = False) -> None:

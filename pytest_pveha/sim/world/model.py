@@ -84,6 +84,10 @@ class GuestProcess:
     """The node that started it, once it has migrated."""
     boot_seconds: float = field(default=0.0, kw_only=True)
     """How long its application takes to answer, from ``booted_at``."""
+    is_from_before: bool = field(default=False, kw_only=True)
+    """Whether its system booted before the site began, so that all its services run."""
+    open_ports: set[int] = field(default_factory=set, kw_only=True)
+    """The ports that its further services have opened since its boot."""
     freezing_until: int = field(default=0, kw_only=True)
     """Until then (ns) its agent is busy with a freeze."""
     frozen_until: int = field(default=0, kw_only=True)

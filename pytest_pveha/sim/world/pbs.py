@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from pytest_pveha.sim.spec import GIB
+from pytest_pveha.sim.spec import GIB, GuestSpec
 from pytest_pveha.sim.world.configs import DISK, config_of, new_uuid, with_new_mac
 from pytest_pveha.sim.world.model import Guest
 
@@ -50,10 +50,8 @@ class BackupSnapshot:
     """The sid of the guest whose data it has."""
     files: tuple[str, ...] = field(default=())
     finished: bool = True
-    boot_seconds: float | None = None
-    """How long the system in it takes to boot."""
-    guest_exec: bool = True
-    """Whether the agent in it may run programs."""
+    system: GuestSpec | None = None
+    """The guest as it was then: how it boots, and what runs in it."""
 
     @property
     def saved(self) -> list[str]:
@@ -158,8 +156,7 @@ class Pbs:
             fingerprint=KEY if self.encrypted else "",
             content=guest.sid,
             files=_files(guest.kind),
-            boot_seconds=guest.spec.boot_seconds,
-            guest_exec=guest.spec.guest_exec,
+            system=guest.spec,
         )
         self.snapshots.append(self._world.points.ask("backup", snapshot, newer))
 

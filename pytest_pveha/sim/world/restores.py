@@ -271,13 +271,17 @@ class Restores:
             restore.task.log.append("merging backed-up and given configuration..")
         guest.config, guest.content = config, snapshot.content
         guest.name = config.get("name") or config.get("hostname") or guest.name
+        system = snapshot.system or guest.spec
         guest.spec = replace(
             guest.spec,
             name=guest.name,
             memory_bytes=int(config.get("memory", "512")) * MIB,
-            boot_seconds=snapshot.boot_seconds or guest.spec.boot_seconds,
+            boot_seconds=system.boot_seconds,
             agent=config.get("agent", "0").startswith("1"),
-            guest_exec=snapshot.guest_exec,
+            guest_exec=system.guest_exec,
+            programs=system.programs,
+            services=system.services,
+            firewall=system.firewall,
             disk_bytes=snapshot.size,
             onboot=config.get("onboot") == "1",
         )

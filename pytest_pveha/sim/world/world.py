@@ -382,6 +382,7 @@ class World(Hosting):
             if guest.config_node == node.name and guest.wanted:
                 started = (node.booted_at or 0) + 30 * SECOND
                 process = GuestProcess(self.new_pid(node), started, answering=True, agent_up=guest.spec.agent)
+                process.is_from_before = True
                 guest.processes[node.name] = process
 
     def _begin_daemons(self, node: Node, master: bool, rng: Random) -> None:
