@@ -101,6 +101,7 @@ ANSWERS: dict[str, Point] = {
         "kind",
     ),
     "missing_tools": _point("the commands that are not installed on the node", "node"),
+    "running_kernel": _point("the version of the kernel that the node runs", "node"),
     "kernels": _point("the versions of the kernels that are installed on the node", "node"),
     "ordering_cycle": _point("the node's units that form an ordering cycle", "node"),
     "pools": _point("the node's ZFS pools, and whether each is in its /etc/zfs/zpool.cache", "node"),

@@ -153,12 +153,16 @@ def wait(world: World, seconds: float) -> None:
 
 
 def skip_days(world: World, days: int) -> None:
-    """Let quiet days pass without playing them. Locks and watchdogs are renewed meanwhile, but no backup is made."""
-    world.timeline.skip(days * DAY)
+    skip_seconds(world, days * DAY)
+
+
+def skip_seconds(world: World, seconds: int) -> None:
+    """Let a quiet time pass without playing it. Locks and watchdogs are renewed meanwhile, but no backup is made."""
+    world.timeline.skip(seconds)
     for lock in world.pmxcfs.store.locks.values():
-        lock.changed += days * DAY * SECOND
+        lock.changed += seconds * SECOND
     for node in world.nodes.values():
         node.watchdog.feed()
     for job in world.backup_jobs:
-        world.backup_jobs[job] += days * DAY
+        world.backup_jobs[job] += seconds
     wait(world, _CATCH_UP)

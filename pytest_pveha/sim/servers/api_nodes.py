@@ -9,7 +9,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_cluster import DISK, node_entry
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route
-from pytest_pveha.sim.servers.facts import CPUS, DESCRIPTIONS, KERNEL, KERNEL_BUILD, NodeFacts, clock_text, digest
+from pytest_pveha.sim.servers.facts import CPUS, DESCRIPTIONS, KERNEL_BUILD, NodeFacts, clock_text, digest
 from pytest_pveha.sim.servers.links import links_with_addresses
 from pytest_pveha.sim.servers.node_memory import cache_size, used
 from pytest_pveha.sim.world import migratable
@@ -64,10 +64,10 @@ def node_status(call: Call, node: str) -> dict[str, Any]:
             "user_hz": 100,
             "vendor": "Simulated",
         },
-        "current-kernel": {"machine": "x86_64", "release": KERNEL, "sysname": "Linux", "version": KERNEL_BUILD},
+        "current-kernel": {"machine": "x86_64", "release": facts.kernel, "sysname": "Linux", "version": KERNEL_BUILD},
         "idle": 0,
         "ksm": {"shared": 0},
-        "kversion": f"Linux {KERNEL} {KERNEL_BUILD}",
+        "kversion": f"Linux {facts.kernel} {KERNEL_BUILD}",
         "loadavg": ["0.10", "0.10", "0.10"],
         "memory": {"available": total - taken, "free": total - taken, "total": total, "used": taken},
         "pveversion": facts.pveversion,

@@ -21,7 +21,6 @@ from pytest_pveha.sim.world.world import World
 
 REPOSITORY_ID = "ee7bad0a"
 CPUS = 8
-KERNEL = "6.17.2-1-pve"
 KERNEL_BUILD = "#1 SMP PREEMPT_DYNAMIC PMX 6.17.2-1 (2025-10-21T11:55Z)"
 DESCRIPTIONS = {
     "chrony": "chrony, an NTP client/server",
@@ -117,6 +116,10 @@ class NodeFacts:
     def pveversion(self) -> str:
         """The manager package's name, version and repository id."""
         return f"pve-manager/{self.world.version_of(self.node)}/{REPOSITORY_ID}"
+
+    @property
+    def kernel(self) -> str:
+        return self.world.kernel_of(self.node)
 
     @property
     def two_node(self) -> bool:

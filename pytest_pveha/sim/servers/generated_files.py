@@ -9,7 +9,7 @@ from functools import partial
 
 from pytest_pveha.sim.servers import mounts
 from pytest_pveha.sim.servers.accounts import FILES as ACCOUNTS
-from pytest_pveha.sim.servers.facts import CPUS, KERNEL, KERNEL_BUILD, NodeFacts, digest
+from pytest_pveha.sim.servers.facts import CPUS, KERNEL_BUILD, NodeFacts, digest
 from pytest_pveha.sim.servers.links import FOLDER, bonding
 from pytest_pveha.sim.servers.luns import FABRICS, fabrics
 from pytest_pveha.sim.servers.node_memory import ARCSTATS, arcstats
@@ -121,7 +121,7 @@ def _always(facts: NodeFacts) -> dict[str, Callable[[], str]]:
     """Return what generates each file that every node has."""
     name = facts.node.name
     ask = facts.world.points.ask
-    kernels = ask("kernels", (KERNEL,), facts.node)
+    kernels = ask("kernels", (facts.kernel,), facts.node)
     ahead = ask("hardware_clock", 0.0, facts.node)
     return {
         **{f"/boot/vmlinuz-{kernel}": partial(str, "") for kernel in kernels},
@@ -130,12 +130,12 @@ def _always(facts: NodeFacts) -> dict[str, Callable[[], str]]:
         "/sys/class/rtc/rtc0/since_epoch": lambda: f"{int(facts.now + ahead)}\n",
         "/proc/sys/kernel/random/boot_id": lambda: f"{facts.node.boot_id}\n",
         "/proc/uptime": lambda: f"{facts.uptime():.2f} {facts.uptime() * 8:.2f}\n",
-        "/proc/version": lambda: f"Linux version {KERNEL} {KERNEL_BUILD}\n",
+        "/proc/version": lambda: f"Linux version {facts.kernel} {KERNEL_BUILD}\n",
         "/etc/pve/.members": lambda: _members(facts),
         "/etc/pve/.clusterlog": lambda: _cluster_log(facts),
         "/proc/sys/kernel/panic": lambda: f"{facts.node.spec.kernel_panic}\n",
         "/proc/sys/kernel/sysrq": lambda: "438\n",
-        "/proc/sys/kernel/osrelease": lambda: f"{KERNEL}\n",
+        "/proc/sys/kernel/osrelease": lambda: f"{facts.kernel}\n",
         "/proc/sys/kernel/hostname": lambda: f"{name}\n",
         SYSRQ: lambda: "",
         "/proc/loadavg": lambda: "0.10 0.10 0.10 1/300 2000\n",

@@ -154,6 +154,10 @@ class Core(ABC):
         self.witness.has_version(node, version)
         return version
 
+    def kernel_of(self, node: Node) -> str:
+        """Return the version of the kernel that the node runs."""
+        return self.points.ask("running_kernel", "6.17.2-1-pve", node)
+
     def guest_of(self, sid: str) -> Guest:
         """Return the guest with that HA service id."""
         return self.guests[int(sid.partition(":")[2])]

@@ -240,7 +240,7 @@ class Power:
         """Start the operating system with SSH; the cluster's daemons follow."""
         world, uniform = self._world, self._rng.uniform
         self.new_boot(node, world.timeline.now)
-        world.log(node, "kernel", "Linux version 6.17.2-1-pve", 0)
+        world.log(node, "kernel", f"Linux version {world.kernel_of(node)}", 0)
         for name in self.units:
             if name not in _LATER and name != "pve-cluster" and world.systemd.starts_at_boot(node, name):
                 self._world.up(node, name)

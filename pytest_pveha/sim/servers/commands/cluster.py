@@ -7,7 +7,7 @@ import json
 
 from pytest_pveha.sim.servers.commands.acts import attempt
 from pytest_pveha.sim.servers.commands.registry import command, option
-from pytest_pveha.sim.servers.facts import KERNEL, NodeFacts, date_text
+from pytest_pveha.sim.servers.facts import NodeFacts, date_text
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.files import Stalled
@@ -213,4 +213,4 @@ def _ha_text(facts: NodeFacts) -> str:
 
 @command("pveversion")
 def _pveversion(call: Invocation) -> Result:
-    return Result(out=f"{call.facts.pveversion} (running kernel: {KERNEL})\n")
+    return Result(out=f"{call.facts.pveversion} (running kernel: {call.facts.kernel})\n")

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from pytest_pveha.sim.servers import generated_files
 from pytest_pveha.sim.servers.commands.registry import command
-from pytest_pveha.sim.servers.facts import KERNEL, KERNEL_BUILD
+from pytest_pveha.sim.servers.facts import KERNEL_BUILD
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world import bridges
 
@@ -61,8 +61,9 @@ def _printenv(call: Invocation) -> Result:
 
 @command("uname")
 def _uname(call: Invocation) -> Result:
-    machine = call.facts.world.points.ask("architecture", "x86_64", call.facts.node)
-    parts = {"s": "Linux", "n": call.facts.node.name, "r": KERNEL, "v": KERNEL_BUILD, "m": machine, "o": "GNU/Linux"}
+    facts = call.facts
+    machine = facts.world.points.ask("architecture", "x86_64", facts.node)
+    parts = {"s": "Linux", "n": facts.node.name, "r": facts.kernel, "v": KERNEL_BUILD, "m": machine, "o": "GNU/Linux"}
     letters = "".join(arg[1:] for arg in call.args) or "s"
     if "a" in letters:
         letters = "snrvmo"

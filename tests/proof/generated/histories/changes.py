@@ -27,7 +27,6 @@ from tests.support.lasting_site import SITE, skip_days, wait
 
 UPDATES = "updates-of-{node}"
 """This file in the site's folder has a line for each update of the node."""
-_ALSO_INSTALLED = ("pve-edk2-firmware", "pve-container", "ifupdown2")
 _OTHER_HARDWARE = {"vm": ("machine", "q35"), "ct": ("features", "fuse=1")}
 _RESTORE = "suites/backup/test_restore.py::test_restored_beside_itself"
 _SETTLES = 600
@@ -71,13 +70,13 @@ def change(
 
 def begin(world: World, name: str, guest: str) -> None:
     _undos[name] = ExitStack()
-    with _as_actor(world, name):
+    with as_actor(world, name):
         _undos[name].enter_context(CHANGES[name].in_force(world, world.guest_of(guest)))
     wait(world, _SETTLES)
 
 
 def end(world: World, name: str) -> None:
-    with _as_actor(world, name):
+    with as_actor(world, name):
         _undos.pop(name).close()
     wait(world, _SETTLES)
 
@@ -93,7 +92,6 @@ def prepare(world: World) -> None:
     for node in world.nodes:
         Path(UPDATES.format(node=node)).touch()
     world.points.replace("node_version", version)
-    world.points.replace("package_versions", lambda versions, node: versions | dict.fromkeys(_ALSO_INSTALLED, "1"))
     world.points.replace("may_be_fenced", _fencing_after(world, 150, ["pve2"]))
 
 
@@ -115,7 +113,7 @@ def reuse_number(world: World, sid: str) -> str:
     """Let another VM have that number, with the same hardware and on the same node. Return that node."""
     guest = world.guest_of(sid)
     node = world.nodes[guest.config_node]
-    with _as_actor(world, "reuse_number"):
+    with as_actor(world, "reuse_number"):
         for task in ("qmdestroy", "qmcreate"):
             world.close_task(world.open_task(node, task, str(guest.vmid), "root@pam"), "OK")
         rewrite(world, guest, {"smbios1": f"uuid={new_uuid(world)}"}, ())
@@ -136,7 +134,7 @@ def _back_up(world: World) -> None:
 
 
 @contextmanager
-def _as_actor(world: World, name: str) -> Iterator[None]:
+def as_actor(world: World, name: str) -> Iterator[None]:
     with patch.object(world.points, "defect", name):
         yield
         world.witness.look()

@@ -23,7 +23,7 @@ def try_failures(world: World, exempt: Collection[str]) -> Trials:
     recoveries, agents, stopped = {}, {}, []
     for node in world.nodes:
         if any(node in guest.processes for guest in world.guests.values()):
-            booted, responded = in_fork(world, _cut, node)
+            booted, responded = in_fork(world, cut, node)
             recoveries |= booted
             agents |= responded
             stopped += in_fork(world, _reboot, node)
@@ -39,7 +39,7 @@ def _migrates(world: World) -> bool:
     return True
 
 
-def _cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float]]:
+def cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float]]:
     """Return each guest's seconds until its boot had ended, and until its agent responded."""
     guests = [guest for guest in world.guests.values() if node in guest.processes]
     recoveries = dict.fromkeys((guest.sid for guest in guests), inf)
