@@ -6,14 +6,17 @@ import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.handles.site import Site
 from pytest_pveha.readiness.booted_copies import await_restart
 from pytest_pveha.run.evacuations import Evacuations
+from pytest_pveha.staging.moves import vm_restart
+from pytest_pveha.staging.moves.held_settings import Held, hold
 from pytest_pveha.staging.moves.timers import LOST_AFTER
 from pytest_pveha.terms.finding import carried_by
 from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
 from tests.simulated.staging.moves.night_kit import HOME, Night
 from tests.simulated.staging.moves.night_kit import guest as at_home
-from tests.simulated.staging.moves.test_undo_of_changes import die_when
+from tests.simulated.staging.moves.test_undo_of_changes import Killed, die_when
 from tests.support.moves_kit import CONSENT, GIB, Moving, guest
 
 RESTART = {"consent": CONSENT | {"restart_once": ["vm:110"]}}
@@ -98,6 +101,19 @@ def test_we_dont_wait_for_an_agent_that_a_restarted_vm_does_not_have() -> None:
     observer, began = night.observer, night.site.clock.now().mono
     await_restart(observer, "vm:110", HOME)
     assert night.site.clock.now().mono - began < 5 * SECOND
+
+
+def test_a_run_that_dies_when_ha_ignores_a_vm_has_recorded_the_undo(monkeypatch: pytest.MonkeyPatch) -> None:
+    def hold_and_die(site: Site, setting: Held) -> None:
+        hold(site, setting)
+        raise Killed
+
+    monkeypatch.setattr(vm_restart, "hold", hold_and_die)
+    night = Night(at_home(110, ha=True), blocks=RESTART)
+    with pytest.raises(Killed):
+        night.empty()
+    assert night.resource("vm:110")["state"] == "ignored"
+    assert (night.heal(), night.resource("vm:110")["state"], night.where(110)) == ([], "started", HOME)
 
 
 @pytest.mark.slow
