@@ -37,6 +37,7 @@ from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import Kind, NextStep, State
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import exceeds, never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, function_of, without_file, without_target
@@ -389,7 +390,7 @@ def _restores(by_guest: Mapping[str, Sequence[AdvisedRequirement]]) -> _AdvisedR
     selection, requirements = "test_restored_beside", list(chain(*by_guest.values()))
     if len(by_guest) <= _MOST_NAMED:
         selection += f" and ({' or '.join(f'[{sid}]' for sid in by_guest)})"
-    text = f"Restore {words.count(len(by_guest), 'guest')} to prove {_names(requirements)}. No guest goes down"
+    text = f"Restore {counted(len(by_guest), 'guest')} to prove {_names(requirements)}. No guest goes down"
     if with_a_cause := [needed for needed in requirements if not _only_lacks_a_run(needed)]:
         text = f"{with_a_cause[0].remedy or 'Correct the cause of the rejection.'} {text}"
     purpose = purposes.QUICK if len(by_guest) == 1 else purposes.NIGHT

@@ -18,6 +18,7 @@ from pytest_pveha.results.report.stored_verdict import GuestStops, JudgedTest, O
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import QUALIFIERS, is_test
 
@@ -204,7 +205,7 @@ def _without_failure(record: Record) -> str:
     tests = completeness.of(Kind.TEST)
     if any(test.state is State.MISSING for test in tests):
         missing = sum(not test.is_settled for test in tests)
-        return f"Nothing failed, but {missing} of {words.count(len(tests), 'classic test')} must still be proven."
+        return f"Nothing failed, but {missing} of {counted(len(tests), 'classic test')} must still be proven."
     return "Nothing failed, but the acceptance is not complete."
 
 

@@ -15,6 +15,7 @@ from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.counts import counted
 
 UNPROVEN: Final = (
     "No drill proves the users' way to the guests (DNS, routing, VLANs, firewall rules) or the way back. The sync's "
@@ -32,7 +33,7 @@ def attestation(status: Status) -> str:
     assert standby is not None
     if status.having(State.FAILED):
         return f"I attest that {cluster} is not accepted as the standby for {standby.first_site}."
-    guests = f"{len(status.having(State.PROVEN))} of {words.count(len(standby.guests), 'guest')}"
+    guests = f"{len(status.having(State.PROVEN))} of {counted(len(standby.guests), 'guest')}"
     shown = f"It has restored {guests} of {standby.first_site} within the RTO and RPO."
     if not status.is_complete:
         return f"I attest that the acceptance of {cluster} is not complete. {shown}"
@@ -65,7 +66,7 @@ def takeovers(site: Evidence) -> Takeovers:
     guest_rows.sort(key=lambda row: row.step or len(standby.guests) + 1)  # guests without a step come last
     unproven = UNPROVEN
     if alone := sum(bool(row.alone) for row in guest_rows):
-        unproven += f" The drill restored {words.count(alone, 'guest')} alone, so their room is only calculated."
+        unproven += f" The drill restored {counted(alone, 'guest')} alone, so their room is only calculated."
     return Takeovers(standby.first_site, guest_rows, unproven)
 
 
@@ -98,4 +99,4 @@ def headline(record: Record) -> str:
     assert record.standby is not None
     proven, every = record.completeness.count(Kind.GUEST)
     site = record.standby.first_site
-    return f"The standby has taken over {proven} of {words.count(every, 'guest')} of {site} in time."
+    return f"The standby has taken over {proven} of {counted(every, 'guest')} of {site} in time."

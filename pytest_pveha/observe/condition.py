@@ -275,6 +275,21 @@ def wait_until(
         return _poll_until_met(condition, within, observer, pause_after, begin, give_up)
 
 
+def keep_trying(name: str, act: Callable[[], T], within: float, observer: Observer, *, every: float = 1.0) -> T:
+    """Return the result of the first call of ``act`` without a SiteError. Raises one after ``within`` seconds."""
+    results: list[T] = []
+
+    def ask(_: Observer) -> Answer:
+        results.append(act())
+        return yes("done")
+
+    try:
+        wait_until(Condition(name, ask), within, observer, every=every)
+    except CantTell as error:
+        raise SiteError(error.last_seen) from error
+    return results[0]
+
+
 def _poll_until_met(
     condition: Condition,
     within: float,

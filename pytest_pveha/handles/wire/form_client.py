@@ -5,14 +5,13 @@ A run sends tens of thousands of small requests, and requests with urllib3 would
 
 from __future__ import annotations
 
-import re
 import select
 import weakref
 import zlib
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from http import HTTPStatus
-from http.client import HTTPS_PORT, HTTPConnection, HTTPException, HTTPMessage, HTTPResponse, IncompleteRead
+from http.client import HTTPS_PORT, HTTPConnection, HTTPException, HTTPResponse, IncompleteRead
 from ssl import SSLSocket
 from typing import Any, NamedTuple
 from urllib.parse import quote, quote_plus, urlencode
@@ -29,8 +28,6 @@ _HEADERS = {
 }
 _FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 _GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
-_PLAIN_HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\n((?:[A-Za-z-]+: [!-~][ -~]*\r\n){1,30})\r\n")
-_LENGTH = re.compile(r"[0-9]{1,12}")
 _quoted = lru_cache(maxsize=64)(quote_plus)
 """A run sends the same script into a guest thousands of times."""
 
@@ -135,41 +132,9 @@ def _unpacked(content: bytes, most: int) -> bytes:
     raise HTTPException("the answer is not compressed as its header says")
 
 
-class _Response(HTTPResponse):
-    """Reads the usual head itself, because http.client takes longer to parse it as a mail than for all the rest."""
-
-    def begin(self) -> None:
-        if not self._begin_plainly():
-            super().begin()
-
-    def _begin_plainly(self) -> bool:
-        """Parse the usual head of a reply faster than http.client does, and return True.
-
-        That is ``200 OK`` with a Content-Length, on a connection that stays open. For any other, read nothing and
-        return False.
-        """
-        head = _PLAIN_HEAD.match(self.fp.peek())
-        if head is None:
-            return False
-        headers = HTTPMessage()
-        for line in head[1].decode().splitlines():
-            name, _, value = line.partition(": ")
-            headers.set_raw(name, value)
-        length = headers.get("Content-Length", "")
-        closes = "close" in headers.get("Connection", "").lower()
-        if closes or "Transfer-Encoding" in headers or not _LENGTH.fullmatch(length):
-            return False
-        self.fp.read(head.end())
-        self.version, self.status, self.reason = 11, HTTPStatus.OK.value, "OK"
-        self.headers = self.msg = headers
-        self.length, self.chunked, self.will_close = int(length), False, False
-        return True
-
-
 class _Connection(HTTPConnection):
     """http.client's connection, over a socket that we opened, checked and can break."""
 
     sock: SSLSocket | None
     default_port = HTTPS_PORT
     auto_open = 0
-    response_class = _Response

@@ -11,12 +11,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import CantTell, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.nodes.software import installed
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import RunOpen
-from pytest_pveha.observe.answer import Answer, yes
-from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.condition import keep_trying
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.identity import one_way
 from pytest_pveha.terms.versions import version_numbers
@@ -83,22 +82,16 @@ def against(observer: Observer, source: str, target: str) -> str:
 def read_patiently(observer: Observer, *nodes: str) -> dict[str, Software]:
     """Return the software of these nodes. Raises SiteError if one is offline, or doesn't tell for a minute."""
     software_by_node: dict[str, Software] = {}
-    offline: list[str] = []
 
-    def ask(_: Observer) -> Answer:
-        offline.extend(sorted({*nodes} - {*observer.site.cluster.online_nodes()}))
+    def read_unless_offline() -> set[str]:
+        offline = {*nodes} - {*observer.site.cluster.online_nodes()}
         if not offline:
-            software_by_node.update(
-                (node, software(observer.site, node)) for node in sorted({*nodes} - software_by_node.keys())
-            )
-        return yes("")  # only a SiteError above makes the wait try again
+            for node in sorted({*nodes} - software_by_node.keys()):
+                software_by_node[node] = software(observer.site, node)
+        return offline
 
-    try:
-        wait_until(Condition("the nodes tell their versions", ask), RETRY, observer, every=5.0)
-    except CantTell as error:
-        raise SiteError(error.last_seen) from error
-    if offline:
-        raise SiteError(f"{offline[0]} is offline")
+    if offline := keep_trying("the nodes tell their versions", read_unless_offline, RETRY, observer, every=5.0):
+        raise SiteError(f"{min(offline)} is offline")
     return software_by_node
 
 

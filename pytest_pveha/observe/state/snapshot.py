@@ -8,13 +8,12 @@ from functools import partial
 from typing import Any
 
 from pytest_pveha.clock import READ, Instant
-from pytest_pveha.errors import CantTell, SiteError
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import NOBODY, Manager
 from pytest_pveha.handles.node import BOOT_ID, Node
 from pytest_pveha.handles.nodes.units import is_active
-from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.clocks import wrong_clock
-from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.condition import keep_trying
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
@@ -78,19 +77,13 @@ def take(observer: Observer) -> Snapshot:
 
 def take_with_retries(observer: Observer, *, settings_too: bool = False) -> Snapshot:
     """Take a snapshot, and try again for a minute: one late answer must not end a run of hours."""
-    snapshots: list[Snapshot] = []
 
-    def ask(observer: Observer) -> Answer:
+    def take_once() -> Snapshot:
         with one_pass(observer.site.clock):
             seen = take(observer)
-            snapshots.append(with_settings(observer, seen) if settings_too else seen)
-        return yes("every node responds")
+            return with_settings(observer, seen) if settings_too else seen
 
-    try:
-        wait_until(Condition("reading the site's state", ask), RETRY_FOR, observer)
-    except CantTell as error:
-        raise SiteError(error.last_seen) from error
-    return snapshots[0]
+    return keep_trying("reading the site's state", take_once, RETRY_FOR, observer)
 
 
 def outline(observer: Observer) -> Snapshot:

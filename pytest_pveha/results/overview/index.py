@@ -22,6 +22,7 @@ from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run, worst
 from pytest_pveha.results.report.html import STYLE, style, templates
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.whole_files import write_whole
 
 INDEX: Final = "index.html"
@@ -64,7 +65,7 @@ def page(standings: Sequence[SiteStatus], now: datetime, reports: Path | None = 
     """Return the page. Sites that need attention come first. With ``reports``, it links to their newest records."""
     rows = [_row(site, now, reports) for site in sorted(standings, key=lambda site: _urgency(site, now))]
     due = sum(site.overdue(now) for site in standings)
-    title = f"{words.count(len(rows), 'site')}, {due or 'none'} overdue"
+    title = f"{counted(len(rows), 'site')}, {due or 'none'} overdue"
     if worse := sum(bool(standing.regression) for standing in standings):
         title += f", {worse} worse than before"
     written = words.moment(now.isoformat())

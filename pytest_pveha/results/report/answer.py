@@ -14,6 +14,7 @@ from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.values import Claim, Forecast, InTime
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.ha_timers import LOCKS_ANEW
@@ -276,7 +277,7 @@ def _after_late_recovery(late: Sequence[_Late], names: GuestNames) -> Answer:
     test, claim = late[0]
     lead = names.sentence(stayed_down(claim.subject, claim, test.id))
     others = {recovery.claim.subject for recovery in late} - {claim.subject}
-    also = f"{words.count(len(others), 'other guest')} missed the limit too." if others else ""
+    also = f"{counted(len(others), 'other guest')} missed the limit too." if others else ""
     return Answer(lead, _why_late(test, names), words.joined(also, _NO_PROMISE))
 
 

@@ -9,6 +9,7 @@ from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.terms import left_out
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.verdicts import RUN
 
 
@@ -61,7 +62,7 @@ def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
 def _gaps_of_selection(verdict: StoredVerdict, unselected: Counter[tuple[str, str]]) -> Iterator[tuple[str, str]]:
     """Yield each reason for which tests weren't selected, with its remedy. ``unselected`` counts them by both."""
     for (why, remedy), count in unselected.items():
-        yield f"{words.count(count, 'test')} {why}", remedy
+        yield f"{counted(count, 'test')} {why}", remedy
     reset = left_out.RESET_NOT_GRANTED
     if any(reset.name in statement.left_out for statement in verdict.requirements):
         yield "Tests that may reset the whole site didn't run", reset.remedy

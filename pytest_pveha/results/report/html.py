@@ -52,6 +52,7 @@ from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, OPTI
 from pytest_pveha.results.report.trend_chart import trend_chart
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.left_out import UNASKED
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.verdicts import GATE, RUN, is_test
@@ -219,7 +220,7 @@ class _Page:
                 {
                     "verdict": badge(why.verdict),
                     "reason": words.named(why.reason or "no reason was given", self._names),
-                    "number": words.count(len(by_reason[why]), why.kind),
+                    "number": counted(len(by_reason[why]), why.kind),
                     "names": abridged(dict.fromkeys(by_reason[why]), _MOST_NAMES),
                 }
             )

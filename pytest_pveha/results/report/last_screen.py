@@ -5,17 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from enum import IntEnum
-from math import ceil
 from typing import Final, NamedTuple
 
 from pytest_pveha.results.report import results, terminal, words
-from pytest_pveha.results.report.one_screen import COLUMNS
+from pytest_pveha.results.report.one_screen import COLUMNS, height
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.results.report.warnings import warnings
-from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.completeness import NextStep
+from pytest_pveha.terms.counts import counted
 
 ROWS: Final = 24
 """The section's heading is the 25th."""
@@ -49,10 +48,10 @@ def fitted(parts: Sequence[Part]) -> Screen:
     """Return the lines that fit on the screen, the most needed parts first, and the rest. Both keep their order."""
     room, kept = ROWS, set()
     for number in sorted(range(len(parts)), key=lambda number: parts[number].need):
-        height = rows(parts[number].lines)
-        if height <= room or parts[number].need is Need.ALWAYS:
+        needed = rows(parts[number].lines)
+        if needed <= room or parts[number].need is Need.ALWAYS:
             kept.add(number)
-            room -= height
+            room -= needed
     screen = Screen([], [])
     for number, part in enumerate(parts):
         if number in kept:
@@ -70,12 +69,7 @@ def whole(parts: Iterable[Part]) -> Screen:
 
 
 def rows(lines: Iterable[Styled]) -> int:
-    """Return the rows that the lines take. The terminal itself breaks commands and long paths."""
-    count = 0
-    for line in lines:
-        broken = [line.text] if line.is_command else wrapped(line.text, COLUMNS)
-        count += sum(max(1, ceil(len(row) / COLUMNS)) for row in broken)
-    return count
+    return sum(height([line.text], verbatim=line.is_command) for line in lines)
 
 
 def each(need: Need, texts: Iterable[str], style: str = "") -> list[Part]:
@@ -161,7 +155,7 @@ def of_acceptance(
     parts += [*causes(of_this_run), *left]
     parts += each(Need.NOTES, terminal.remarks(run))
     if warned := warnings(run.verdict, {}):
-        parts += each(Need.NOTES, [f"The report has {words.count(len(warned), 'warning')}."], "yellow")
+        parts += each(Need.NOTES, [f"The report has {counted(len(warned), 'warning')}."], "yellow")
     parts += evidence
     next_steps = record.steps if asks_for_a_run else (*run.environment.steps, *record.steps)
     next_steps = tuple(replace(step, text=words.short(step.text, _LONGEST_STEP)) for step in next_steps)

@@ -46,20 +46,17 @@ def fitted(page: Callable[[Cut], list[str]], width: int, following: Sequence[str
     The shortest version may still be too long, because it names every guest that goes down.
     """
     versions = [page(cut) for cut in Cut if cut is not Cut.NOTHING]
-    heights = [_wrapped_height(lines, width) for lines in versions]
-    for room in (ROWS - _rows(following, width), ROWS):  # first with the following lines, then without
-        for lines, height in zip(versions, heights, strict=True):
-            if height <= room:
+    for room in (ROWS - height(following, width, verbatim=True), ROWS):  # first with the following lines, then without
+        for lines in versions:
+            if height(lines, width) <= room:
                 return lines
     return versions[-1]
 
 
-def _wrapped_height(lines: Iterable[str], width: int) -> int:
-    return sum(_rows(wrapped(line, width), width) for line in lines)
-
-
-def _rows(lines: Iterable[str], width: int) -> int:
-    return sum(max(1, ceil(len(line) / width)) for line in lines)
+def height(lines: Iterable[str], width: int = COLUMNS, *, verbatim: bool = False) -> int:
+    """Return the rows that the lines take. The terminal itself breaks long paths, and ``verbatim`` lines."""
+    rows = lines if verbatim else (row for line in lines for row in wrapped(line, width))
+    return sum(max(1, ceil(len(row) / width)) for row in rows)
 
 
 def with_short_lists(text: str) -> str:

@@ -11,6 +11,7 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.stored_verdict import GuestStops, Outage, Stall, StoredVerdict
 from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 
 NODES: Final = "Nodes tested"
@@ -122,11 +123,11 @@ def production(harm: Harm, names: Mapping[str, str]) -> list[Fact]:
     was_watched = harm.stops and all(row.complete for row in harm.stops) and not harm.uncounted_runs
     parts = ["no crash" if was_watched else "no crash seen"]
     if crashes:
-        parts = [words.count(crashes, "crash", "crashes")]
+        parts = [counted(crashes, "crash", "crashes")]
     if restarts:
-        parts.append(words.count(restarts, "clean restart"))
+        parts.append(counted(restarts, "clean restart"))
     if migrations:
-        parts.append(words.count(migrations, "live migration"))
+        parts.append(counted(migrations, "live migration"))
     if stalled := stalls.in_short(harm.stalls):
         parts.append(stalled)
     note = words.named(words.joined(*_about_production(harm)), names, with_ids=False)
@@ -169,5 +170,5 @@ def _about_production(harm: Harm) -> Iterator[str]:
     if unwatched := sorted({row.guest for row in harm.stops if not row.complete}):
         yield f"We couldn't watch {listed(unwatched)} all the time."
     if harm.uncounted_runs:
-        yield f"These figures lack {words.count(harm.uncounted_runs, 'run')} of an earlier version."
+        yield f"These figures lack {counted(harm.uncounted_runs, 'run')} of an earlier version."
     yield stalls.exceptions(harm.stalls)

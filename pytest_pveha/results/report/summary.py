@@ -24,6 +24,7 @@ from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import Completeness, NextStep, State
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.production import never_crashes
@@ -125,7 +126,7 @@ class Summary:
         main_causes = [cause for cause in self.causes if cause.verdict != "not proven"] or self.causes
         yield from dict.fromkeys(self._with_remedies(main_causes[:MOST_CAUSES]))
         if more := main_causes[MOST_CAUSES:]:
-            yield "", f"Read the {words.count(len(more), 'other cause')} on the following pages."
+            yield "", f"Read the {counted(len(more), 'other cause')} on the following pages."
         if not main_causes and self.change is not None and self.change.is_regression:
             yield "", "Find out what has made the figures above worse, before they miss your limits."
 
@@ -268,7 +269,7 @@ def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
     if verdict == "not proven" and without_target(first) in passed_functions:  # its row says that it is proven
         which = f"a repetition of {which}"
     more = verdicts.count(verdict) - 1
-    return f"{which} and {words.count(more, 'other test')}" if more > 0 else which
+    return f"{which} and {counted(more, 'other test')}" if more > 0 else which
 
 
 def left_out(rows: Sequence[ClassicTest]) -> str:
@@ -352,7 +353,7 @@ def _how_far(tests: Sequence[JudgedTest]) -> str:
     ended = [test for test in tests if test.verdict != "not proven"]
     if not ended:
         return ""
-    how_far = f"{len(ended)} of {words.count(len(tests), 'test')} had ended by then"
+    how_far = f"{len(ended)} of {counted(len(tests), 'test')} had ended by then"
     if refused := [test for test in tests if test.verdict == "not proven" and not _is_unfinished(test)]:
         return f"{how_far}, and {len(refused)} more couldn't run."
     return f"{how_far}."
@@ -441,11 +442,11 @@ def _notes(run: StoredRun, names: GuestNames) -> Iterator[str]:
     verdict, owner = run.verdict, run.environment.findings.owner
     yield from _notes_of_own_tests(verdict)
     if verdict.levels_of_site:
-        yield f"The inventory changes the level of {words.count(len(verdict.levels_of_site), 'finding')}."
+        yield f"The inventory changes the level of {counted(len(verdict.levels_of_site), 'finding')}."
     if any("isolation" in test.means for test in verdict.tests):
         yield "No power was cut on nodes without power control: their packet filter isolated them."
     if verdict.guest_changes:
-        yield f"The guests have changed since the last test, in {words.count(len(verdict.guest_changes), 'way')}."
+        yield f"The guests have changed since the last test, in {counted(len(verdict.guest_changes), 'way')}."
     if owner and not verdict.is_accepted:
         yield f"The findings go to {owner}."
     warned = warnings(verdict, names.guests)
@@ -465,7 +466,7 @@ def warning_notes(main: Sequence[str], count: int) -> Iterator[str]:
     shown = main[:MOST_CAUSES]
     yield from (f"Warning: {text}" for text in shown)
     if more := count - len(shown):
-        yield f"The following pages have {words.count(more, 'more warning')}. Warnings don't change the result."
+        yield f"The following pages have {counted(more, 'more warning')}. Warnings don't change the result."
 
 
 def _facts(verdict: StoredVerdict, environment: Environment) -> dict[str, str]:

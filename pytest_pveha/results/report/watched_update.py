@@ -11,6 +11,7 @@ from pytest_pveha.logbook.kinds import NodeUpdate
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import Move, Reboot, StoredVerdict, WatchedUpdate
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.updates import CLEAN, DONE, MAIN_PARTS, PROVEN, RESET, STATES
 
 _HOW: Final = {CLEAN: "rebooted", RESET: "was reset"}
@@ -38,7 +39,7 @@ class UpdatedNode:
     def proof_in_short(self) -> str:
         """Count the results of each trial, and name the other parts of the proof."""
         trials = Counter(item.partition(" (")[0] for item in self.proof if " (" in item)
-        counts = [words.count(count, f"{trial} trial") for trial, count in trials.items()]
+        counts = [counted(count, f"{trial} trial") for trial, count in trials.items()]
         return ", ".join([*counts, *(item for item in self.proof if " (" not in item)])
 
 
@@ -106,6 +107,6 @@ def _move(row: Move) -> str:
 def accepted(update: WatchedUpdate) -> str:
     """Return the sentence of an accepted update."""
     moved = [move for move in update.moves if move.how != "failed migration"]
-    reboots = words.count(len(update.reboots), "reboot") if update.reboots else "no reboots"
-    moves = words.count(len(moved), "move") if moved else "no moves"
+    reboots = counted(len(update.reboots), "reboot") if update.reboots else "no reboots"
+    moves = counted(len(moved), "move") if moved else "no moves"
     return f"The cluster is whole again after {reboots} and {moves} of guests"

@@ -58,11 +58,6 @@ def joined(*sentences: str) -> str:
     return " ".join(filter(None, sentences))
 
 
-def count(number: int, one: str, many: str = "") -> str:
-    """Return the number with its noun: ``1 test``, ``2 tests``."""
-    return f"{number} {one if number == 1 else many or f'{one}s'}"
-
-
 def measure(name: str) -> str:
     """Return a measure's name in words: ``recovery time``."""
     known = _definition(name)

@@ -17,7 +17,7 @@ from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.condition import Condition, keep_trying, wait_until
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
@@ -208,14 +208,6 @@ def _pause(observer: Observer, name: str, seconds: float) -> None:
         wait_until(Condition(name, lambda _: yes("") if end.expired() else no("")), 2 * seconds + RETRY, observer)
 
 
-def _retry(observer: Observer, name: str, act: Callable[[], object]) -> None:
-    def done(_: Observer) -> Answer:
-        act()
-        return yes("done")
-
-    wait_until(Condition(name, done), RETRY, observer, every=5.0)
-
-
 def _await_requests(changes: OpenChanges) -> None:
     """Wait until our latest request to move or stop a guest must show on the site."""
     latest = max((change.since for change in changes if isinstance(change, Moved | Stopped)), default=0.0)
@@ -293,7 +285,8 @@ def _leave_to_others(changes: OpenChanges) -> dict[str, str]:
     unclear = {move.sid: "we can't tell whether somebody has moved it since" for move in changes.of(Moved)}
     for move in changes.of(Moved):
         with _trying(changes, [move]):
-            _retry(observer, f"we know what has become of {move.sid}", partial(_note_what_became_of, changes, move))
+            note = partial(_note_what_became_of, changes, move)
+            keep_trying(f"we know what has become of {move.sid}", note, RETRY, observer, every=5.0)
             del unclear[move.sid]
     return unclear
 
@@ -530,6 +523,7 @@ def _release_settings(changes: OpenChanges) -> None:
                 observer.tell("", rebalancing.STAYS_OFF)
                 changes.close(setting, state=ChangeLine.ACCEPTED)
                 continue
-            _retry(observer, f"{setting.key} is restored", partial(release, observer.site, setting))
+            restore = partial(release, observer.site, setting)
+            keep_trying(f"{setting.key} is restored", restore, RETRY, observer, every=5.0)
             released.append(setting)
     changes.close(*released)
