@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_pveha.acceptance.model import Requirement, Status
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -51,6 +51,9 @@ def _what_is_proven(status: Status) -> Iterator[str]:
     if proven_nodes:
         yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if proven_nodes > 1 else ''}."
         yield "That includes the CRM master." if status.master_loss else "The loss of the CRM master isn't proven."
+        yield from who_stood_for_whom({node.id: node.software_by for node in nodes})
+        if unbooted := [node.label for node in nodes if node.software_by and node.why]:
+            yield f"A fault that shows only when {' or '.join(unbooted)} boots may have gone unnoticed."
     else:
         yield "It isn't proven to survive the loss of a node."
     if any(result.on_test_guests for result in status.evidence.fresh):
@@ -65,6 +68,16 @@ def _what_is_proven(status: Status) -> Iterator[str]:
     # of a proven guest, ``why`` names the limits of its proof
     if limited := [guest.label for guest in proven_guests if guest.why]:
         yield f"For {listed(limited, 8)}, the time counts only to the first ping or agent response."
+
+
+def who_stood_for_whom(software_by: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    """Yield the sentences about the nodes that weren't lost on their present software."""
+    stood_for: dict[tuple[str, ...], list[str]] = {}
+    for node, others in software_by.items():
+        if others:
+            stood_for.setdefault(tuple(others), []).append(node)
+    for others, nodes in stood_for.items():
+        yield f"On the present software, the loss of {listed(others)} stands for that of {listed(nodes)}."
 
 
 def _share(requirements: Sequence[Requirement], noun: str) -> str:

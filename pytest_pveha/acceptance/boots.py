@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from pytest_pveha.acceptance.counting.expiry import EARLY
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report.values import Forecast, InTime
 from pytest_pveha.terms.boot_settings import changed_settings
+
+_RECENT: Final = 0.25
+"""The part of the interval for which a boot spares its VM a restart.
+
+An older one is timed again while its node is emptied anyway, because it might expire before that node's next turn.
+"""
 
 
 def timed_in(site: Evidence, sid: str) -> SourceRun | None:
@@ -17,7 +25,9 @@ def timed_in(site: Evidence, sid: str) -> SourceRun | None:
 def has_boot(site: Evidence, sid: str) -> bool:
     """Return whether the guest's boot is timed, and nothing asks for timing it again."""
     timed, answer = timed_in(site, sid), site.answers.get(sid)
-    if timed is None or answer is None or site.expires_soon(timed) or site.is_another_guest(sid, timed):
+    if timed is None or answer is None or site.is_another_guest(sid, timed):
+        return False
+    if site.now >= timed.began + site.interval * _RECENT:
         return False
     if site.setback_since(sid, timed) or site.changed_hardware(sid, timed.entry.times.boots[sid].settings):
         return False
@@ -25,7 +35,7 @@ def has_boot(site: Evidence, sid: str) -> bool:
 
 
 def had_boot(site: Evidence, sid: str, run: SourceRun) -> bool:
-    """Return whether an earlier boot spared the VM its restart in that run. Such a run was no attempt to time it."""
+    """Return whether an earlier boot may have spared the VM its restart in that run, which then didn't time it."""
     timed, forecast = timed_in(site, sid), run.forecasts.get(sid)
     if sid not in site.inventory.may_restart or timed is None or forecast is None:
         return False

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from pytest_pveha.judge.records import mapping
+from pytest_pveha.judge.records import mapping, text
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history.software import PACKAGE, software_of
 from pytest_pveha.terms.configuration import Configured, changes, in_words
@@ -16,6 +16,7 @@ from pytest_pveha.terms.versions import version_numbers
 from pytest_pveha.terms.watched_packages import REOPENS_ONLY, Proofs
 
 _FILES: Final = ("corosync.conf", "ceph.conf", "datacenter.cfg", "storage.cfg", "replication.cfg")
+_OF_ONE_NODE: Final = ("firmware", "watchdog", "network cards", "hardware")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +49,37 @@ def differences(then: SiteState, now: SiteState) -> list[str]:
 
 
 @dataclass(frozen=True, slots=True)
+class NodeVersions:
+    """What one node runs, and on what. What wasn't read is empty."""
+
+    pve: str
+    kernel: str
+    packages: Mapping[str, Any]
+    """Those that a failover depends on."""
+    own_parts: Mapping[str, str]
+    """What no other node can stand for, such as its firmware."""
+
+    def has_software_of(self, other: NodeVersions) -> bool:
+        """Return whether this node is known to have each of the other's versions. It may have more packages."""
+        is_known = other.pve not in ("", "unknown") and bool(other.kernel and other.packages)
+        is_same = (self.pve, self.kernel) == (other.pve, other.kernel)
+        return is_known and is_same and other.packages.items() <= self.packages.items()
+
+    def has_hardware_of(self, other: NodeVersions) -> bool:
+        """Return whether both are known to have the same hardware, and use the same watchdog."""
+        is_same = all(self.own_parts[part] == other.own_parts[part] for part in ("hardware", "watchdog"))
+        return is_same and bool(self.own_parts["hardware"])
+
+    def own_changes_since(self, earlier: NodeVersions) -> list[str]:
+        """Return the names of its own parts that have changed. What wasn't read both times isn't compared."""
+        changed = []
+        for part, now in self.own_parts.items():
+            if now and earlier.own_parts[part] not in ("", now):
+                changed.append(part)
+        return changed
+
+
+@dataclass(frozen=True, slots=True)
 class Versions:
     """Each node's version of Proxmox VE, and its other software."""
 
@@ -63,6 +95,16 @@ class Versions:
         """Return a copy with the newer versions of these nodes, as far as those are known."""
         pve, software = _known(newer.pve, nodes), _known(newer.software, nodes)
         return Versions({**self.pve, **pve}, {**self.software, **software})
+
+    def of_node(self, node: str) -> NodeVersions:
+        parts = mapping(self.software.get(node))
+        packages = mapping(parts.get("packages"))
+        return NodeVersions(
+            pve=text(self.pve.get(node)),
+            kernel=text(parts.get("kernel")),
+            packages={name: version for name, version in packages.items() if Proofs.FAILOVER & _reopened_by(name)},
+            own_parts={part: text(parts.get(part)) for part in _OF_ONE_NODE},
+        )
 
     def by_part(self) -> dict[str, str]:
         return software_of({"pve": self.pve, "software": self.software})

@@ -378,7 +378,8 @@ def _node_times(record: Record) -> RecordTable:
     for tested in record.tested_nodes:
         proofs = [proof for proof in record.proofs if proof.kind is Kind.TEST and tested.node in proof.targets]
         times = [_worst_time([proof for proof in proofs if proof.requirement == test]) for test in _OF_NODES]
-        rows.append([tested.node, results.word(states[tested.node]), *times, _when(tested)])
+        stood_for = f"software by {' and '.join(tested.software_by)}" if tested.software_by else ""
+        rows.append([tested.node, _lines(results.word(states[tested.node]), stood_for), *times, _when(tested)])
     columns = {"Node": 13, RESULT: 14, **dict.fromkeys(_OF_NODES.values(), 18), "Date and run": 19}
     return RecordTable(NODE_TIMES, columns, rows, background=True)
 

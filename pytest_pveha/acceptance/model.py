@@ -75,6 +75,8 @@ class Requirement:
     """The oldest run that it can't do without. It expires with that run."""
     exception: AcceptedGap | None = None
     """The signer's decision by which it is accepted without proof."""
+    software_by: tuple[str, ...] = ()
+    """The other nodes whose loss has proven a node's present software."""
 
     def proven(self, *runs: SourceRun, limits: str = "") -> Requirement:
         """Return it as proven by these runs together. It expires with the oldest."""
@@ -162,10 +164,10 @@ class StatusOf(Generic[R_co]):
 
     @property
     def master_loss(self) -> Proof | None:
-        """A proof in which a node was lost while it was the CRM master."""
+        """A proof in which a node with today's software was lost while it was the CRM master."""
         for node in self.of(Kind.NODE):
             for proof in node.proofs:
-                if proof.result and proof.result.hit_master:
+                if proof.result and proof.result.hit_master and not self.evidence.why_stale(proof.result):
                     return proof
         return None
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.acceptance import standby
+from pytest_pveha.acceptance.attestation import who_stood_for_whom
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.rows import ClassicRow, ConsentRow, Record, ResultRow
 from pytest_pveha.acceptance.warnings import by_code
@@ -224,6 +225,7 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     yield from _why_unprovable(record.completeness)[: summary.MOST_CAUSES]
     if stale := [row.node for row in record.tested_nodes if row.stale]:
         yield f"The last test of {listed(stale)} no longer counts."
+    yield from who_stood_for_whom({row.node: row.software_by for row in record.tested_nodes})
     if record.unseen_nodes:
         yield f"No run has seen {listed(record.unseen_nodes)}."
     yield from _named_history(record)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, fields, replace
 from functools import cached_property
 from typing import Final
@@ -75,6 +76,15 @@ def with_proving_runs(status: Status) -> AdvisedStatus:
     return StatusOf(
         status.evidence, tuple(requirements), status.verdict, status.until, status.testable_nodes, status.exceptions
     )
+
+
+def needed_runs(status: AdvisedStatus, kind: Kind) -> Iterator[ProvingRun]:
+    """Yield the runs that would prove or renew the requirements of that kind."""
+    expiring = status.expiring
+    for needed in status.of(kind):
+        proving_run = needed.retry if needed in expiring else needed.proving_run
+        if proving_run is not None:
+            yield proving_run
 
 
 def _is_ready_for_a_run(requirement: Requirement) -> bool:
@@ -192,6 +202,8 @@ class _Runs:
             return self._timing(guest) if boot_expires_first else QUICK_RUN
         if gap.lacks is Lack.BOOT:
             return self._timing(guest) or ProvingRun(restore=guest.sid)
+        if gap.code is gaps.NEEDS_UNSEEN and guest.awaits_its_node(self.status.testable_nodes):
+            return ProvingRun(node=guest.present.node)
         return QUICK_RUN if gap.lacks else self._of_finding(guest, gap)
 
     def _of_finding(self, guest: Guest, gap: ProofGap) -> ProvingRun | None:

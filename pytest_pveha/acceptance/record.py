@@ -118,11 +118,11 @@ def _used_runs(site: Evidence) -> list[SourceRun]:
 
 
 def _tested_nodes(status: Status) -> Iterator[rows.NodeRow]:
-    """Yield each tested node with its newest run, and why that no longer counts."""
+    """Yield each tested node with its newest run, why that no longer counts, and who has stood for it since."""
     for node in status.of(Kind.NODE):
         if run := status.evidence.last_test(node.id):
             is_stale = run.loss_of(node.id) is Outcome.ACCEPTED and node.state is not State.PROVEN
-            yield rows.NodeRow(node.id, node.why if is_stale else "", **stamp(run))
+            yield rows.NodeRow(node.id, node.why if is_stale else "", node.software_by, **stamp(run))
 
 
 def _proofs(status: Status) -> Iterator[rows.ProofRow]:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.boots import had_boot, has_boot
 from pytest_pveha.acceptance.model import READY, Status
+from pytest_pveha.acceptance.node_turns import nodes_to_lose
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import (
     BACKUP_TRIAL,
@@ -27,6 +28,7 @@ from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.results.report.words import joined, scenario
 from pytest_pveha.terms.completeness import Kind, State
@@ -76,7 +78,12 @@ def due_run(status: Status, tests: Collection[str], nodes: Collection[str], refu
 
 
 def due_steps(
-    status: Status, tests: Sequence[str], losses: Sequence[str], nodes: Collection[str], refused: Collection[str] = ()
+    status: Status,
+    tests: Sequence[str],
+    losses: Sequence[str],
+    nodes: Collection[str],
+    refused: Collection[str] = (),
+    tried: Collection[str] = (),
 ) -> DueRun:
     """Return the reasons to run the preset ``acceptance``, with only those of its tests and nodes that are due.
 
@@ -85,6 +92,7 @@ def due_steps(
 
     Args:
         losses: those of the tests that judge a power loss. Each has its roles in the order of the run.
+        tried: the nodes that the run's test guests can try in place of a loss.
     """
     if not status.evidence.runs:
         return due_run(status, tests, nodes)
@@ -100,7 +108,7 @@ def due_steps(
         texts = [f"The record needs a test of {node}, and doesn't know yet what prevents that." for node in unexplained]
         return replace(due, reasons=texts, nodes=unexplained)
     pursued = [reason for reason in reasons if not reason.is_given_up]
-    due_tests, due_nodes = _due_tests_and_nodes(job, pursued, losses)
+    due_tests, due_nodes = _due_tests_and_nodes(job, pursued, losses, tried)
     return replace(due, only=sorted(job.selected[name] for name in due_tests), nodes=sorted(due_nodes))
 
 
@@ -110,7 +118,9 @@ def with_new_consent(status: Status) -> Status:
     return evaluate(replace(site, inventory=replace(site.inventory, sha256="")))
 
 
-def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence[str]) -> tuple[set[str], set[str]]:
+def _due_tests_and_nodes(
+    job: _Job, reasons: Sequence[_Reason], losses: Sequence[str], tried: Collection[str]
+) -> tuple[set[str], set[str]]:
     """Return the ids of the tests that these reasons ask for, and the nodes that the run must take down.
 
     ``losses`` are the tests that judge a power loss.
@@ -119,7 +129,13 @@ def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence
     """
     due_functions = {reason.test for reason in reasons}
     tests = {reason.restore for reason in reasons if reason.restore}
-    nodes = {reason.node for reason in reasons}.intersection(job.reached)
+    due_nodes = {reason.node for reason in reasons}.intersection(job.reached)
+    # only the loss of the CRM master stands for other nodes
+    as_master = [same_id(test) for test in losses if tried and target_of(test) == RecoveryTimes.MASTER]
+    steps = {reason.node for reason in reasons if reason.is_step}  # only the node's own test repeats these
+    nodes = set(nodes_to_lose(job.status, due_nodes, set(tried) - steps if as_master else ()))
+    if as_master and (nodes != due_nodes or due_functions.intersection(map(without_target, as_master))):
+        tests.update(as_master)
     # what didn't pass is repeated with the same target, and a power loss on the same node
     for result in _unpassed_results(job, due_functions):
         tests.add(result.id)
@@ -216,7 +232,8 @@ class _Reason(NamedTuple):
     test: str = ""
     """The id of the test that is due, without a target."""
     node: str = ""
-    """The node that must be lost."""
+    """The node that must be lost, unless another stands for it."""
+    is_step: bool = False
 
 
 @dataclass(frozen=True)
@@ -390,7 +407,7 @@ class _Job:
                 if restore in self.selected:  # that repeats the backup trial, and takes no node down
                     yield _Reason(text, is_given_up, restore=restore)
                 else:
-                    yield _Reason(text, is_given_up, node=target_of(step.id))
+                    yield _Reason(text, is_given_up, node=target_of(step.id), is_step=True)
 
     # --- nodes and guests
 

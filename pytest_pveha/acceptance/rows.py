@@ -112,6 +112,8 @@ class Takeovers:
 class NodeRow(OfRun):
     node: str
     stale: str
+    software_by: Sequence[str] = ()
+    """The other nodes whose loss has proven its present software."""
 
 
 @dataclass(frozen=True)

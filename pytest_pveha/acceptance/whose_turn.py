@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final
 
 from pytest_pveha.acceptance.boots import has_boot
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.node_turns import node_turns
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import (
     TRIES,
     AdvisedStatus,
-    ProvingRun,
-    tries_in_vain,
+    needed_runs,
     with_proving_runs,
 )
 from pytest_pveha.acceptance.repetition import restores_in_vain
@@ -40,7 +39,7 @@ def agenda(status: Status) -> Agenda:
     site = status.evidence
     tested = [run for run in site.runs if run.entry.targets and not run.watched]
     return Agenda(
-        node_turns=_node_turns(status),
+        node_turns=node_turns(status),
         due_tests=due_tests(status),
         last_turns=_last_turns(site),
         tried_watchdogs=_tried_watchdogs(site),
@@ -55,61 +54,12 @@ def agenda(status: Status) -> Agenda:
     )
 
 
-def _proving_runs(status: AdvisedStatus, kind: Kind) -> Iterator[ProvingRun]:
-    """Yield the runs that would prove or renew the requirements of that kind."""
-    expiring = status.expiring
-    for needed in status.of(kind):
-        proving_run = needed.retry if needed in expiring else needed.proving_run
-        if proving_run is not None:
-            yield proving_run
-
-
-class _Turn(NamedTuple):
-    """A node's sort key for the next test. Each true field puts it further back; the first weighs most."""
-
-    has_nothing_to_repeat: bool
-    is_proven_or_given_up: bool
-    nothing_else_needs_it: bool
-    last_turn: str
-    """The folder of the last run that took it down, or tried to empty it."""
-    passes: int
-
-
-def _node_turns(status: AdvisedStatus) -> dict[str, int]:
-    """Return each node's place in the queue for the next test. Nodes of equal rank share a place.
-
-    A node whose test wasn't accepted keeps its turn. One that couldn't be emptied has had it.
-    """
-    site, turns = status.evidence, {}
-    # the nodes whose test would also prove a classic test or a guest
-    needed_nodes = {
-        proving_run.node for proving_run in (*_proving_runs(status, Kind.TEST), *_proving_runs(status, Kind.GUEST))
-    }
-    runs_and_killed = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
-    for node in status.of(Kind.NODE):
-        name = node.id
-        its_runs = [run for run in runs_and_killed if name in run.tested_nodes or name in run.entry.not_emptied]
-        last_run = max(its_runs, key=lambda run: run.folder, default=None)
-        is_given_up = tries_in_vain(site, name) >= TRIES
-        turns[name] = _Turn(  # a sort key: each true field puts the node further back
-            has_nothing_to_repeat=last_run is None or last_run.loss_of(name) in (Outcome.ACCEPTED, Outcome.NOT_PROVEN),
-            is_proven_or_given_up=node.state is State.PROVEN or is_given_up,
-            nothing_else_needs_it=name not in needed_nodes or is_given_up,
-            last_turn=last_run.folder if last_run else "",
-            passes=sum(name in result.targets for result in site.passes),
-        )
-    queue = sorted(turns.values())
-    return {name: queue.index(turn) for name, turn in turns.items()}
-
-
 def due_tests(status: AdvisedStatus) -> frozenset[str]:
     """Return the ids of the tests that didn't pass, and of the needed restores that haven't used up their tries."""
     site = status.evidence
-    sids = {proving_run.restore for proving_run in _proving_runs(status, Kind.GUEST)} - {
-        ""
-    }  # empty means that it is no restore
+    sids = {proving_run.restore for proving_run in needed_runs(status, Kind.GUEST)} - {""}
     if not sids:  # otherwise one of those restores proves the classic test too
-        sids = {proving_run.restore for proving_run in _proving_runs(status, Kind.TEST)} - {""}
+        sids = {proving_run.restore for proving_run in needed_runs(status, Kind.TEST)} - {""}
     due = {restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
     for result in site.fresh:
         if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 import pytest
@@ -10,6 +10,7 @@ import pytest
 from pytest_pveha.acceptance.after_a_job import mark_end_of_job
 from pytest_pveha.acceptance.folder import ComingRecord, WrittenRecord, write_record
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.proving_runs import QUICK_RUN, with_proving_runs
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.errors import PvehaError
@@ -34,10 +35,10 @@ from pytest_pveha.terms.run_plan import Gap
 REJECTS = "Until that is corrected, the record will reject the cluster."
 
 
-def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOutlook:
+def foresee_record(status: Status, foreseen: Mapping[str, Finding], tried: Collection[str] = ()) -> RecordOutlook:
     """Return what the record will still lack after the planned run, even if nothing changes or fails.
 
-    ``foreseen`` maps a requirement's id to why the plan can't prove it.
+    ``foreseen`` maps a requirement's id to why the plan can't prove it. Test guests try the nodes in ``tried``.
     """
     site, gaps = status.evidence, dict(foreseen)
     for guest in with_proving_runs(status).of(Kind.GUEST):
@@ -49,6 +50,10 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOut
             del gaps[guest.id]  # the plan can't time its boot, but an earlier run has
         if lack := site.lack_of_memory(guest.id):
             gaps.setdefault(guest.id, lack)
+    lost = sorted(site.nodes.difference(gaps))
+    for node in gaps.keys() & tried:
+        if (software := shared_software(site, node)) and software.would_follow_from(lost):
+            del gaps[node]  # the run can't empty it, but another node stands for it
     gaps = short_rtos(site.inventory) | gaps
     return outlook_of(evaluate(site, foreseen=gaps, testable=site.nodes.difference(gaps)))
 

@@ -14,6 +14,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, production_refusal
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.evacuation import Allowance
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.run.assignment import Staging
@@ -28,7 +29,7 @@ from pytest_pveha.run.planning.permission_options import asked_permissions
 from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_spared, with_test_guests, without_network
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials, without_needless
-from pytest_pveha.run.planning.unseen_needs import left_out_by_trials
+from pytest_pveha.run.planning.unseen_needs import left_out_by_trials, tried_without_loss
 from pytest_pveha.run.selection import acceptance, preset, rest
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
@@ -72,6 +73,7 @@ class PinnedTests:
         """Whether ``--pveha-if-due`` has narrowed the tests, or only their nodes."""
         self.reuses_boots = bool(config.getoption("--pveha-if-due")) and not only_plans(config)
         """Whether a VM whose boot the record has migrates live, although it may restart."""
+        self.tried_nodes = frozenset[str]()
         self._trouble: PvehaError | None = None
         """Why the site couldn't be read. It is reported only once a test needs the site."""
         if empties_nodes(inventory.production) and inventory.model.test_guests is None:
@@ -143,6 +145,7 @@ class PinnedTests:
                         pins = self._pinned(staying, site, facts, one_run=one_run)
                         left_out |= pins.left_out
                         self._stage(pins)
+                        self._note_tried_nodes(site, pins)
             except PvehaError as error:
                 self._trouble = error
         tests = [test for test in tests if test not in left_out]
@@ -183,6 +186,11 @@ class PinnedTests:
             without_turn=self._without_turn(pins),
             reuses_trials=acceptance.is_chosen(self._config),
         )
+
+    def _note_tried_nodes(self, site: Site, pins: Pins) -> None:
+        """Set ``tried_nodes`` while all tests are selected. The node that stands for them must become CRM master."""
+        if acceptance.is_whole(self._config) and not self.only_what_is_due and pins.why_master_stays() is None:
+            self.tried_nodes = tried_without_loss(ClusterState.of_pass(site), self.inventory, self.staging)
 
     def _without_turn(self, pins: Pins) -> tuple[Finding, ...]:
         """Return why nodes can't be emptied. A run that leaves out what isn't due still records that for each node."""

@@ -61,6 +61,7 @@ from pytest_pveha.run.selection.suite_test import (
     NODE_OPTION,
     Pin,
     SuiteTest,
+    add_missing_mark,
     needs_of,
     only_reads,
     suite_test,
@@ -405,7 +406,7 @@ class SelectedTests:
         tests = suite_tests(items)
         self._own_tests.update(without_target(test.id) for test in tests if acceptance.is_own(test))
         for test in tests:
-            _add_missing_mark(test)
+            add_missing_mark(test)
         reasons = {test: excuse for test in tests if not test.wrong_mark and (excuse := test.excuse)}
         self._leave_out(items, "not applicable", reasons)
         self._leave_out(items, "waived", {test: test.waived for test in suite_tests(items) if test.waived})
@@ -618,6 +619,11 @@ class SelectedTests:
         if acceptance.is_whole(self._config) or _has_only_first_role(tests) or len(roles) >= len(busy):
             return nodes | busy
         return nodes
+
+    @property
+    def tried_nodes(self) -> frozenset[str]:
+        """The nodes that an acceptance's test guests can try, while another node is lost in their place."""
+        return self._pinned.tried_nodes if self._pinned else frozenset()
 
     def keep_due(self, items: list[pytest.Item], ids: Collection[str], nodes: Collection[str]) -> None:
         """Keep only the tests in ``ids``, which are due, and restrict their roles to the due ``nodes``.
@@ -985,15 +991,3 @@ class SelectedTests:
         if self._left_by_earlier_run is not None and test.id not in self._left_by_earlier_run:
             return why.NOT_CONTINUED()
         return why.DESELECTED()
-
-
-def _add_missing_mark(test: SuiteTest) -> None:
-    """Let ``-m`` select a test that has neither the mark ``readiness`` nor ``destructive``."""
-    item = test.item
-    if not test.is_unmarked:
-        return
-    if test.only_looks:
-        item.add_marker(pytest.mark.readiness())
-    # `-m destructive` has always selected the tests without a mark
-    if not test.only_looks or item.config.option.markexpr == "destructive":
-        item.add_marker(pytest.mark.destructive())

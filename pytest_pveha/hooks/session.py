@@ -291,7 +291,7 @@ class RunSession:
         refused = [test.id for test in tests if test.pin.refused]
         if acceptance.is_whole(self._config):
             losses = [test.id for test in tests if EVENT in test.fixtures]
-            due = due_steps(status, ids, losses, nodes, refused)
+            due = due_steps(status, ids, losses, nodes, refused, self._selected.tried_nodes)
         else:
             due = due_run(status, ids, nodes, refused)
         for reason in due.reasons:
@@ -341,7 +341,7 @@ class RunSession:
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
         """Print what the tests would break, and note for the exit code whether the plan would be refused."""
-        gaps = partial(foresee_record, self._selected.status)
+        gaps = partial(foresee_record, self._selected.status, tried=self._selected.tried_nodes)
         with self._progress.busy("running the readiness checks, and the safety check of each test"):
             preview = Preview(self._config, inventory, self._selected.plan(session, tests), tests)
         if self._config.option.pveha_if_due and preview.may_narrow:

@@ -5,7 +5,7 @@ import pytest
 from pytest_pveha.api import misplaced, moves, parted, recovery_time, unmet
 
 
-@pytest.mark.roles("other")
+@pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
 def test_failback(victim, residents, homes, power_loss, guests, run, objectives):
     """When a failed node returns, each HA guest moves once, to where its rule wants it, or stays if it has no rule."""

@@ -20,6 +20,7 @@ _LONGEST_QUARTER = 92 * DAY
 _RENEWAL = 0.2
 """The last part of the interval, in which a job may renew proofs that still hold."""
 _CLEAN = ("reboot", "shutdown")
+_UPDATED, _REBUILT = "version_is", "firmware_is"
 
 
 @dataclass(frozen=True)
@@ -74,11 +75,32 @@ class Reality:
     def moment(self, utc: str) -> float:
         return datetime.fromisoformat(utc).timestamp() - self.truth.beginning["epoch_utc"]
 
-    def tested_losses(self, node: str) -> list[Line]:
-        """Return the node's deaths without warning in a run, since its last update."""
-        updated = max((line["at"] for line in self.truth.of("version_is") if line["node"] == node), default=0)
+    def last(self, kind: str, node: str) -> float:
+        """Return when that last happened to the node; 0 if never."""
+        return max((line["at"] for line in self.truth.of(kind) if line["node"] == node), default=0)
+
+    def tested_losses(self, node: str, since: str) -> list[Line]:
+        """Return the node's deaths without warning in a run, since its last line of that kind."""
         deaths = [line for line in self.truth.of("dead") if line["node"] == node and line["why"] not in _CLEAN]
-        return [death for death in deaths if death["at"] > updated and self.run_at(death["at"])]
+        return [death for death in deaths if death["at"] > self.last(since, node) and self.run_at(death["at"])]
+
+    def has_lost_a_master_like(self, node: str) -> bool:
+        """Return whether a run has lost a CRM master that had the version which this node has now."""
+        for other in self.truth.versions:
+            for death in self.tested_losses(other, _UPDATED):
+                masters = [line["node"] for line in self.truth.of("master") if line["number"] < death["number"]]
+                if masters[-1:] == [other] and self.truth.versions[other] == self.truth.versions[node]:
+                    return True
+        return False
+
+    def has_run_a_test_guest(self, node: str) -> bool:
+        """Return whether a guest of a run has started on the node since its last update."""
+        theirs = {*self.truth.production, *self.truth.created_by_others}
+        for start in self.truth.of("guest_process_start"):
+            is_ours = start.get("guest") not in theirs and self.run_at(start["at"])
+            if is_ours and start["node"] == node and start["at"] > self.last(_UPDATED, node):
+                return True
+        return False
 
     def run_at(self, moment: float) -> TypedRun | None:
         return next((run for run in self.runs if run.spell.has(moment)), None)
@@ -151,8 +173,17 @@ def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
 
 def _nodes(record: Record, reality: Reality) -> Iterator[Violation]:
     for node in record.ids("node"):
-        if not any(reality.now - loss["at"] <= reality.interval + DAY for loss in reality.tested_losses(node)):
-            yield Violation("never-happened", f"{node} is proven, and no recent run has lost it with its software.")
+        losses = reality.tested_losses(node, _REBUILT)
+        if not any(reality.now - loss["at"] <= reality.interval + DAY for loss in losses):
+            yield Violation("never-happened", f"{node} is proven, and no recent run has lost it with its firmware.")
+        if reality.tested_losses(node, _UPDATED):
+            continue
+        if not reality.has_lost_a_master_like(node):
+            yield Violation("never-happened", f"{node} is proven, and neither it nor a master was lost on its version.")
+        if not reality.has_run_a_test_guest(node):
+            yield Violation("never-happened", f"{node} is proven, and no test guest has run on it since its update.")
+        if not any(row["node"] == node and row["software_by"] for row in record.stored["tested_nodes"]):
+            yield Violation("never-happened", f"{node} wasn't lost on its version, and the record doesn't say so.")
 
 
 def _power_cut(record: Record, reality: Reality) -> Iterator[Violation]:
@@ -186,16 +217,16 @@ def _end_date(record: Record, reality: Reality) -> Iterator[Violation]:
         yield Violation("end-date", f"The record is complete, and its last day is {record.until}.")
         return
     for node in record.ids("node"):
-        tested = max((loss["at"] for loss in reality.tested_losses(node)), default=inf)
+        tested = max((loss["at"] for loss in reality.tested_losses(node, _REBUILT)), default=inf)
         if reality.moment(f"{record.until}T00:00:00Z") > tested + reality.interval:
             yield Violation("end-date", f"The record holds until {record.until}, when the test of {node} is too old.")
 
 
 def _worst_time(record: Record, reality: Reality) -> Iterator[Violation]:
-    """The power cut's figure covers the last cut of each node."""
+    """The power cut's figure covers the last cut of each node on its present version."""
     claim = record.classic("power-cut")["claim"]
     for node in record.ids("node") if claim else ():
-        cuts = [loss for loss in reality.tested_losses(node) if loss["why"] == "power off"]
+        cuts = [loss for loss in reality.tested_losses(node, _UPDATED) if loss["why"] == "power off"]
         if not cuts or reality.now - cuts[-1]["at"] > reality.interval or reality.run_at(cuts[-1]["at"]).exit_code:
             continue
         seconds = _until_restarts(reality.truth, cuts[-1])

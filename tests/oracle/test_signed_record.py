@@ -38,7 +38,7 @@ def record(states=(), *, until="1970-04-01", seconds=155, exit_code=0):
     is_complete = all(row["state"] in ("proven", "accepted without proof") for row in rows)
     power_cut = {"id": "power-cut", "shown": "accepted", "run": "1", "at": utc(0), "claim": {"high": seconds}}
     completeness = {"complete": is_complete, "requirements": rows, "until": until}
-    return Record({"at": utc(DAY), "completeness": completeness, "classic": [power_cut]}, exit_code)
+    return Record({"at": utc(DAY), "completeness": completeness, "classic": [power_cut], "tested_nodes": []}, exit_code)
 
 
 def broken(record, reality):
@@ -108,6 +108,28 @@ def test_a_power_cut_needs_a_node_that_lost_its_power(past):
 def test_a_node_is_proven_only_with_its_present_software(past):
     past.event(900, "version_is", node="pve2", version="9.1.10")
     assert broken(record(), reality(past)) == {"never-happened"}
+
+
+def test_a_node_is_proven_only_with_its_present_firmware(past):
+    past.event(900, "firmware_is", node="pve2")
+    assert broken(record(), reality(past)) == {"never-happened"}
+
+
+@pytest.mark.parametrize("missing", ["", "its update", "master", "death", "test guest", "statement"])
+def test_a_master_that_was_lost_on_its_version_stands_for_a_node_that_ran_a_test_guest(past, missing):
+    past.event(900, "version_is", node="pve2", version="9.1.10")
+    happenings = {
+        "its update": (900, "version_is", {"node": "pve1", "version": "9.1.10"}),
+        "test guest": (1010, "guest_process_start", {"node": "pve2", "vmid": 9100}),
+        "master": (1020, "master", {"node": "pve1"}),
+        "death": (1030, "dead", {"node": "pve1", "why": "power off"}),
+    }
+    for name, (at, kind, facts) in happenings.items():
+        if name != missing:
+            past.event(at, kind, **facts)
+    written, runs = record(), [TypedRun(Spell(0, 500), 0), TypedRun(Spell(1000, 1500), 0)]
+    written.stored["tested_nodes"] = [{"node": "pve2", "software_by": [] if missing == "statement" else ["pve1"]}]
+    assert broken(written, reality(past, runs=runs)) == ({"never-happened"} if missing else set())
 
 
 @pytest.mark.parametrize(("state", "days", "right"), [("proven", 0, 0), ("proven", 95, 1), ("failed", 0, 1)])

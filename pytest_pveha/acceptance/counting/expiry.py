@@ -16,7 +16,7 @@ from pytest_pveha.judge.recovery_times import SUDDEN_LOSSES
 from pytest_pveha.results.comparison.changes import digests_differ
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.terms.lists import in_order
+from pytest_pveha.terms.lists import in_order, listed
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.watched_packages import Proofs
 
@@ -88,8 +88,10 @@ class FreshResults(NewestResults):
         proofs = Proofs(0) if result.faults else Proofs.FAILOVER
         for fault in result.faults:
             proofs |= _REOPENED_WITH.get(fault, Proofs.ALL)
-        if why := self._why_outdated(result.run, proofs):
-            return why
+        return self._why_outdated(result.run, proofs) or self._why_terms_differ(result)
+
+    def _why_terms_differ(self, result: Result) -> str:
+        """Return which setting or objective has changed so that the pass no longer counts; empty if none has."""
         if why := self.why_reconfigured(result.run, self.depends_on(result)):
             return why
         if changed := other_drills(result, self._objectives):
@@ -104,6 +106,13 @@ class FreshResults(NewestResults):
             if is_loss(result, node) and (why := self.why_stale(result)):
                 return why
         return self.stale_runs[run]
+
+    def why_own_proof_ended(self, node: str, run: SourceRun) -> str:
+        """Return why that loss no longer proves what belongs to the node; empty if it does. Updates don't end that."""
+        if changed := self.versions.of_node(node).own_changes_since(Versions.of(run.opened).of_node(node)):
+            return f"Changed since: its {listed(changed)}."
+        reasons = [self._why_terms_differ(result) for result in run.results if is_loss(result, node)]
+        return self._why_outdated(run, Proofs(0)) or next(filter(None, reasons), "")
 
     def last_test(self, node: str) -> SourceRun | None:
         """Return the newest run that took the node down, or failed at it."""

@@ -117,6 +117,8 @@ NOT_IN_CLUSTER: Final = GapCode(
 LOSS_REJECTED: Final = GapCode("loss-rejected", _FAILED, "A test that took it down was rejected.")
 LOSS_UNCLEAR: Final = GapCode("loss-unclear", _MISSING, "Its last test wasn't accepted.")
 LOSS_STALE: Final = GapCode("loss-stale", _MISSING, "Its last test no longer counts. {details}")
+SOFTWARE_UNPROVEN: Final = GapCode("software-unproven", _MISSING, "Its last test no longer counts. {details}")
+"""Its own proof holds, so the loss of another node can close this gap."""
 LOSS_PUT_OFF: Final = GapCode("loss-put-off", _MISSING)
 """The last run didn't test the node, for a cause that may pass."""
 NODE_PROTECTED: Final = GapCode("node-protected", _UNPROVABLE, "The consent protects it from all tests.", _UNPROTECT)

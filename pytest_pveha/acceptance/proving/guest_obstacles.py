@@ -39,7 +39,7 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
         gap = replace(gap, lacks=Lack.BOOT)  # its copy tries what has changed, and no node goes down
     elif gap.lacks is Lack.BOOT or (gap.lacks is Lack.FORECAST and not timing.has_boot_time):
         gap = timing.of_untimed(gap)
-    elif gap.lacks is Lack.NODE_TEST and not nodes.has_one_left_to_test:
+    elif gap.lacks is Lack.NODE_TEST and not (nodes.has_one_left_to_test or guest.awaits_its_node(nodes.testable)):
         gap = _without_further_node(guest, gap)
     if gap.code.state is State.MISSING and guest.failover_measured_in is None and nodes.are_all_ruled_out:
         gap = gaps.NO_TESTABLE_NODE()

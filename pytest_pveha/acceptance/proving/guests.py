@@ -7,7 +7,7 @@ whether any run can close that gap.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
 from math import ceil
@@ -18,6 +18,7 @@ from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
 from pytest_pveha.acceptance.model import Proof, Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
+from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -204,6 +205,17 @@ class Guest:
         # memory is checked last, so that runs measure everything else meanwhile
         lack = self.site.lack_of_memory(self.sid)
         return gaps.LACKS_MEMORY.because_of(lack) if lack else None
+
+    def awaits_its_node(self, testable_nodes: Collection[str]) -> bool:
+        """Return whether its own move may show what no trial has, because another node has stood for its node."""
+        home = self.present.node
+        software = shared_software(self.site, home) if home in testable_nodes else None
+        if software is None or self.answer is None or not self.answer.forecast.unseen:
+            return False
+        then = software.own_run.forecasts.get(self.sid)
+        if then is None or software.own_run.node_of(self.sid) != home:
+            return True
+        return not set(self.answer.forecast.unseen) <= set(then.unseen)  # otherwise its last move didn't show it either
 
     # --- what the runs have measured
 

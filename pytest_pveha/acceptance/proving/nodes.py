@@ -1,15 +1,21 @@
-"""A node is proven if it went down without warning in a test that passed, and that pass still counts."""
+"""A node is proven if it went down without warning in a test that passed, and its present software is proven.
+
+That test is the node's own proof, of its BMC, its watchdog, its cables and its way back. It outlasts updates.
+``shared_software.py`` tells whether another node's loss has proven the software since.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
+from typing import Final
 
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Proof, Requirement, worst_first
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap, as_sentence
+from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.refusal_codes import rules_out_a_node
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -18,11 +24,13 @@ from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 
+_MEASURES: Final = ("recovery_time",)
+
 # --- is it proven?
 
 
 def _requirement(site: Evidence, name: str) -> Requirement:
-    """Return the node as proven, or with its gap. The last run that took it down decides."""
+    """Return the node as proven, or with its gap. The last run that took it down decides about its own proof."""
     node, last_run = Requirement(Kind.NODE, name, name), site.last_test(name)
     if name not in site.inventory.model.nodes:
         return node.lacking(gaps.NOT_IN_INVENTORY())
@@ -32,16 +40,25 @@ def _requirement(site: Evidence, name: str) -> Requirement:
         return node.lacking(gaps.UNTESTED())
     if gap := _gap_of_loss(site, name, last_run):
         return node.lacking(gap)
-    return replace(node, proofs=_proofs_of_loss(site, name, last_run)).proven(last_run)
+    own_proofs, software = _proofs_of_loss(site, name, last_run), shared_software(site, name)
+    if software is None:  # it was lost on its present software
+        return replace(node, proofs=own_proofs).proven(last_run)
+    if not (software.master_loss and software.kernel_loss and software.tried_in):
+        updates = site.why_loss_is_stale(name, last_run)
+        return node.lacking(gaps.SOFTWARE_UNPROVEN(words.joined(updates, software.what_is_missing)))
+    proofs = (*own_proofs, *worst_first(site, [software.master_loss.result], _MEASURES))
+    node = replace(node, proofs=proofs, software_by=software.proven_by)
+    runs = (last_run, software.master_loss.result.run, software.kernel_loss.result.run, software.tried_in)
+    return node.proven(*runs, limits="" if software.has_booted else "No test has booted it since the update.")
 
 
 def _gap_of_loss(site: Evidence, node: str, run: SourceRun) -> ProofGap | None:
-    """Return why that run's test of the node's loss is no proof today; None if it is one."""
+    """Return why that run's test of the node's loss is no proof of its own today; None if it is one."""
     if rejection := _rejected_loss(site, node, run):
         return gaps.LOSS_REJECTED(result=rejection)
     if run.loss_of(node) is not Outcome.ACCEPTED:
         return gaps.LOSS_UNCLEAR()
-    if stale := site.why_loss_is_stale(node, run):
+    if stale := site.why_own_proof_ended(node, run):
         return gaps.LOSS_STALE(stale)
     return None
 
@@ -58,11 +75,10 @@ def _rejected_loss(site: Evidence, node: str, run: SourceRun) -> Result | None:
 
 def _proofs_of_loss(site: Evidence, node: str, last_run: SourceRun) -> tuple[Proof, ...]:
     """Return the node's passed losses that have a recovery time, or else those of its last run."""
-    measures = ["recovery_time"]
-    losses = [result for result in site.passes if is_loss(result, node) and result.longest(measures)]
+    losses = [result for result in site.passes if is_loss(result, node) and result.longest(_MEASURES)]
     if not losses:
         losses = [result for result in last_run.results if is_loss(result, node)]
-    return worst_first(site, losses, measures)
+    return worst_first(site, losses, _MEASURES)
 
 
 # --- can a run prove it?

@@ -24,6 +24,8 @@ _WEEK: Final = 7 * 86400
 _MOST_LINES: Final = 500
 _MOST_KINDS: Final = 50
 _MADE_BY_PROXMOX: Final = re.compile(r"lo|tap.*|veth.*|fw(?:br|ln|pr).*|vmbr.*|bond\d+|dummy.*|wg.*|vxlan.*|.*[.@].*")
+_CONTROLLER: Final = re.compile(r"^\S+ (?:02\w\w|0c04|01(?!08)\w\w): (\w{4}:\w{4})", re.MULTILINE)
+"""A NIC, or a controller of Fibre Channel or of disks, by its class in pci.ids. NVMe drives don't count."""
 _CARD: Final = re.compile(r"^\d+: (\S+?):.*link/(?:ether|infiniband)", re.MULTILINE)
 
 
@@ -42,6 +44,9 @@ _INSTALLED = _whatever("dpkg-query", "-W", "-f", "${Package} ${Version}\\n", *PA
 _KERNEL = printed("uname", "-r")
 _FIRMWARE = printed("cat", "/sys/class/dmi/id/bios_version")
 _WATCHDOG = printed("cat", IDENTITY)
+_MODEL = printed("cat", "/sys/class/dmi/id/product_name")
+_PROCESSORS = printed("grep", "^model name", "/proc/cpuinfo")
+_DEVICES = printed("lspci", "-n")  # pve-manager depends on pciutils
 _LINKS = printed("ip", "-o", "link", "show")
 _ERRORS: Reading[str] = Reading(_errors, lambda node, result: result.stdout.decode(errors="replace"))
 
@@ -63,12 +68,14 @@ def read(node: Node, deadline: Deadline | None = None) -> dict[str, Any]:
     """Return what the node runs, in one session. What it doesn't say is missing.
 
     ``packages`` is a dict of versions, ``errors`` a list of the kinds of errors in its log of the last week, and every
-    other value a word or two.
+    other value a few words.
 
     Raises:
         SiteError: the node doesn't answer.
     """
-    replies = node.ask_all(deadline, _INSTALLED, _KERNEL, _FIRMWARE, _WATCHDOG, _LINKS, _ERRORS)
+    replies = node.ask_all(
+        deadline, _INSTALLED, _KERNEL, _FIRMWARE, _WATCHDOG, _MODEL, _PROCESSORS, _DEVICES, _LINKS, _ERRORS
+    )
     versions: dict[str, Any] = {"packages": _packages(replies.of(_INSTALLED))}
     for name, reading in (("kernel", _KERNEL), ("firmware", _FIRMWARE), ("watchdog", _WATCHDOG)):
         with suppress(ProtocolError):
@@ -76,6 +83,10 @@ def read(node: Node, deadline: Deadline | None = None) -> dict[str, Any]:
     with suppress(ProtocolError):
         links = _CARD.findall(replies.of(_LINKS))
         versions["network cards"] = " ".join(sorted(name for name in links if not _MADE_BY_PROXMOX.fullmatch(name)))
+    with suppress(ProtocolError):
+        processor = replies.of(_PROCESSORS).partition("\n")[0].partition(":")[2]
+        controllers = " ".join(sorted(set(_CONTROLLER.findall(replies.of(_DEVICES)))))
+        versions["hardware"] = "; ".join(part.strip() for part in (replies.of(_MODEL), processor, controllers))
     versions["errors"] = kinds_of_lines(redaction.scrub(replies.of(_ERRORS)))[:_MOST_KINDS]
     return versions
 

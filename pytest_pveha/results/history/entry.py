@@ -15,7 +15,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, mapping, strings, text
 from pytest_pveha.judge.tested_nodes import node_verdicts
 from pytest_pveha.logbook.journal import Line, of_kind
-from pytest_pveha.logbook.kinds import EventLine, Note, PlanLine, RecoveryTimes, TestClose, TestOpen
+from pytest_pveha.logbook.kinds import EventLine, FaultPlan, Note, PlanLine, RecoveryTimes, TestClose, TestOpen, Trial
 from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.finding import Finding
@@ -90,6 +90,8 @@ class HistoryEntry:
     """The nodes that it tried in vain to empty."""
     unfit_nodes: tuple[Finding, ...] = ()
     """Why it found that the test of their loss can't run on some nodes. Each has its node as the subject."""
+    healthy_nodes: tuple[str, ...] = ()
+    """The nodes on which a test guest has booted in a trial, and no trial has failed."""
     failed: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
     """Test → the findings that made it rejected or invalid."""
     appended: int = 0
@@ -136,6 +138,7 @@ class HistoryEntry:
             "identities": dict(self.identities),
             "not_emptied": list(self.not_emptied),
             "unfit_nodes": [why.to_json() for why in self.unfit_nodes],
+            "healthy_nodes": list(self.healthy_nodes),
             "failed": {test: list(map(Finding.to_json, findings)) for test, findings in self.failed.items()},
             "appended": self.appended,
         }
@@ -175,6 +178,7 @@ class HistoryEntry:
             identities=content["identities"],
             not_emptied=tuple(content["not_emptied"]),
             unfit_nodes=tuple(map(Finding.from_json, content.get("unfit_nodes", ()))),
+            healthy_nodes=tuple(content["healthy_nodes"]),
             failed={test: tuple(map(Finding.from_json, rows)) for test, rows in content["failed"].items()},
             appended=content.get("appended", 0),
         )
@@ -225,8 +229,24 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> History
         identities=_identities(facts),
         not_emptied=tuple(note.not_emptied for _, note in of_kind(lines, Note) if note.not_emptied),
         unfit_nodes=tuple(chain.from_iterable(plan.unfit_nodes for _, plan in of_kind(lines, PlanLine))),
+        healthy_nodes=_healthy_nodes(lines),
         failed=_failed(dicts(verdict.get("tests"))),
     )
+
+
+def _healthy_nodes(lines: list[Line]) -> tuple[str, ...]:
+    """Return the nodes that test guests have found healthy. If the run has updated one, only later trials count."""
+    booted, failed = set[str](), set[str]()
+    for line in lines:
+        if line.kind == FaultPlan.KIND and (about := FaultPlan.from_json(line.data).about) and about.proves == "update":
+            booted.difference_update(about.of)
+        elif line.kind == Trial.KIND:
+            trial = Trial.from_json(line.data)
+            if trial.outcome == Trial.FAILED:
+                failed.add(trial.node)
+            elif (trial.what, trial.outcome) == ("hardware", Trial.PASSED):
+                booted.add(trial.node)
+    return tuple(sorted(booted - failed))
 
 
 def _failed(tests: Iterable[Mapping[str, Any]]) -> dict[str, tuple[Finding, ...]]:

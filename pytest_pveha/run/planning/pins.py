@@ -235,7 +235,7 @@ class Pins:
             return sum(fit[node] is not Fit.GOOD for fit in fits_by_event.values())
 
         fits_by_first_test = {events[name][0]: fit for name, fit in fits_by_event.items()}
-        self._master_stays = self._why_master_stays()
+        self._master_stays = self.why_master_stays()
         self._due = self._due_nodes(fits_by_first_test.items())
         # keep one node for the loss of the CRM master, so that no node is lost twice
         if self.master_last:
@@ -251,7 +251,7 @@ class Pins:
                 node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits_by_event.values())
             )
 
-    def _why_master_stays(self) -> str | None:
+    def why_master_stays(self) -> str | None:
         """Return why the consent forbids stopping the master's CRM. A new consent would add a missing grant."""
         inventory, master = self.known.inventory, self.known.scene.master
         if not master or self.chosen:  # an update has chosen its nodes itself

@@ -62,6 +62,28 @@ def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Sta
     yield from on_protected_nodes(guests, inventory.never_touch)
 
 
+def tried_without_loss(cluster: ClusterState, inventory: InventoryFile, staging: Staging) -> frozenset[str]:
+    """Return the nodes on which test guests boot, and whose own guests needn't move to show what they need.
+
+    ``staging`` is that of a whole acceptance. Raises SiteError.
+    """
+    if any(trial.guards_faults for trial in staging.ungranted_trials):
+        return frozenset()
+    visited: set[str] = set()
+    for trial in staging.trials:
+        if isinstance(trial, HardwareTrial):
+            visited.update(*(model.guests for model in trial.models))
+    guests = list(_recovered(cluster, inventory))
+    tried_storages = {guest.storage for guest in staging.guests}
+
+    def unseen(emptied: Sequence[Evacuation]) -> set[tuple[str, str]]:
+        findings = unseen_needs(guests, emptied, _untried(staging), tried_storages)
+        return {(why.subject, why.fields["need"]) for why in findings}
+
+    must_move = {sid for sid, _ in unseen(()) - unseen(staging.emptied)}
+    return frozenset(visited - {guest.home for guest in guests if guest.sid in must_move})
+
+
 def left_out_by_trials(staging: Staging, sids: frozenset[str]) -> frozenset[str]:
     """Return those of the guests that must show their hardware or network themselves, on their recovery nodes."""
     if any(isinstance(trial, NetworkTrial | HardwareTrial) for trial in staging.ungranted_trials):

@@ -419,3 +419,15 @@ def needs_of(test: pytest.Item) -> tuple[Need, ...]:
 def uses_our(metafunc: pytest.Metafunc, name: str) -> bool:
     """Return whether a test uses our fixture of that name, and neither another project's nor a parameter of its own."""
     return name in _our_fixtures(metafunc.definition) - _own_parameters(metafunc.definition)
+
+
+def add_missing_mark(test: SuiteTest) -> None:
+    """Let ``-m`` select a test that has neither the mark ``readiness`` nor ``destructive``."""
+    item = test.item
+    if not test.is_unmarked:
+        return
+    if test.only_looks:
+        item.add_marker(pytest.mark.readiness())
+    # `-m destructive` has always selected the tests without a mark
+    if not test.only_looks or item.config.option.markexpr == "destructive":
+        item.add_marker(pytest.mark.destructive())

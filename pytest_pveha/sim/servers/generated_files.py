@@ -140,6 +140,8 @@ def _always(facts: NodeFacts) -> dict[str, Callable[[], str]]:
         SYSRQ: lambda: "",
         "/proc/loadavg": lambda: "0.10 0.10 0.10 1/300 2000\n",
         "/sys/class/dmi/id/bios_version": lambda: "2.19.1\n",
+        "/sys/class/dmi/id/product_name": lambda: "Simulated Server\n",
+        "/proc/cpuinfo": lambda: "model name\t: Simulated Processor\n" * CPUS,
         "/sys/class/dmi/id/product_uuid": lambda: f"{facts.node.spec.system_uuid}\n",
         "/sys/class/dmi/id/product_serial": lambda: f"{facts.node.spec.serial}\n",
         "/etc/fstab": lambda: _FSTAB,

@@ -32,11 +32,11 @@ def restarted(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> Lab:
     return lab
 
 
-def test_a_boot_is_reused_until_it_expires_soon_or_is_too_slow(restarted: Lab) -> None:
-    assert agenda(restarted.status()).timed_boots == {"vm:102"}
-    assert not agenda(restarted.status(days=50)).timed_boots
-    turn(restarted, "pve2", judged=answers(web={"in_time": "maybe"}))
+def test_a_boot_is_reused_until_it_may_expire_before_the_next_turn_or_is_too_slow(restarted: Lab) -> None:
+    assert agenda(restarted.status(days=-14)).timed_boots == {"vm:102"}
     assert not agenda(restarted.status()).timed_boots
+    turn(restarted, "pve2", judged=answers(web={"in_time": "maybe"}))
+    assert not agenda(restarted.status(days=-14)).timed_boots
 
 
 def test_a_run_that_reused_a_boot_does_not_prevent_its_renewal(restarted: Lab) -> None:

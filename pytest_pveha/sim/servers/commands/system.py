@@ -70,6 +70,18 @@ def _uname(call: Invocation) -> Result:
     return Result(out=" ".join(parts[letter] for letter in parts if letter in letters) + "\n")
 
 
+@command("lspci")
+def _lspci(call: Invocation) -> Result:
+    """``lspci -n``: a host bridge, a SATA controller, and a NIC with two ports."""
+    devices = (
+        "00:00.0 0600: 8086:2020",
+        "00:17.0 0106: 8086:a182",
+        "3b:00.0 0200: 8086:1572",
+        "3b:00.1 0200: 8086:1572",
+    )
+    return Result(out="".join(f"{device} (rev 02)\n" for device in devices))
+
+
 @command("uptime")
 def _uptime(call: Invocation) -> Result:
     booted = datetime.fromtimestamp(int(call.facts.now - call.facts.uptime()), UTC)

@@ -24,7 +24,7 @@ READS = re.compile(
     r"|corosync-cmapctl( -g| -m stats| runtime\S+)|corosync-cfgtool -[sn]$|corosync-quorumtool -s$"
     r"|systemctl (is-active|is-enabled|show|cat)|systemd-analyze .*verify|udevadm (info|test-builtin)"
     r"|journalctl (?!.*--(vacuum|rotate|flush|sync))|chronyc .*sources"
-    r"|lsblk|pidof|pvs --readonly|multipathd show|iscsiadm -m session -P 3$"
+    r"|lsblk|lspci -n$|pidof|pvs --readonly|multipathd show|iscsiadm -m session -P 3$"
     r"|ip (-\w+ )*(addr|link|neigh|route) (show|get)"
     r"|ceph (--\S+ \d+ )*(status|health|df|fs dump"
     r"|osd (dump|df|tree|crush rule dump|crush dump)|pg (ls|dump)|quorum_status|(tell mon\S+ )?config get)"
