@@ -33,7 +33,7 @@ from pytest_pveha.logbook.evidence.verify import Recomputation, sources_of
 from pytest_pveha.logbook.rules import RULES, rules_of
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.folder import CantJudgeHere
-from pytest_pveha.results.report.words import count
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.sealed import JOURNAL
 
@@ -207,4 +207,4 @@ def _report_rows(folder: Path, content: bytes, inputs: RecordInputs, result: Rec
     for text in rows[:_MOST_ROWS]:
         result.fails(RECORD, text)
     if further := rows[_MOST_ROWS:]:
-        result.fails(RECORD, f"has {count(len(further), 'more difference')}")
+        result.fails(RECORD, f"has {counted(len(further), 'more difference')}")
