@@ -25,7 +25,7 @@ from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 
 ROOT = Path(__file__).parents[1]
-PAGES = sorted((ROOT / "docs").rglob("*.md"))
+PAGES = sorted([*(ROOT / "docs").rglob("*.md"), *(ROOT / "contributing").glob("*.md")])
 BLOCK = re.compile(r"^<!-- generated: (\S+) -->\n.*?^<!-- end -->$", re.M | re.S)
 Row = tuple[str, ...]
 

@@ -6,7 +6,7 @@ A line is one JSON object in canonical form (sorted keys, no spaces, UTF-8)::
 
 ``prev`` is the SHA-256 of the whole previous line without its newline (64 zeros in the first line). ``sum`` is the
 SHA-256 of this line as it would be without ``sum``: it guards the last line, which no later line does yet.
-Fields and kinds: docs/reference/journal.md.
+Fields and kinds: contributing/journal.md.
 """
 
 from __future__ import annotations

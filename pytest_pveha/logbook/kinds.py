@@ -1,4 +1,4 @@
-"""One model for each kind of journal line, shared by the writers and the readers. Format: docs/reference/journal.md.
+"""One model for each kind of journal line, shared by the writers and the readers. Format: contributing/journal.md.
 
 Times named ``low``, ``high``, ``before``, ``after``, ``first``, ``last``, ``first_end`` and ``last_end`` are monotonic
 nanoseconds of the journal's own clock.

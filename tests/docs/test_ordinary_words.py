@@ -28,7 +28,6 @@ KEPT = re.compile(
     """,
     re.VERBOSE,
 )
-FOR_CONTRIBUTORS = {ROOT / "docs" / "explanation" / "architecture.md"}
 NOT_FOR_USERS = (PACKAGE / "handles" / "programs", PACKAGE / "sim" / "servers" / "commands")
 """Programs for the nodes, and their simulation. A load's lease there is no lock."""
 
@@ -50,7 +49,7 @@ def texts_of(source: str) -> Iterator[str]:
 
 
 def test_no_page_has_an_internal_word() -> None:
-    pages = {ROOT / "README.md", ROOT / "SECURITY.md", *(ROOT / "docs").rglob("*.md")} - FOR_CONTRIBUTORS
+    pages = {ROOT / "README.md", ROOT / "SECURITY.md", *(ROOT / "docs").rglob("*.md")}
     assert ROOT / "docs" / "reference" / "cli.md" in pages
     found = {page.name: internal_words(page.read_text(encoding="utf-8")) for page in pages}
     assert {name: hits for name, hits in found.items() if hits} == {}

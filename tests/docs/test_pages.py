@@ -13,8 +13,9 @@ import pytest
 from pytest_pveha.cli import parsed, parser
 
 ROOT = Path(__file__).parents[2]
-PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "contributing").glob("*.md")])
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
+NAMED_PAGE = re.compile(r"\b(?:docs|contributing)/[\w/-]+\.md")
 FENCE = re.compile(r"^```.*?^```", re.M | re.S)
 
 
@@ -55,11 +56,23 @@ def test_sections_that_the_code_names_exist() -> None:
     named = {
         (page, heading)
         for path in (ROOT / "pytest_pveha").rglob("*.py")
-        for page, heading in re.findall(r'(docs/\S+\.md), "([^"]+)"', path.read_text(encoding="utf-8"))
+        for page, heading in re.findall(r'((?:docs|contributing)/\S+\.md), "([^"]+)"', path.read_text(encoding="utf-8"))
     }
     assert ("docs/explanation/method.md", "Outages") in named
     pages = {page: (ROOT / page).read_text(encoding="utf-8") for page, _ in named}
     assert {(page, heading) for page, heading in named if not re.search(rf"^#+ {heading}$", pages[page], re.M)} == set()
+
+
+def test_pages_that_the_code_names_exist() -> None:
+    """A message, a comment or an example sends nobody to a page that is gone."""
+    named = set()
+    for folder in ("pytest_pveha", "suites", "inventories", "systemd", "tests/oracle", "tests/support"):
+        for path in (ROOT / folder).rglob("*"):
+            if path.is_file() and path.suffix != ".pyc":
+                named.update(NAMED_PAGE.findall(path.read_text(encoding="utf-8", errors="replace")))
+    named.update(NAMED_PAGE.findall((ROOT / "Jenkinsfile").read_text(encoding="utf-8")))
+    assert "docs/reference/inventory.md" in named
+    assert {page for page in named if not (ROOT / page).is_file()} == set()
 
 
 def test_broken_links_are_found(tmp_path: Path) -> None:

@@ -32,6 +32,7 @@ import pytest_pveha
 HERE = Path(__file__).parent
 ROOT = Path(pytest_pveha.__file__).parents[1]
 PAGES = ("fixtures.md", "faults.md")
+ALL_PAGES = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *(ROOT / "contributing").glob("*.md")]
 CHANCE = {
     "bmc.identity",
     "cluster.request",
@@ -89,7 +90,7 @@ def _imports() -> Iterator[tuple[str, str | None]]:
 
     for path in (ROOT / "suites").rglob("*.py"):
         yield from ((name, described(resolved(name))) for name in _imported(path.read_text(encoding="utf-8")))
-    for path in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]:
+    for path in ALL_PAGES:
         text = path.read_text(encoding="utf-8")
         blocks = [textwrap.dedent(block) for block in re.findall(r"^ *```python\n(.*?)^ *```", text, re.M | re.S)]
         blocks += re.findall(r"^ +(from pytest_pveha\S* import .*)", text, re.M)
@@ -165,7 +166,7 @@ def _said_as_code() -> set[str]:
     from interface import WORD
 
     found: set[str] = set()
-    for path in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]:
+    for path in ALL_PAGES:
         text = path.read_text(encoding="utf-8")
         blocks = re.compile(r"^```.*?^```|^    \S.*?$", re.M | re.S)
         for code in [*blocks.findall(text), *re.findall(r"`([^`]+)`", blocks.sub("", text))]:

@@ -17,7 +17,7 @@ _MOST: Final = 20
 """How many changes of one kind are listed."""
 
 _PARTIAL: Final = "+secret"
-"""Suffix of the digests that leave out a secret; docs/reference/journal.md has the format."""
+"""Suffix of the digests that leave out a secret; contributing/journal.md has the format."""
 
 
 def opening(folder: Path) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.logbook.volatile import VOLATILE_KEYS
 
 DOCS = Path(__file__).parents[3] / "docs"
-JOURNAL = (DOCS / "reference" / "journal.md").read_text(encoding="utf-8")
+JOURNAL = (DOCS.parent / "contributing" / "journal.md").read_text(encoding="utf-8")
 API = (DOCS / "reference" / "api.md").read_text(encoding="utf-8")
 METHOD = (DOCS / "explanation" / "method.md").read_text(encoding="utf-8")
 
