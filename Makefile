@@ -48,7 +48,7 @@ help:
 	@echo "make corpus    play the demo's night, every planted defect and every healthy site again, and store their journals in"
 	@echo "               tests/corpus (half an hour); ONLY=NAME plays the defects and sites with that name"
 	@echo "make corpus-results  store today's results of these journals, after a correction of the judge"
-	@echo "make pages     the catalogue and the meanings of the inventory's keys, from the code into docs/reference"
+	@echo "make pages     the generated parts of the manual, from the code"
 	@echo "make lock      the lock files anew from pyproject.toml (needs uv)"
 	@echo "make clean     without .venv and caches; reports stay"
 
@@ -223,7 +223,6 @@ COMPILE := uv pip compile --quiet --no-config --universal --generate-hashes --py
 pages: $(VENV)/dev.stamp
 	$(BIN)/python docs/update_tables.py
 	$(BIN)/python docs/update_api.py
-	$(BIN)/python docs/update_cli.py
 	$(BIN)/python docs/update_blocks.py
 
 lock:

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha import plugin
+from pytest_pveha import cli, plugin
 from pytest_pveha.hooks import fixtures
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.logbook.kinds import KINDS
@@ -28,6 +28,8 @@ ROOT = Path(__file__).parents[1]
 PAGES = sorted([*(ROOT / "docs").rglob("*.md"), *(ROOT / "contributing").glob("*.md")])
 BLOCK = re.compile(r"^<!-- generated: (\S+) -->\n.*?^<!-- end -->$", re.M | re.S)
 Row = tuple[str, ...]
+PASSED_ON = ("--pveha-inventory", "--pveha-plan", "--pveha-no-connect", "--pveha-update")
+"""The beginnings of the options that only our own commands pass to pytest."""
 
 
 def _summary(thing: object) -> str:
@@ -60,6 +62,12 @@ def _fixtures() -> Iterator[Row]:
             yield f"`{name}`", marker.scope.replace("function", "test"), _summary(member)
 
 
+def _commands() -> Iterator[Row]:
+    yield "command", "what it does"
+    for name, meaning in re.findall(r"^  (\w+) +(.+)$", cli.parser(lists_all=True).description or "", re.M):
+        yield f"`pveha {name}`", meaning
+
+
 def _options() -> Iterator[Row]:
     yield "option", "meaning"
     yield "`--inventory FILE`", "the cluster under test"
@@ -67,6 +75,8 @@ def _options() -> Iterator[Row]:
     plugin.pytest_addoption(parser)
     for option in parser.getgroup("pveha").options:
         name, about = option.names()[0], option.attrs()
+        if name.startswith(PASSED_ON):
+            continue
         value, meaning = about.get("metavar") or "", about["help"]
         if choices := about.get("choices"):
             value = name.removeprefix("--pveha-").upper()
@@ -92,6 +102,7 @@ TABLES: dict[str, list[Row]] = {
     "fault-kinds": [("kind", "covers"), *((f"`{kind}`", meaning) for kind, meaning in FAULT_KINDS.items())],
     "headlines": [*_headlines()],
     "fixtures": [*_fixtures()],
+    "commands": [*_commands()],
     "options": [*_options()],
 }
 

@@ -18,7 +18,6 @@ from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.base import meaning
 from pytest_pveha.inventory.driver import Driver
 from pytest_pveha.inventory.findings import inner_type
-from pytest_pveha.results.report.words import scenario
 from pytest_pveha.run.planning import catalogue
 
 REFERENCE = Path(__file__).parent / "reference"
@@ -59,22 +58,14 @@ def updated(page: Path) -> str:
 def catalogue_page() -> str:
     """Return the text of the catalogue."""
     lines = [
-        "# Tests and checks",
+        "# Tests",
         "",
-        "`make pages` writes this page, and `pveha list` prints the same. A duration is for one node or",
-        "guest; `pveha plan` adds them up for your site. Tests that share a fault take that time only once.",
+        "The tests are grouped by what they take away, in the order in which they run. Select one by its name, as in",
+        "`-k test_failback`. `pveha list` also prints their durations, and every readiness check.",
     ]
     for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
-        lines += ["", f"## Tests that risk {risk}" if risk else "## Tests that only read", ""]
-        lines += ["| test | promise | duration |", "| --- | --- | --- |"]
-        lines += [f"| [{scenario(test.id)}](../../{test.file}) | {test.promise} | {test.takes} |" for test in tests]
-    lines += ["", "## Readiness checks", "", "Those with * block: they can refuse faults.", ""]
-    lines += ["| code | check | level | promise |", "| --- | --- | --- | --- |"]
-    lines += [
-        f"| `{check.code.name}`{' *' * check.blocks} | {check.short} | {check.level} | {check.title} |"
-        for check in catalogue.checks()
-        if check.ask.__module__.startswith("pytest_pveha.")
-    ]
+        lines += ["", f"## {str(risk).capitalize()}" if risk else "## Tests that only read", ""]
+        lines += [f"* [`{test.id.rpartition('::')[2]}`](../../{test.file}): {test.promise}" for test in tests]
     return "\n".join(lines) + "\n"
 
 

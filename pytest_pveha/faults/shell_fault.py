@@ -41,7 +41,7 @@ NO_RESULT = 124
 
 _KIND = re.compile(r"[a-z][a-z0-9]*(-[a-z0-9]+)*")
 _FIRST_PROGRAM = re.compile(r"\s*([\w./-]+)(\s|$)")
-_SIMULATOR_HINT = "Simulated nodes know only the commands and services that docs/how-to/extend.md lists"
+_SIMULATOR_HINT = "Simulated nodes know only the commands and services that docs/reference/simulator.md lists"
 
 
 @dataclass(frozen=True, slots=True)

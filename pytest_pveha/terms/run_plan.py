@@ -1,4 +1,4 @@
-"""The plan of a run as a value: its tests, its moves and its price. Its JSON is described in docs/reference/plan.md.
+"""The plan of a run as a value: its tests, its moves and its price. Its JSON is described in contributing/formats.md.
 
 A field has a default if the plans of earlier versions lack its key, or if a plan only sometimes has it.
 """

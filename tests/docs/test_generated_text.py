@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from docs import update_blocks, update_cli
+from docs import update_blocks
 
 
 def test_generated_text_is_that_of_the_code() -> None:
     """``make pages`` writes it."""
-    assert update_cli.PAGE.read_text(encoding="utf-8") == update_cli.page()
     for page in update_blocks.PAGES:
         text = page.read_text(encoding="utf-8")
         assert text == update_blocks.updated(text), page.name

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
 from types import UnionType
 from typing import Any, Literal, Union, get_args, get_origin
 
+import pytest
 from pydantic.fields import FieldInfo
 
 from docs.update_tables import CATALOGUE, PAGES, catalogue_page, fields, updated
-from pytest_pveha.inventory import FAULT_KINDS, Inventory, load, values
+from pytest_pveha import cli
+from pytest_pveha.inventory import FAULT_KINDS, Inventory, json_schema, load, values
+from pytest_pveha.inventory.base import meaning
+from pytest_pveha.run.planning import catalogue
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
 ROW = re.compile(r"^\| `([\w.]+)` \| (.*?) \| (.*?) ?\| (.*?) ?\|$", re.M)
@@ -40,10 +45,20 @@ FIELDS = dict(fields(Inventory))
 
 
 def test_every_block_and_key_is_documented() -> None:
-    """The pages have each key of each block once, and no other."""
+    """The pages have each key of each block once, and no other. Of the simulator's keys, they have a selection."""
     page = (REFERENCE / "inventory.md").read_text(encoding="utf-8")
     assert set(blocks(page)) == set(Inventory.model_fields)
-    assert set(DOCUMENTED) == set(FIELDS)
+    assert set(DOCUMENTED) <= set(FIELDS)
+    assert [key for key in FIELDS if key not in DOCUMENTED and not key.startswith("simulator.")] == []
+
+
+def test_the_schema_explains_every_key_of_the_simulator() -> None:
+    """``pveha schema inventory`` has those that the page leaves out."""
+    schema = json.dumps(json_schema())
+    for key, field in FIELDS.items():
+        if key.startswith("simulator."):
+            assert meaning(field), key
+            assert json.dumps(meaning(field)) in schema, key
 
 
 def test_meanings_are_those_of_the_models() -> None:
@@ -54,6 +69,14 @@ def test_meanings_are_those_of_the_models() -> None:
 def test_the_catalogue_is_that_of_the_suites() -> None:
     """``make pages`` writes it."""
     assert CATALOGUE.read_text(encoding="utf-8") == catalogue_page()
+
+
+def test_the_list_has_every_readiness_check(capsys: pytest.CaptureFixture[str]) -> None:
+    """The catalogue leaves them to ``pveha list``."""
+    assert cli.main(["list", "--verbose"]) == 0
+    printed = " ".join(capsys.readouterr().out.split())
+    for check in catalogue.checks():
+        assert f"{'* ' * check.blocks}{check.code.name} {check.level} {check.short} {check.title}" in printed
 
 
 def choices(annotation: Any) -> set[str]:
@@ -94,15 +117,15 @@ def mistakes(field: FieldInfo, value: str, default: str) -> Iterator[str]:
 
 def test_choices_and_defaults_are_right() -> None:
     """Each row has its key's choices, and its default or whether it is required."""
-    wrong = [f"{key} {said}" for key, field in FIELDS.items() for said in mistakes(field, *DOCUMENTED[key][:2])]
+    wrong = [f"{key} {said}" for key, row in DOCUMENTED.items() for said in mistakes(FIELDS[key], *row[:2])]
     assert wrong == []
 
 
 def test_every_kind_of_fault_is_explained() -> None:
     """The table explains every kind of fault that a consent can allow."""
     page = (REFERENCE / "inventory.md").read_text(encoding="utf-8")
-    for kind, meaning in FAULT_KINDS.items():
-        assert f"| `{kind}` | {meaning} |" in page
+    for kind, covers in FAULT_KINDS.items():
+        assert f"| `{kind}` | {covers} |" in page
 
 
 def test_the_minimal_inventory_is_valid_and_spares_production() -> None:

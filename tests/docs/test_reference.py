@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import inspect
 import re
 from pathlib import Path
@@ -9,6 +10,7 @@ from types import ModuleType
 
 import pytest
 
+from docs.update_blocks import PASSED_ON
 from pytest_pveha.faults.catalogue import FAULTS, Faults
 from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED, WARNED
@@ -31,9 +33,10 @@ from tests.unit.run.selection.stand_ins import planned
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs" / "reference"
+GUIDE = ROOT / "contributing"
 
 
-def section(page: str, heading: str) -> str:
+def section(page: str | Path, heading: str) -> str:
     """What stands under a heading of a reference page, up to the next of its kind or higher."""
     text = (REFERENCE / page).read_text(encoding="utf-8")
     level, _, _ = heading.partition(" ")
@@ -52,22 +55,24 @@ def rows(text: str) -> dict[str, list[str]]:
 
 
 def test_every_option_is_documented(pytestconfig: pytest.Config) -> None:
-    """The table of options has each of ours, with its choices, and no other."""
+    """``pytest --help`` explains each of ours. The table has those that users type, with their choices."""
     group = pytestconfig._parser.getgroup("pveha")
     there = {name for option in group.options for name in option.names()}
     assert "--pveha-inventory" in there
-    table = rows(section("options.md", "## Options"))
-    assert {cell.split()[0] for cell in table} == there | {"--inventory"}
+    assert all(option.attrs()["help"] not in (None, argparse.SUPPRESS) for option in group.options)
+    table = rows(section("cli.md", "## Options of a run"))
+    typed = {name for name in there if not name.startswith(PASSED_ON)}
+    assert {cell.split()[0] for cell in table} == typed | {"--inventory"}
     assert re.findall(r"`([a-z-]+)`", table["--pveha-scope SCOPE"][1])[: len(SCOPES)] == list(SCOPES)
 
 
 def test_every_setting_and_variable_is_documented() -> None:
     """The ini key, and each environment variable that the code reads."""
     source = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "pytest_pveha").rglob("*.py"))
-    assert rows(section("options.md", "## Settings")).keys() == set(re.findall(r'addini\("(\w+)"', source))
+    assert rows(section("cli.md", "## Settings")).keys() == set(re.findall(r'addini\("(\w+)"', source))
     read = set(re.findall(r'environ(?:\.get\(|\[)"(PVEHA_\w+)"', source))
     assert "PVEHA_STATE" in read
-    assert rows(section("options.md", "## Environment")).keys() == read
+    assert rows(section("cli.md", "## Environment")).keys() == read
 
 
 def test_every_refused_option_is_documented() -> None:
@@ -76,7 +81,7 @@ def test_every_refused_option_is_documented() -> None:
     refused = set(re.findall(r'"(--?[a-z=-]+) \([^"]+\)"', source))  # each with its reason
     assert {"-n", "--count"} <= refused
     assert refused <= set(
-        re.findall(r"`(-[^`]+)`", section("options.md", "## Options of pytest").partition("**Refused**")[2])
+        re.findall(r"`(-[^`]+)`", section("cli.md", "## Options of pytest").partition("**Refused**")[2])
     )
 
 
@@ -176,10 +181,10 @@ def test_every_verdict_is_documented() -> None:
 
 def test_every_exit_code_is_documented() -> None:
     """Ours and pytest's: each has a row."""
-    table = rows(section("verdicts.md", "## Exit codes of pytest"))
+    table = rows(section("verdicts.md", "## Exit codes"))
     codes = {int(code) for code in pytest.ExitCode if int(code) <= 5} | {exit_code(verdict) for verdict in WORST_FIRST}
     codes |= {UNRECORDED, REGRESSION, WARNED}
-    assert {int(code) for code in table} == codes
+    assert {int(code) for code, cells in table.items() if cells[1]} == codes
 
 
 def test_every_headline_is_documented() -> None:
@@ -199,7 +204,7 @@ def test_every_key_of_the_plan_is_documented() -> None:
     declared = Declared("one node", 60.0, ("power-cut",), in_a_row=1)
     subject = planned("test.py::test_power[pve1]", "It is fenced.", declared, node="pve1")
     document = plan(site, scene, "all", [subject]).to_json()
-    upper, _, lower = section("plan.md", "## The plan as a file").partition("Each of `tests`:")
+    upper, _, lower = section(GUIDE / "formats.md", "## The plan as a file").partition("Each of `tests`:")
     listed = {"price", "production", "test_guests", "emptied", "trials"}
 
     def keys(text: str) -> set[str]:

@@ -21,7 +21,7 @@ from pytest_pveha.handles.wire.ssh import Ssh, quote
 _NOT_FOUND = 127
 """The shell's exit status for a command that is not there (POSIX.1-2024, Shell Command Language, 2.8.2)."""
 
-_PLAYED = "docs/how-to/extend.md says what simulated nodes can be asked"
+_PLAYED = "docs/reference/simulator.md says what simulated nodes can be asked"
 
 
 class _Backend(BaseBackend):  # type: ignore[misc]

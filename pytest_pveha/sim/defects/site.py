@@ -1,4 +1,4 @@
-"""The simulated site as a planted defect sees it. ``docs/how-to/look-around.md`` explains it to users."""
+"""The simulated site as a planted defect sees it. ``docs/reference/simulator.md`` explains it to users."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from pytest_pveha.sim.points import ANSWERS, EVENTS, DefectError
 from tests.support.servers_kit import small_site
 
 ROOT = Path(__file__).parents[3]
-PAGE = (ROOT / "docs" / "how-to" / "look-around.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "reference" / "simulator.md").read_text(encoding="utf-8")
 EXAMPLE = inspect.cleandoc(re.findall(r"^(?: {4}.*\n|\n)+", PAGE.partition("our-outage.py`:\n\n")[2], re.M)[0]) + "\n"
 """The file that the page shows."""
 SIMULATOR = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "pytest_pveha" / "sim").rglob("*.py"))
