@@ -222,7 +222,6 @@ COMPILE := uv pip compile --quiet --no-config --universal --generate-hashes --py
 
 pages: $(VENV)/dev.stamp
 	$(BIN)/python docs/update_tables.py
-	$(BIN)/python docs/update_api.py
 	$(BIN)/python docs/update_blocks.py
 
 lock:

@@ -5,24 +5,23 @@ Each stands between ``<!-- generated: NAME -->`` and ``<!-- end -->``. NAME is a
 
 from __future__ import annotations
 
+import dataclasses
 import inspect
 import re
-from collections.abc import Iterator
+import sys
+import typing
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pytest_pveha import cli, plugin
+from pytest_pveha import api, cli, plugin
 from pytest_pveha.hooks import fixtures
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.observe.logs.news import HEADLINES
-from pytest_pveha.run.site_checks import SiteChecks
-from pytest_pveha.scenario.site_ceph import SiteCeph
-from pytest_pveha.scenario.site_guests import SiteGuests
-from pytest_pveha.scenario.site_nodes import SiteNodes
-from pytest_pveha.scenario.site_ring import SiteRing
 
 ROOT = Path(__file__).parents[1]
 PAGES = sorted([*(ROOT / "docs").rglob("*.md"), *(ROOT / "contributing").glob("*.md")])
@@ -31,21 +30,109 @@ Row = tuple[str, ...]
 PASSED_ON = ("--pveha-inventory", "--pveha-plan", "--pveha-no-connect", "--pveha-update")
 """The beginnings of the options that only our own commands pass to pytest."""
 
+# The manual shows only what a test of one's own usually needs.
+FIXTURES = (
+    "cluster",
+    "nodes",
+    "guests",
+    "ceph",
+    "node",
+    "bmc",
+    "guest",
+    "home",
+    "victim",
+    "minority",
+    "room",
+    "lost",
+    "residents",
+    "objectives",
+    "run",
+    "faults",
+)
+MEMBERS = {
+    "cluster": (api.Cluster, ("get", "api", "is_quorate", "online_nodes", "guests", "ha_options")),
+    "node": (api.Node, ("host", "running_guests", "votes", "boot_id", "clock_offset", "own_addresses")),
+    "bmc": (api.NodeBmc, ("power_state", "identity", "sel", "after_outage", "boot_override")),
+    "ceph": (api.SiteCeph, ("health", "is_clean", "status", "pools", "flags", "osds_of")),
+    "guests": (api.SiteGuests, ("on", "off", "other_node_for")),
+}
+CONDITIONS = (
+    "ha.fenced",
+    "ha.started",
+    "ha.answering",
+    "ha.online",
+    "ha.quorum_whole",
+    "guest_state.answers",
+    "guest_state.runs_on",
+    "guest_state.started_again",
+    "guest_state.untouched",
+    "life.reset",
+    "node_state.not_fenced",
+    "placement.by_the_rules",
+    "quorum.kept",
+    "quorum.lost",
+    "quorum.links_up",
+    "ceph_state.back",
+    "ceph_state.clean",
+    "upkeep.emptied",
+)
+MEASURES = (
+    "recovery_time",
+    "downtime",
+    "service_downtime",
+    "lost_writes",
+    "data_loss",
+    "write_stall",
+    "answer_slowdown",
+    "restarts",
+    "collateral_resets",
+    "fences",
+    "quorum_losses",
+    "backup_age",
+)
+
 
 def _summary(thing: object) -> str:
-    return (inspect.getdoc(thing) or "").partition("\n")[0].replace("``", "`")
+    """Return the first paragraph of the docstring."""
+    return " ".join((inspect.getdoc(thing) or "").partition("\n\n")[0].split()).replace("``", "`")
 
 
-def _methods(fixture: type, *inherited: str) -> Iterator[Row]:
-    yield "method", "meaning"
-    for name in (*inherited, *vars(fixture)):
-        if name.startswith("_") or name == "like":
-            continue
-        member, call = getattr(fixture, name), ""
-        if inspect.isfunction(member):
-            _, *parameters = inspect.signature(member).parameters.values()
-            call = str(inspect.Signature([parameter.replace(annotation=parameter.empty) for parameter in parameters]))
-        yield f"`{name}{call}`", _summary(member)
+def _call(name: str, thing: Any) -> str:
+    """Return how a test writes this function or property, without types."""
+    if not inspect.isfunction(thing):
+        return f"`{name}`"
+    shown = []
+    for parameter in inspect.signature(thing).parameters.values():
+        if parameter.name not in ("self", "deadline"):
+            shown.append(parameter.replace(annotation=parameter.empty))
+    return f"`{name}{inspect.Signature(shown)}`"
+
+
+def _members(*fixtures: str) -> Iterator[Row]:
+    yield "you write", "meaning"
+    for fixture in fixtures:
+        kind, names = MEMBERS[fixture]
+        for name in names:
+            member = getattr(kind, name)
+            yield _call(f"{fixture}.{name}", member), _summary(member) + _fields_returned(member)
+
+
+def _fields_returned(member: Any) -> str:
+    """Return a sentence with the fields of the dataclass that the method returns; empty for other results."""
+    if not inspect.isfunction(member):
+        return ""
+    returns = [*typing.get_overloads(member), member][0].__annotations__["return"]
+    for word in re.findall(r"\w+", returns):
+        if dataclasses.is_dataclass(record := getattr(sys.modules[member.__module__], word, None)):
+            return f" Fields: {', '.join(f'`{field.name}`' for field in dataclasses.fields(record))}."
+    return ""
+
+
+def _functions(head: str, names: Iterable[str]) -> Iterator[Row]:
+    yield head, "meaning"
+    for name in names:
+        function = attrgetter(name)(api)
+        yield _call(name, function), _summary(function)
 
 
 def _journal_kinds() -> Iterator[Row]:
@@ -56,10 +143,9 @@ def _journal_kinds() -> Iterator[Row]:
 
 def _fixtures() -> Iterator[Row]:
     yield "fixture", "scope", "what it is"
-    members: dict[str, Any] = vars(fixtures)
-    for name, member in members.items():
-        if marker := getattr(member, "_fixture_function_marker", None):
-            yield f"`{name}`", marker.scope.replace("function", "test"), _summary(member)
+    for name in FIXTURES:
+        fixture = getattr(fixtures, name)
+        yield f"`{name}`", fixture._fixture_function_marker.scope.replace("function", "test"), _summary(fixture)
 
 
 def _commands() -> Iterator[Row]:
@@ -93,11 +179,10 @@ def _headlines() -> Iterator[Row]:
 
 
 TABLES: dict[str, list[Row]] = {
-    "guests": [*_methods(SiteGuests)],
-    "nodes": [*_methods(SiteNodes, "only")],
-    "ceph": [*_methods(SiteCeph)],
-    "ring": [*_methods(SiteRing)],
-    "checks": [*_methods(SiteChecks)],
+    "members": [*_members("cluster", "node", "bmc", "ceph")],
+    "guests": [*_members("guests")],
+    "conditions": [*_functions("for `run.expect`", CONDITIONS)],
+    "measures": [*_functions("for `run.claim`", MEASURES)],
     "journal-kinds": [*_journal_kinds()],
     "fault-kinds": [("kind", "covers"), *((f"`{kind}`", meaning) for kind, meaning in FAULT_KINDS.items())],
     "headlines": [*_headlines()],

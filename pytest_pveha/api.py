@@ -1,6 +1,6 @@
 """Everything that tests and extensions import: ``from pytest_pveha.api import ha, recovery_time``.
 
-The built-in suites import nothing else. ``make pages`` writes docs/reference/api.md from it.
+The built-in suites import nothing else. docs/reference/api.md has the names that most tests need.
 """
 
 from pytest_pveha.clock import READ as READ

@@ -1,6 +1,6 @@
 """What the driver of a BMC or PDU is: an inventory model that returns the client which talks to the device.
 
-To add one, subclass ``BmcDriver`` or ``PduDriver``: docs/how-to/extend.md.
+To add one, subclass ``BmcDriver`` or ``PduDriver``: contributing/plugins.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Was anybody told? Compares each fault with the alerts that the run saw.
 
-Method: docs/reference/alerts.md, "Which alerts count". The results belong to the run and not to the faults'
+Method: contributing/judging.md, "Which alerts count". The results belong to the run and not to the faults'
 tests: a missing alert makes no later fault unsafe, and takes nothing from what a test has proven.
 """
 

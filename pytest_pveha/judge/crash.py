@@ -1,4 +1,4 @@
-"""What counts in the journal of a crashed run that a heal has closed. Method: docs/reference/healing.md."""
+"""What counts in the journal of a crashed run that a heal has closed. Method: contributing/planning.md."""
 
 from __future__ import annotations
 

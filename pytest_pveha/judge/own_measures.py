@@ -45,6 +45,6 @@ def _lacks(measure: str, package: str, module: str) -> str:
     if module:
         return (
             f"the measure {measure!r} comes from the module {module!r}, which only pytest loads: install it as a "
-            "package, as docs/how-to/extend.md describes"
+            "package, as contributing/plugins.md describes"
         )
     return f"the measure {measure!r} is unknown here: install the site's package that defines it"

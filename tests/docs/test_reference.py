@@ -86,11 +86,12 @@ def test_every_refused_option_is_documented() -> None:
 
 
 def test_every_fixture_is_documented() -> None:
-    """The table of fixtures has each of ours, with its scope, and no other."""
+    """``pytest --fixtures`` explains each of ours. The table has some of them, with their scopes, and no other."""
     table = rows(section("fixtures.md", "## Fixtures").partition("### ")[0])
     there = fixtures_in(fixtures)
-    assert {"run", "faults", "victim"} <= there.keys()
-    assert {name: row[1] for name, row in table.items()} == there
+    assert [name for name in there if not getattr(fixtures, name).__doc__] == []
+    assert {"run", "faults", "victim"} <= table.keys()
+    assert {name: row[1] for name, row in table.items()}.items() <= there.items()
 
 
 def fixtures_in(module: ModuleType) -> dict[str, str]:
@@ -110,25 +111,16 @@ def test_every_fixture_of_earlier_versions_names_its_successor() -> None:
     assert [text for text in texts if not re.fullmatch(r"Superseded by ``\w+\..+``\.", text)] == []
 
 
-@pytest.mark.parametrize(
-    ("fixture", "noun", "inherited"),
-    [
-        ("guests", SiteGuests, set()),
-        ("nodes", SiteNodes, {"only"}),
-        ("ceph", SiteCeph, set()),
-        ("ring", SiteRing, set()),
-        ("checks", SiteChecks, set()),
-    ],
-)
-def test_every_method_of_a_fixture_is_documented(fixture: str, noun: type, inherited: set[str]) -> None:
-    """The table of a fixture has each of its own methods, and those inherited ones that a test needs."""
-    own = {name for name in vars(noun) if not name.startswith("_")} - {"like"}
-    assert rows(section("fixtures.md", f"### `{fixture}`")).keys() == own | inherited
+@pytest.mark.parametrize("noun", [SiteGuests, SiteNodes, SiteCeph, SiteRing, SiteChecks])
+def test_every_method_of_a_fixture_has_a_docstring(noun: type) -> None:
+    own = [name for name in vars(noun) if not name.startswith("_")]
+    assert own
+    assert [name for name in own if not inspect.getdoc(getattr(noun, name))] == []
 
 
 def test_every_verb_of_run_is_documented() -> None:
     """What a suite test may say of `run`."""
-    text = section("fixtures.md", "### `run`")
+    text = section("fixtures.md", "### `run`") + section(GUIDE / "suites.md", "## `run`")
     inner = {"break_with", "before_claims", "finish"}  # for the faults, and for the plugin
     verbs = {name for name, _ in inspect.getmembers(Scenario, inspect.isfunction) if not name.startswith("_")} - inner
     assert set(re.findall(r"`run\.(\w+)", text)) == verbs | {"seed", "before", "ledger"}
@@ -144,13 +136,13 @@ def test_every_marker_is_documented(pytestconfig: pytest.Config) -> None:
 
 def test_every_need_is_documented() -> None:
     """The table of `needs` has each word that decides whether a test applies."""
-    documented = re.findall(r"`(\w+)=", section("fixtures.md", "### `needs`"))
+    documented = re.findall(r"`(\w+)=", section(GUIDE / "suites.md", "## `needs`"))
     assert sorted(documented) == sorted(WORDS)
 
 
 def test_every_need_of_a_target_is_documented() -> None:
     """Its row has its kind of target, and the fixtures that imply it."""
-    rows = [row.split(" | ") for row in section("fixtures.md", "### What a target must have").splitlines()]
+    rows = [row.split(" | ") for row in section(GUIDE / "suites.md", "## What a target must have").splitlines()]
     documented = {name: row for row in rows if len(row) == 4 for name in re.findall(r"`([\w-]+)`", row[0])}
     assert documented.keys() == NEEDS.keys()
     for name, need in NEEDS.items():
@@ -159,16 +151,13 @@ def test_every_need_of_a_target_is_documented() -> None:
 
 
 def test_every_fault_is_documented_and_can_be_healed_from_a_journal() -> None:
-    """Each fault has its section with name, verb and family."""
+    """Each fault has its row with verb, kind and family."""
     known = [fault for fault in FAULTS.values() if fault.__module__.startswith("pytest_pveha.")]
-    text = (REFERENCE / "faults.md").read_text(encoding="utf-8")
-    assert sorted(re.findall(r"^### (\w+)$", text, re.M)) == sorted(fault.__name__ for fault in known)
-    for fault in known:
-        own = section("faults.md", f"### {fault.__name__}")
-        assert f"`{fault.kind}`" in own
-        assert f"family `{fault.family}`" in own
+    text = section("faults.md", "## All faults")
+    documented = re.findall(r"^\|[^|]+\| `([\w-]+)` \| `([\w-]+)` \|", text, re.M)
+    assert sorted(documented) == sorted((fault.kind, fault.family) for fault in known)
     verbs = {name for name, _ in inspect.getmembers(Faults, inspect.isfunction) if not name.startswith("_")}
-    assert set(re.findall(r"faults\.(\w+)\(", text)) == verbs
+    assert set(re.findall(r"`(\w+)\(", text)) == verbs
 
 
 def test_every_verdict_is_documented() -> None:
@@ -189,7 +178,7 @@ def test_every_exit_code_is_documented() -> None:
 
 def test_every_headline_is_documented() -> None:
     """The table of bad news has each kind, with its meaning, and no other."""
-    table = rows(section("faults.md", "## What the journals may say"))
+    table = rows(section(GUIDE / "suites.md", "## Log lines that a run looks for"))
     assert table.keys() == HEADLINES.keys()
     for name, row in table.items():
         assert row[1].startswith(HEADLINES[name].meaning.partition(":")[0])

@@ -106,7 +106,7 @@ def is_driven_off(command: Command, departure: Line) -> bool:
 def runs_since_our_boot(command: Command, guest: str, off_since: int) -> bool:
     """Return whether a boot after our fault has started the guest, and we have succeeded without trying to stop it.
 
-    A guest that ignores its shutdown may stay. Source: docs/reference/healing.md.
+    A guest that ignores its shutdown may stay. Source: contributing/planning.md.
     """
     truth = command.truth
     if command.exit_code != 0 or "--accept" in command.words or not truth.guest(guest)["on"]:

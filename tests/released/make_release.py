@@ -31,7 +31,7 @@ import pytest_pveha
 
 HERE = Path(__file__).parent
 ROOT = Path(pytest_pveha.__file__).parents[1]
-PAGES = ("fixtures.md", "faults.md")
+PAGES = ("docs/reference/fixtures.md", "docs/reference/faults.md", "contributing/suites.md")
 ALL_PAGES = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *(ROOT / "contributing").glob("*.md")]
 CHANCE = {
     "bmc.identity",
@@ -141,7 +141,7 @@ def _public(members: dict[str, str | None], said: set[str]) -> Iterator[tuple[st
 def _said_in_pages() -> Iterator[str]:
     """``run.expect`` wherever it stands so, and ``ring.token`` from the row or the section that is about ``ring``."""
     for page in PAGES:
-        text = (ROOT / "docs" / "reference" / page).read_text(encoding="utf-8")
+        text = (ROOT / page).read_text(encoding="utf-8")
         for dotted in re.findall(r"\b[a-z_]+(?:\.[a-z_]+)+", text):
             parts = dotted.split(".")
             yield from (".".join(parts[:end]) for end in range(2, len(parts) + 1))
@@ -149,7 +149,7 @@ def _said_in_pages() -> Iterator[str]:
             words = re.findall(r"[a-z_]+", row)
             yield from (f"{name}.{word}" for word in words)
             yield from (f"{name}.{one}.{word}" for one in re.findall(r"`([a-z_]+)`", row) for word in words)
-        for name, section in re.findall(r"^### `(\w+)`$(.*?)(?=^#|\Z)", text, re.M | re.S):
+        for name, section in re.findall(r"^###? `(\w+)`$(.*?)(?=^#|\Z)", text, re.M | re.S):
             yield from (f"{name}.{method}" for method in re.findall(r"`(\w+)[(`]", section))
 
 

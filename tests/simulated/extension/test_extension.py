@@ -14,6 +14,7 @@ import pytest
 from tests.simulated.plugin.plugin_kit import ROOT, Bench
 
 PAGE = (ROOT / "docs" / "how-to" / "extend.md").read_text(encoding="utf-8")
+PLUGINS = (ROOT / "contributing" / "plugins.md").read_text(encoding="utf-8")
 PACKAGE = Path(__file__).parent / "acme-pveha"
 SECTION = PAGE.partition("\n## A fault\n")[2].partition("\n## ")[0]
 SHELL_FAULT, SUITE = re.findall(r"^```python\n(.*?)^```", SECTION, re.M | re.S)
@@ -43,8 +44,8 @@ def project(bench: Bench) -> Bench:
 
 def test_the_page_shows_this_package() -> None:
     """Its code is the code that is tried here."""
-    assert (PACKAGE / "acme_pveha" / "time_lost.py").read_text(encoding="utf-8") in PAGE
-    (entry,) = re.findall(r"^```toml\n(.*?)^```", PAGE, re.M | re.S)
+    assert (PACKAGE / "acme_pveha" / "time_lost.py").read_text(encoding="utf-8") in PLUGINS
+    (entry,) = re.findall(r"^```toml\n(.*?)^```", PLUGINS, re.M | re.S)
     assert entry in (PACKAGE / "pyproject.toml").read_text(encoding="utf-8")
 
 

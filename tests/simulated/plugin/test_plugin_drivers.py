@@ -130,6 +130,6 @@ def test_a_simulated_site_switches_nothing_real(bench: Bench) -> None:
 
 def test_the_page_shows_the_example() -> None:
     """The code in the how-to is the code that is tested here."""
-    page = (ROOT / "docs" / "how-to" / "extend.md").read_text(encoding="utf-8")
+    page = (ROOT / "contributing" / "plugins.md").read_text(encoding="utf-8")
     for name in ("acme_pdu.py", "acme_checks.py"):
         assert f"```python\n{(EXTENSION / name).read_text(encoding='utf-8')}```\n" in page

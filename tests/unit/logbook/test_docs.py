@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha import api
 from pytest_pveha.judge.measures.harm import RESET_AUDITS
 from pytest_pveha.judge.phases import NAMES
 from pytest_pveha.judge.registry import MEASURES
@@ -15,7 +16,6 @@ from pytest_pveha.logbook.volatile import VOLATILE_KEYS
 
 DOCS = Path(__file__).parents[3] / "docs"
 JOURNAL = (DOCS.parent / "contributing" / "journal.md").read_text(encoding="utf-8")
-API = (DOCS / "reference" / "api.md").read_text(encoding="utf-8")
 METHOD = (DOCS / "explanation" / "method.md").read_text(encoding="utf-8")
 
 
@@ -35,7 +35,7 @@ def test_control_kinds_and_volatile_keys_are_documented() -> None:
 
 
 def test_measures_phases_and_audits_are_documented() -> None:
-    """The manual defines every measure and phase, and names the audits that count."""
-    assert [name for name in MEASURES if f"**`{name}`**" not in METHOD and f"| `{name}(" not in API] == []
+    """A page or a docstring defines every measure. The pages have every phase, and the audits that count."""
+    assert [name for name in MEASURES if f"**`{name}`**" not in METHOD and not getattr(api, name).__doc__] == []
     assert all(f"*{name}*" in METHOD for name in NAMES)
     assert all(f"`{audit}`" in JOURNAL for audit in RESET_AUDITS)
