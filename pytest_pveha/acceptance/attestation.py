@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from pytest_pveha.acceptance.boots import timed_in
+from pytest_pveha.acceptance.changes import Versions
 from pytest_pveha.acceptance.model import Requirement, Status
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.history.software import PROXMOX
 from pytest_pveha.results.report import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.watched_packages import Proofs
 
 
 def attestation(status: Status) -> str:
@@ -68,6 +71,14 @@ def _what_is_proven(status: Status) -> Iterator[str]:
     # of a proven guest, ``why`` names the limits of its proof
     if limited := [guest.label for guest in proven_guests if guest.why]:
         yield f"For {listed(limited, 8)}, the time counts only to the first ping or agent response."
+    if older := [guest.label for guest in proven_guests if _was_timed_before_an_update(status.evidence, guest.id)]:
+        yield f"We haven't seen {listed(older, 8)} boot on the present software."
+
+
+def _was_timed_before_an_update(site: Evidence, sid: str) -> bool:
+    """A boot's time outlasts an update, but a guest's own system may not boot on a new QEMU, firmware or LXC."""
+    run = timed_in(site, sid)
+    return run is not None and bool(site.versions.updates_since(Versions.of(run.opened), Proofs.FAILOVER))
 
 
 def who_stood_for_whom(software_by: Mapping[str, Sequence[str]]) -> Iterator[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_pveha.acceptance.changes import differences
+from pytest_pveha.acceptance.concessions import lowered, relaxed
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.rows import Continuation, EarlierRecord
 from pytest_pveha.results.comparison.changes import updates
@@ -24,7 +25,23 @@ def continuation(status: Status, earlier: EarlierRecord) -> Continuation:
         sha256=earlier.sha256,
         changes=[*_other_requirements(status, earlier), *changes],
         proven=[needed.name for needed in status.requirements if needed.is_proven_by(later_runs)],
+        needs_signature=not _was_complete(earlier) or _concedes_more(status, earlier),
     )
+
+
+def _was_complete(earlier: EarlierRecord) -> bool:
+    return bool(earlier.states) and all(state in (State.PROVEN, State.EXCEPTED) for state in earlier.states.values())
+
+
+def _concedes_more(status: Status, earlier: EarlierRecord) -> bool:
+    """Return whether an exception, a waiver, a relaxed objective or a lowered level may be new since that record."""
+    site = status.evidence
+    for needed in status.having(State.EXCEPTED):
+        if earlier.states.get(needed.id) != State.EXCEPTED or needed.exception not in (None, *earlier.exceptions):
+            return True
+    known_runs = {run.id for run in site.runs if run.folder <= earlier.last_run}
+    concessions = [*relaxed(site.runs, site.inventory), *lowered(site.runs, site.inventory)]
+    return any(row.run not in known_runs for row in concessions)
 
 
 def _other_requirements(status: Status, earlier: EarlierRecord) -> Iterator[str]:

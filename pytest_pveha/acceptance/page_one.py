@@ -214,6 +214,8 @@ def _sign(record: Record) -> NextStep:
     repeat = summary.when_to_repeat(record.completeness)
     if record.unchecked:
         return NextStep(f"To sign for the present state, write a new record once all can be checked. {repeat}", ())
+    if record.continues and not record.continues.needs_signature:
+        return NextStep(f"If you have signed an earlier record, file this one with it. {repeat}", ())
     return NextStep(f"Sign this record. {repeat}", ())
 
 

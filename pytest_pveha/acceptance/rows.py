@@ -200,6 +200,8 @@ class Continuation:
     changes: Sequence[str]
     proven: Sequence[str]
     """The names of the requirements that later runs have proven."""
+    needs_signature: bool = True
+    """False if that record was complete, and this one concedes nothing more."""
 
 
 @dataclass(frozen=True)

@@ -16,6 +16,7 @@ from pytest_pveha.run.assignment import Staging
 from pytest_pveha.staging.trials.hardware import HardwareTrial
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import CONSENT, answers, spared, turn, turns
+from tests.unit.acceptance.test_updated_packages import software
 
 __all__ = ["spared"]
 
@@ -27,7 +28,7 @@ def restarted(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> Lab:
     with monkeypatch.context() as patched:
         timed = RecoveryTimes(boots={"vm:102": Timed(20, 20, "r1", Timed.RESTART, ended=True)})
         patched.setattr("pytest_pveha.judge.recovery_times.measured", lambda facts: timed)
-        turn(lab, "pve1")
+        turn(lab, "pve1", software=software())
         lab.status()
     return lab
 
@@ -37,6 +38,17 @@ def test_a_boot_is_reused_until_it_may_expire_before_the_next_turn_or_is_too_slo
     assert not agenda(restarted.status()).timed_boots
     turn(restarted, "pve2", judged=answers(web={"in_time": "maybe"}))
     assert not agenda(restarted.status(days=-14)).timed_boots
+
+
+@pytest.mark.parametrize(("package", "is_named"), [("", False), ("openssh-server", False), ("pve-qemu-kvm", True)])
+def test_the_record_names_a_guest_that_has_not_booted_since_an_update(
+    restarted: Lab, package: str, is_named: bool
+) -> None:
+    for node in NODES:
+        turn(restarted, node, software=software(package))
+    attestation = restarted.combined().completeness.attestation
+    assert "both HA guests" in attestation
+    assert ("We haven't seen web boot" in attestation) is is_named
 
 
 def test_a_run_that_reused_a_boot_does_not_prevent_its_renewal(restarted: Lab) -> None:

@@ -39,15 +39,27 @@ def test_a_renewal_says_what_changed_and_what_was_proven(lab: Lab, monkeypatch: 
     first = writer.write(0)
     turn(lab, "pve1", software=software("corosync"))
     second = writer.write(7)
-    assert content_of(first)["continues"] is None
+    assert (content_of(first)["continues"], content_of(first)["completeness"]["complete"]) == (None, False)
     assert content_of(second)["continues"] == {
         "folder": first.name,
         "sha256": digest(first / RECORD),
         "changes": ["now “not proven yet”: pve2", "corosync: 1 → 2"],
         "proven": ["Power cut", "pve1", "db", "web"],
+        "needs_signature": True,
     }
     assert first.name in pages((second / "acceptance.pdf").read_bytes())[1]
     assert is_confirmed(second)
+
+
+def test_only_a_new_concession_needs_another_signature(lab: Lab, owner: Owner) -> None:
+    def asks_for_a_signature(day: int, *accepted: str) -> bool:
+        first_page = pages((owner.write(day, *accepted) / "acceptance.pdf").read_bytes())[0]
+        return "Sign this record" in first_page
+
+    owner.write(0)
+    assert [asks_for_a_signature(1, "web"), asks_for_a_signature(2)] == [True, False]
+    lab.blocks["objectives"]["tiers"]["silver"]["rto"] = "9 min"
+    assert asks_for_a_signature(3)
 
 
 @pytest.mark.parametrize(
