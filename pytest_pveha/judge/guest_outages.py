@@ -116,16 +116,13 @@ def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:
 def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage: Downtime) -> Downtime:
     """Extend an outage that outlasted the emptying of a node, until the guest ran again in a later test or step.
 
-    A guest that the run has left down counts as down until the run's last line.
+    A guest that the run has left down counts as down for as long as we could see the site.
     The outage's source is then "move" if its first response was seen, and "process" if only its start was.
     """
     _, ended_by = outage.spell.end
     if ended_by < NEVER:
         return outage
-    is_left_down = any(change.guest == sid and change.down_since for change in facts.changes)
-    if is_left_down and facts.last is not None:
-        return replace(outage, low=max(outage.low, facts.last.mono - outage.began_by))
-
+    left_as = {change.type for change in facts.changes if change.guest == sid and change.down_since}
     begin = _with_shutdown(evacuation, sid, outage.spell.begin)
     for test in broken_tests(facts).values():
         for _, stay in stays_of(test, sid):
@@ -134,9 +131,20 @@ def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage:
             if earliest_start <= outage.began_by:
                 continue
             response = _first_response(test, sid, stay)
+            is_in_vain = "Silent" in left_as or (bool(left_as) and stay.has_ended)
+            if response is None and is_in_vain:  # that process never served, so the outage goes on
+                continue
             spell = ValuePeriod(begin, response or stay.begin)
             return Downtime(spell, spell.shortest, spell.longest, "move" if response else "process")
-    return outage
+    if not left_as:
+        return outage
+    last_seen_at = max(map(_last_sight, facts.tests.values()))
+    return replace(outage, low=max(outage.low, last_seen_at - outage.began_by))
+
+
+def _last_sight(test: TestFacts) -> int:
+    """Return when any probe last got a good answer. After that, a guest may have come back without our notice."""
+    return max((streak.last for streak in test.runs if streak.answer == "good"), default=0)
 
 
 def _with_shutdown(test: TestFacts, sid: str, begin: Span) -> Span:
@@ -217,24 +225,23 @@ def _seen_in_move(test: TestFacts, sid: str) -> list[Downtime]:
 
     A container restarts in each move, so its outages always count. A VM's count only if an audit found that the move
     crashed or silenced it.
-    An outage that never ended has lasted at least until our last probe.
+    An outage that never ended has lasted at least for as long as we could see the site.
     """
     finding_codes = {finding.code for finding in test.audit_findings() if finding.subject == sid}
     if GuestId.of(sid).is_vm and finding_codes.isdisjoint((CRASHED.name, SILENCED.name)):
         return []
-    last_probed_at = max((streak.last for streak in test.runs), default=0)  # ``runs`` has the answers of all probes
     downtimes = []
     for silence in spells_of(test, f"responds/{sid}", value="no", until=NEVER):
         _, began_by = silence.begin
         if not silence.has_ended:
-            downtimes.append(Downtime(silence, max(0, last_probed_at - began_by), None, "move"))
+            downtimes.append(Downtime(silence, max(0, _last_sight(test) - began_by), None, "move"))
         elif silence.shortest > 0:
             downtimes.append(Downtime(silence, silence.shortest, silence.longest, "move"))
     return downtimes
 
 
 def _gaps_between_processes(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
-    """Yield the time from the end of each of the guest's processes to the start of the next, or to our last probe.
+    """Yield the time from the end of each of the guest's processes to the start of the next, or to our last sight.
 
     In a live migration the two overlap, and the period has no length.
     """
@@ -243,7 +250,7 @@ def _gaps_between_processes(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
         if not stay.has_ended:
             continue
         if following is None:
-            start_low, start_high = max((streak.last for streak in test.runs), default=0), NEVER
+            start_low, start_high = _last_sight(test), NEVER
         else:
             start_low, start_high = following.begin
         end_low, end_high = stay.end
