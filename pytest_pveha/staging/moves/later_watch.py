@@ -16,7 +16,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
 from pytest_pveha.staging.moves.liveness import AT_WORK, DiskActivity, learn
-from pytest_pveha.staging.moves.move_watch import SELDOM, SLACK, MoveWatch
+from pytest_pveha.staging.moves.move_watch import SELDOM, MoveWatch
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
@@ -176,13 +176,11 @@ class LaterWatch:
 
     def _by_process(self, guest: _Guest, row: GuestRow) -> _Observation:
         """Return the state of the process that we moved: well, paused or ended. Raises SiteError."""
-        seconds_there = self._now - guest.arrived
         state = self._site.cluster.guest_state(row.sid, row.node)
         guest.pid = guest.pid or state.pid
-        if GuestId.of(row.sid).is_vm:
-            is_new_process = state.pid != guest.pid
-        else:  # a container's pid and uptime also change when it reboots from inside
-            is_new_process = state.uptime < seconds_there - SLACK and self._was_started_again(guest)
+        is_new_process = state.pid != guest.pid
+        if is_new_process and GuestId.of(row.sid).is_container:  # its pid also changes when it reboots from inside
+            is_new_process = self._was_started_again(guest)
         if state.status == "stopped" or is_new_process:
             return _Observation(_State.ENDED, f"its process ended on {row.node}", runs_anew=state.status != "stopped")
         if state.status != "running":

@@ -70,7 +70,7 @@ class MoveWatch:
         self.node = move.source
         self._on_node_since = site.clock.now().mono
         self._pids: dict[str, int] = {}
-        """Node → the VM's first process there. Another one means a crash."""
+        """Node → the guest's first process there. For a VM, another one means a crash."""
         self._page_faults = self._count_page_faults() if boots is None else 0
         """The VM's count before its move. A lower one afterwards shows that it has rebooted."""
         self._settled_at: Deadline | None = None
@@ -114,7 +114,7 @@ class MoveWatch:
 
     @property
     def pid(self) -> int:
-        """The VM's process on its present node; 0 if that wasn't followed."""
+        """The guest's first process on its present node; 0 if we haven't seen it."""
         return self._pids.get(self.node, 0)
 
     def look(self, row: GuestRow | None, *, moving: bool, others_restart: bool = False) -> None:
@@ -223,6 +223,7 @@ class MoveWatch:
             if not trouble:
                 self.last_good = asked.utc / SECOND
         elif not trouble:
+            self._pids.setdefault(row.node, state.pid)
             self._responded(moving=moving)
         elif self._is_overdue() and not may_wait:
             self._judge_silence(row, trouble)

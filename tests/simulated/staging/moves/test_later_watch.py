@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import PreflightRefused, StopAsked, Unreachable
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.logbook.kinds import AboutFault, FaultPlan
@@ -115,6 +115,17 @@ def test_a_container_that_ha_restarts_between_two_questions_has_crashed_but_its_
     with pytest.raises(PreflightRefused, match="ct:201 crashed"):
         night.stage.require_unharmed()
     assert night.harm == [("crashed-after-move", "ct:201")]
+
+
+def test_our_own_start_of_a_container_is_no_crash_after_the_test_machine_has_slept(monkeypatch):
+    night = Night(guest(201, kind="ct", boot_seconds=5, ha=True))
+    true_time = night.site.clock.now
+    with monkeypatch.context() as patch:  # our calendar is behind until the step's end notices the sleep
+        patch.setattr(night.site.clock, "now", lambda: Instant(true_time().mono, true_time().utc - 180 * SECOND))
+        night.empty()
+    night.gate.play(60)
+    night.stage.require_unharmed()
+    assert night.harm == []
 
 
 @pytest.mark.slow
