@@ -14,7 +14,7 @@ from typing import Any
 
 from ruamel.yaml import YAML
 
-from tests.oracle import Broken, Violation, accepted, watch
+from tests.oracle import Broken, Violation, accepted, harm, watch
 from tests.oracle.records import Command
 from tests.proof.generated import neighbours
 from tests.proof.generated.cases import Case
@@ -30,7 +30,7 @@ from tests.support.spared_site import SPARE
 from tests.support.whole_run import Place
 
 SITE = "site.yml"
-ACCEPTED, REJECTED, CRASHED, WRONG_INPUT, NO_TEST, DIRTY = 0, 1, 3, 4, 5, 7
+ACCEPTED, REJECTED, CRASHED, WRONG_INPUT, NO_TEST, NOT_PROVEN, DIRTY = 0, 1, 3, 4, 5, 6, 7
 NOTHING_DUE = "and nothing was touched"
 PAUSE = 300
 """Seconds until the administrator types the next command."""
@@ -51,6 +51,9 @@ class Administrator:
     def __init__(self, case: Case, here: Place) -> None:
         self._case, self._here = case, here
         self._has_tried_defect = False
+        self._must_keep_running = neighbours.with_untried_changes(case)
+        self._may_refuse = False
+        """Whether the plan, which was made before the neighbours acted, stops one of these VMs."""
 
     def play(self) -> str:
         """Play the case. Return why it was idle; empty if its tests ran, its mishap struck and its defect was tried."""
@@ -67,6 +70,7 @@ class Administrator:
         if (consent := self._consent()) is None:
             return "no test applies to the site"
         inventory |= consent
+        self._may_refuse = not self._must_keep_running.isdisjoint(consent["consent"].get("clean_stops", ()))
         if odd_bmcs and odd_bmcs.closed:
             inventory["consent"]["without_dead_men"] = True
         inventory["simulator"] = {**inventory["simulator"], "defects": self._plant()}
@@ -123,8 +127,8 @@ class Administrator:
             words = ("update", SITE, "--", "touch", UPDATED)
         watching = watch(self._here.folder)
         command = watching.command(words, self._type(*words), "")
-        if command and (harm := list(design.harm(self._case.site, command))):
-            raise Broken([Violation("unsafe-fault", text) for text in harm])
+        if command and (harms := list(design.harm(self._case.site, command))):
+            raise Broken([Violation("unsafe-fault", text) for text in harms])
 
     def _update(self) -> None:
         case, install = self._case, ("touch", UPDATED)
@@ -206,11 +210,21 @@ class Administrator:
     def _type_first(self, *words: str) -> int:
         """Type the case's own command. A site is healthy as long as its mishap hasn't struck."""
         case = self._case
-        code = self._type(*words, healthy=case.is_healthy)
+        watching = watch(self._here.folder)
+        code = self._type(*words, healthy=case.is_healthy and not self._may_refuse)
+        self._require_kept_running(watching.command(words, code, ""))
         is_due = case.mishap is not None and not case.mishap.is_between_runs and not case.defect
-        if is_due and code != ACCEPTED and not (self._here.folder / STRUCK).exists():
-            raise Broken([Violation("false-alarm", f"The mishap hasn't struck, and the exit code is {code}.")])
+        is_right = code == ACCEPTED or (code == NOT_PROVEN and self._may_refuse)
+        if (is_due or case.is_healthy) and not is_right and not (self._here.folder / STRUCK).exists():
+            raise Broken([Violation("false-alarm", f"No mishap has struck, and the exit code is {code}.")])
         return code
+
+    def _require_kept_running(self, command: Command | None) -> None:
+        if command is None or not self._must_keep_running:
+            return
+        stopped = {stop["guest"] for stop in harm.our_stops(command, crashes=False)}
+        if changed := ", ".join(sorted(stopped & self._must_keep_running)):
+            raise Broken([Violation("over-price", f"We stopped {changed}, whose start applies cloud-init changes.")])
 
     def _type(self, *words: str, healthy: bool = False) -> int:
         self._log(f"pveha {shlex.join(words)}", "")

@@ -1,5 +1,7 @@
 """Other tools and settings on the same cluster. A healthy site must be accepted with any of them.
 
+Only a node that can't be emptied without applying a VM's cloud-init changes must stay unproven.
+
 Slow boots behind an early agent, and shared LVM on version 8, are part of the drawn sites themselves.
 """
 
@@ -226,6 +228,13 @@ def added_to(inventory: dict[str, Any], names: tuple[str, ...]) -> dict[str, Any
         if describe := NEIGHBOURS[name].describe:
             describe(simulator)
     return inventory | {"simulator": simulator}
+
+
+def with_untried_changes(case: Case) -> set[str]:
+    """Return the VMs that a run which spares production must not stop, because their start would apply a change."""
+    if case.production != "spare" or "cloud-init changes" not in case.neighbours:
+        return set()
+    return {guest["id"] for guest in _on_the_nas(case.site.simulator)}
 
 
 def acting(names: tuple[str, ...]) -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,7 +19,7 @@ from tests.proof.generated.cases import COMMANDS, Case, draw_case
 from tests.proof.generated.equipping import after_advice, unforeseen
 from tests.proof.generated.healthy_site import PACKAGES
 from tests.proof.generated.mishaps import MISHAPS, PHASES
-from tests.proof.generated.neighbours import NEIGHBOURS
+from tests.proof.generated.neighbours import NEIGHBOURS, with_untried_changes
 from tests.proof.generated.suitable import PLANTED, REGRESSED, TESTS
 from tests.proof.mutants.regressions import REGRESSIONS
 from tests.support.warm_start import Ended
@@ -178,3 +179,12 @@ def test_seeds_draw_every_neighbour_and_put_mishaps_into_every_phase() -> None:
     new = [draw_case(seed) for seed in range(3000, 3200)]
     assert set().union(*(case.neighbours for case in new)) == NEIGHBOURS.keys()
     assert {case.mishap.phase for case in new if case.mishap} == {"", *PHASES}
+
+
+def test_only_a_run_that_spares_production_must_keep_vms_with_cloud_init_changes_running() -> None:
+    case = draw_case(110029)
+    case = replace(case, production="spare", neighbours=("cloud-init changes",))
+    on_the_nas = {guest["id"] for guest in case.site.guests if guest["storage"] == "nas"}
+    assert with_untried_changes(case) == {sid for sid in on_the_nas if sid.startswith("vm:")} != set()
+    assert with_untried_changes(replace(case, production="all")) == set()
+    assert with_untried_changes(replace(case, neighbours=())) == set()
