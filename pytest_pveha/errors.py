@@ -65,6 +65,10 @@ class Unreachable(SiteError):
     """No answer from that address within the deadline, or a proxy reported status 595, 596, 597 or 599 for it."""
 
 
+class ReplyLost(Unreachable):
+    """A proxy reported status 596: it had reached the node, but the connection broke before an answer."""
+
+
 class AuthRefused(SiteError):
     """The site answered, but refused the credentials, host key, certificate or privilege."""
 

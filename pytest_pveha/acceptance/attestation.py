@@ -65,7 +65,7 @@ def _what_is_proven(status: Status) -> Iterator[str]:
     if proven_guests:
         yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
         yield "That is a forecast from each guest's measured boot, for a node that stays off."
-        yield "An application may need longer than its system to start."
+        yield from _seen_less(status, proven_guests)
     elif guests:
         yield "No HA guest is proven to return within the RTO."
     # of a proven guest, ``why`` names the limits of its proof
@@ -79,6 +79,19 @@ def _was_timed_before_an_update(site: Evidence, sid: str) -> bool:
     """A boot's time outlasts an update, but a guest's own system may not boot on a new QEMU, firmware or LXC."""
     run = timed_in(site, sid)
     return run is not None and bool(site.versions.updates_since(Versions.of(run.opened), Proofs.FAILOVER))
+
+
+def _seen_less(status: Status, proven_guests: Sequence[Requirement]) -> Iterator[str]:
+    """Yield the caveat for the guests whose boot wasn't timed until all their services were back."""
+    labels = []
+    for guest in proven_guests:
+        answer = status.evidence.answers.get(guest.id)
+        if answer is None or answer.forecast.boot is None or not answer.forecast.boot.shows_services:
+            labels.append(guest.label)
+    if len(labels) == len(proven_guests):
+        yield "An application may need longer than its system to start."
+    elif labels:
+        yield f"An application in {listed(labels, 8, conjunction='or')} may need longer than its system to start."
 
 
 def who_stood_for_whom(software_by: Mapping[str, Sequence[str]]) -> Iterator[str]:

@@ -48,5 +48,5 @@ def had_boot(site: Evidence, sid: str, run: SourceRun) -> bool:
 
 
 def _is_fast_enough(forecast: Forecast) -> bool:
-    is_timed = forecast.boot is not None and not forecast.boot.unfinished
+    is_timed = forecast.boot is not None and not (forecast.boot.unfinished or forecast.boot.missing)
     return is_timed and forecast.in_time not in (InTime.NO, InTime.MAYBE)

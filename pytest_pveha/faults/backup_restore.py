@@ -36,11 +36,12 @@ from pytest_pveha.observe.copies import Original, RestoredCopy, age, original, r
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offers import Offer, read_offer
 from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_own, stated_size
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
 from pytest_pveha.observe.site_facts.standby import Takeover
-from pytest_pveha.passes import once_per_pass
+from pytest_pveha.passes import is_planning, once_per_pass
 from pytest_pveha.terms.finding import Finding, carrying
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import without_identity
@@ -405,8 +406,11 @@ def copy_of(
         made.append(replace(fault, also_excluded=tuple(excluded)))
         return made[-1]
 
+    offer = Offer()
+    if run.site.standby is None and not is_planning():  # a standby can't ask the original
+        offer = read_offer(run.observer, choice.guest.sid, choice.original.node)
     with run.break_with(make, GuestRestored.kind, (choice.guest.sid,), at_most, dies=False):
-        yield choice.copy(made[-1])
+        yield replace(choice.copy(made[-1]), offer=offer)
 
 
 @dataclass(frozen=True, slots=True)

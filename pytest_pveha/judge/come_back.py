@@ -105,7 +105,7 @@ class GuestRecovery:
             return "no"
         if self.latest > rto or self._was_still_booting:
             return "maybe"
-        if self.boot is None or not self.failovers or self.doubt:
+        if self.boot is None or self.boot.missing or not self.failovers or self.doubt:
             return "unknown"
         return "yes" if self.boot.ended else "agent"
 

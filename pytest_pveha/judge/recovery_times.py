@@ -20,7 +20,7 @@ from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import OBSERVES, asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
-from pytest_pveha.logbook.kinds import NEVER, GuestOutlook, RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import NEVER, BootLine, GuestOutlook, RecoveryTimes, Services, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
@@ -60,10 +60,30 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
         of_copy = _range_of(not_live or timings)
         if sid not in boots:
             boots[sid] = of_copy
-        elif of_copy.shows_system and not boots[sid].shows_system:
+        elif _shows_more(of_copy, boots[sid]):
             # the copy has timed the part of the boot that the restart didn't
             boots[sid] = _completed(boots[sid], of_copy)
+    for sid, services in _lost_by_restarts(facts).items():  # that counts even if the boot wasn't timed
+        boot = boots.get(sid, Timed(high=0.0, run=facts.opened.run))
+        boots[sid] = replace(boot, by=Timed.RESTART, services=services)
     return boots
+
+
+def _lost_by_restarts(facts: RunFacts) -> dict[str, Services]:
+    """Return what each guest offered that came back from one of our restarts without a service."""
+    lost: dict[str, Services] = {}
+    for test in facts.tests.values():
+        for line in test.boots:
+            if line.services and line.services.missing and not line.of_copy:
+                lost.setdefault(line.guest, line.services)
+    return lost
+
+
+def _shows_more(copy: Timed, restart: Timed) -> bool:
+    """Return whether a guest's copy has shown its system or its services, and the guest's own restart hasn't."""
+    if copy.shows_services and restart.services is None and not restart.unfinished:
+        return True
+    return copy.shows_system and not restart.shows_system
 
 
 def _timings(facts: RunFacts, measure: Callable[[TestFacts], Iterator[tuple[str, Timed]]]) -> dict[str, list[Timed]]:
@@ -105,12 +125,27 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     """
     if old is None or changed_settings(old.settings, new.settings):
         return new
+    if old.missing:
+        return new if _settles(new, old) else old
     is_copy_after_restart = old.by == Timed.RESTART and new.by != Timed.RESTART
     if is_copy_after_restart:
         return _with_later_copy(old, new)
     if old.shows_system and not new.ended:  # the new boot wasn't timed to its end, so the old upper bound stays
         return replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
+    if old.shows_services and new.services is None:  # a probe of one port doesn't show the later ones
+        return replace(new, high=max(old.high, new.high), services=old.services)
     return new
+
+
+def _settles(new: Timed, lacking: Timed) -> bool:
+    """Return whether a new boot tells more than an earlier one after which services were missing."""
+    if lacking.by != Timed.RESTART:  # that copy may only have lacked the other machines
+        return new.services is not None or (new.by == Timed.RESTART and new.ended)
+    if new.by == Timed.RESTART:
+        return new.services is not None
+    assert lacking.services is not None
+    # if nobody has started the lost service again, the copy is like its original without it
+    return new.shows_services and new.services is not None and {*lacking.services.closed} <= {*new.services.ports}
 
 
 def _with_later_copy(restart: Timed, copy: Timed) -> Timed:
@@ -121,8 +156,10 @@ def _with_later_copy(restart: Timed, copy: Timed) -> Timed:
     """
     if restart.unfinished:  # the guest was still booting when we stopped waiting, and a copy can't settle that
         return restart
-    if copy.shows_system and not restart.ended:
+    if _shows_more(copy, restart):
         return _completed(restart, copy)
+    if copy.missing:  # its services may need the other machines, which the restart had
+        return restart
 
     restart = replace(restart, settings=restart.settings or copy.settings)
     merged = _range_of([restart, copy])
@@ -134,8 +171,8 @@ def _with_later_copy(restart: Timed, copy: Timed) -> Timed:
 
 
 def _completed(restart: Timed, copy: Timed) -> Timed:
-    """Return the boot of a guest whose restart showed only its agent, and whose copy showed its system."""
-    return replace(_range_of([copy, restart]), low=restart.low)
+    """Return the boot of a guest whose copy showed more than its own restart."""
+    return replace(_range_of([restart, copy] if restart.ended else [copy, restart]), low=restart.low)
 
 
 def _range_of(timings: Sequence[Timed]) -> Timed:
@@ -149,7 +186,15 @@ def _range_of(timings: Sequence[Timed]) -> Timed:
         slow_start=max(timed.slow_start for timed in timings),
         ended=has_ended,
         unfinished=not has_ended and any(timed.unfinished for timed in timings),
+        services=_services_of(timings),
     )
+
+
+def _services_of(timings: Sequence[Timed]) -> Services | None:
+    """Return what stands for these boots of one guest. One that lacked a service outweighs all others."""
+    lacking = [timed for timed in timings if timed.missing]
+    complete = [timed for timed in timings if timed.shows_services]
+    return next((timed.services for timed in (*lacking, *complete, *timings) if timed.services), None)
 
 
 def _between(start: Span, end: Span) -> Timed:
@@ -214,24 +259,38 @@ def _without_mounts(boot: Timed, disks: int) -> Timed:
 def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> Timed | None:
     """Return the time from the start of a guest's process to its first response, or to the end of its boot if later.
 
-    A port or an application that responds shows the end of the boot. An agent or a ping doesn't, so then the state
-    that the guest's system reported decides. Returns None if no response was seen.
+    A port or an application that responds shows the end of the boot. An agent or a ping doesn't, so then what the
+    guest's system reported decides. Returns None if nothing of the boot was seen.
     """
+    (started, _), (_, ended_by) = stay.begin, stay.end
+    reports = [line for line in _reports(test, sid, of_copy=False) if started <= line.at < ended_by]
     responded = _first_response(test, sid, stay)
-    if responded is None:
+    if responded is None and not reports:
         return None
-    low, high = responded
     observed_layers = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
-    has_ended = is_serving  # without a probe of the test, a move has watched the guest
+    has_served = is_serving  # without a probe of the test, a move has watched the guest
     if observed_layers:
-        has_ended = observed_layers != {"process"}
-    # what its system reported while this process ran
-    (started, _), (ran_until, _) = stay.begin, stay.end
-    states = [state for state in test.told(system_state(sid)) if started <= state.low < ran_until]
-    if states and not has_ended:
-        high = max(high, states[-1].high)
-        has_ended = states[-1].new == BOOTED
-    return replace(_between(stay.begin, (low, high)), ended=has_ended, unfinished=bool(states) and not has_ended)
+        has_served = observed_layers != {"process"}
+    has_served = has_served and responded is not None
+    low, high = responded or stay.begin
+    if not reports or (has_served and not _tells_of_services(reports[-1])):
+        return replace(_between(stay.begin, (low, high)), ended=has_served)
+    report = reports[-1]
+    has_ended = report.ended or has_served
+    boot = _between(stay.begin, (low, max(high, report.at)))
+    return replace(boot, ended=has_ended, unfinished=not has_ended, services=report.services)
+
+
+def _tells_of_services(report: BootLine) -> bool:
+    """Return whether the report shows that all services are back, or that some aren't."""
+    return report.services is not None and (report.ended or bool(report.services.missing))
+
+
+def _reports(test: TestFacts, sid: str, *, of_copy: bool) -> list[BootLine]:
+    """Return how far the guest or its copy had booted. Before version 0.7, journals had only its system's state."""
+    states = test.told(copy_state(sid) if of_copy else system_state(sid))
+    former = [BootLine(sid, of_copy, state.high, ended=state.new == BOOTED) for state in states]
+    return former + [line for line in test.boots if (line.guest, line.of_copy) == (sid, of_copy)]
 
 
 def _is_cold_start(test: TestFacts, sid: str, stay: ValuePeriod) -> bool:
@@ -292,27 +351,28 @@ def _silence_during_boot(silences: Sequence[ValuePeriod], started: int, ended: i
 
 
 def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
-    """Yield each restored guest, with the time from its copy's start until its system was up or its agent responded.
+    """Yield each restored guest, with the time from its copy's start until it was back or its agent responded.
 
     Services may wait long for the network that a copy lacks. So the lower bound rests on the first response alone.
     """
     for fault in test.faults:
         sid = fault.restores
         marks = _marks_reached(test, sid)  # when the copy began to run, and when it first responded
-        states = test.told(copy_state(sid))
-        # a container's shell responds at once, so only its system's reported states time its boot
-        has_only_a_shell = GuestId.of(sid).is_container and not states
+        reports = _reports(test, sid, of_copy=True)
+        # a container's shell responds at once, so only its system's report times its boot
+        has_only_a_shell = GuestId.of(sid).is_container and not reports
         if has_only_a_shell or COPY_RUNS not in marks or COPY_BOOTS not in marks:
             continue
         responded_from, latest = marks[COPY_BOOTS]
-        for state in states:
-            latest = max(latest, state.high)
-        has_ended = any(state.new == BOOTED for state in states)
+        for report in reports:
+            latest = max(latest, report.at)
+        has_ended = any(report.ended for report in reports)
         boot = replace(
             _between(marks[COPY_RUNS], (responded_from, latest)),
             nodes=[fault.node or ""],
             ended=has_ended,
-            unfinished=bool(states) and not has_ended,
+            unfinished=bool(reports) and not has_ended,
+            services=reports[-1].services if reports else None,
             settings=_pairs(fault.params.get("boot_settings")),
             slow_start=_slow_start(test, str(fault.params.get("copy"))),
         )

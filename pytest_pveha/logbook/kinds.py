@@ -1096,8 +1096,8 @@ class Services(Shape):
     """The expected ports that stayed closed."""
     failed_units: Omitted[Sequence[str]] = ()
     """The systemd units that have failed, and had worked before."""
-    elsewhere: Omitted[Sequence[int]] = ()
-    """The ports that we no longer expected, because one of the guest's addresses had gone to another machine."""
+    declared: Omitted[bool] = False
+    """Whether we expected only the ports of its probes, because we couldn't look into it."""
 
     @property
     def missing(self) -> list[str]:
@@ -1107,7 +1107,7 @@ class Services(Shape):
     @property
     def is_complete(self) -> bool:
         """Whether the guest was seen to offer all that it had offered before."""
-        return self.compared and not (self.missing or self.elsewhere)
+        return self.compared and not (self.missing or self.declared)
 
 
 @model

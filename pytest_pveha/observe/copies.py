@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from pytest_pveha.clock import READ, SECOND, Instant
 from pytest_pveha.errors import NotMet, SiteError
@@ -13,7 +13,7 @@ from pytest_pveha.handles.backup.closed_network import ClosedBridges, connected_
 from pytest_pveha.handles.backup.isolation import EMPTY_DRIVE, addresses, foreign_volumes, hazards, open_links
 from pytest_pveha.handles.backup.restored_guests import TaskState
 from pytest_pveha.handles.guests import guest_process
-from pytest_pveha.handles.guests.agent import AgentAway
+from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import has_agent
 from pytest_pveha.handles.node import Node
@@ -21,6 +21,7 @@ from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offers import Offer
 from pytest_pveha.passes import is_planning, once_per_pass
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.finding import carrying, define
@@ -28,8 +29,6 @@ from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, SITE_CHANGING, STORAGE_FILLED, refusal
 from pytest_pveha.terms.startup import start_delay
 
-NO_AGENT = "No QEMU guest agent configured"
-"""PVE's answer for a VM that is configured without an agent: it says nothing about the copy (qemu-server)."""
 _REFUSED = frozenset({"lxc"})
 
 ONE_PER_CENT = 3600.0
@@ -76,7 +75,9 @@ class RestoredCopy:
     command: tuple[str, ...] = ()
     """The site's program that succeeds in the copy if its application works."""
     compared: bool = False
-    """Whether its units and ports are compared with the original's."""
+    """Whether a check of its own compares its units and ports with the original's."""
+    offer: Offer = field(default_factory=Offer, kw_only=True)
+    """What the original offered before the restore."""
     patience: float = 0.0
     """Seconds that each of these checks waits."""
     live: bool = False

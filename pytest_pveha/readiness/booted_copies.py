@@ -1,37 +1,26 @@
-"""Waits until the system in a restored copy or a restarted VM has started, which is later than its agent responds."""
+"""Waits until a restored copy has booted, and offers what its original does.
+
+A copy lacks the other machines, so its units and ports may differ from the original's on a healthy site. That only
+warns. ``copy.of`` is the original guest, which is only read.
+"""
 
 from __future__ import annotations
 
-import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.errors import AuthRefused
-from pytest_pveha.handles.guests import guest_system
-from pytest_pveha.handles.guests.agent import AgentAway, AgentForbids, CannotRun, Inside
-from pytest_pveha.logbook.kinds import Seen
-from pytest_pveha.observe.answer import Answer, never, no, wrong, yes
-from pytest_pveha.observe.copies import NO_AGENT, RestoredCopy
+from pytest_pveha.observe.answer import Answer, unless, wrong, yes
+from pytest_pveha.observe.boot_watch import QUIET, BootWatch
+from pytest_pveha.observe.copies import RestoredCopy, node_of_original
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offers import read_offer
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.readiness.inside_copies import GUEST_TIMEOUT, soon
-from pytest_pveha.terms import expectations
 from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding, define
 
-SYSTEMD_APPEARS: Final = 60.0
-"""Seconds after which a copy in which systemd still doesn't respond has another init system."""
-
-RESTART_PATIENCE: Final = 600.0
-"""Seconds for which we wait for the end of a restarted VM's boot."""
-
-_STARTED: Final = (*guest_system.BOOTED, "listening")
-_RESCUE: Final = "maintenance"
-_UNFINISHED: Final = ("initializing", "starting", _RESCUE)
-_WINDOWS_PORTS = frozenset({445, 3389, 5985})
-"""File sharing, remote desktop and remote management."""
-_HARMLESS_UNITS = re.compile(r".*-wait-online(?:@.*)?\.service|sys-kernel-.*\.mount")
-"""They fail in healthy copies, which have no uplink, and in containers that may not mount the kernel's file systems."""
+PORTS: Final = 180.0
+"""Most seconds for which ``check_inside`` waits. Windows starts its delayed services two minutes after the boot."""
 
 RESCUE_MODE = define(
     "standby-boot-failed",
@@ -45,7 +34,7 @@ END_UNSEEN = define(
     "uplink, raise `backup.restore.boot_within`",
     "warning",
 )
-UNITS_FAILED = define(
+STANDBY_UNITS_FAILED = define(
     "standby-units-failed",
     "{units} failed in the copy of {subject}",
     "Repair that at the first site. If the guest works without it, give it a `command` in `backup.restore.guests` that "
@@ -59,6 +48,20 @@ UNFINISHED = define(
     "network, raise `backup.restore.boot_within`",
     "warning",
 )
+UNITS_FAILED = define(
+    "copy-units-failed",
+    "the restored copy of {subject} doesn't start all that the original does",
+    "Check whether these units need another machine, which the copy doesn't reach. If they don't, check that the "
+    "backup has all their disks",
+    "warning",
+)
+PORTS_CLOSED = define(
+    "copy-ports-closed",
+    "the restored copy of {subject} doesn't listen on all the original's ports",
+    "Check whether their services need another machine, which the copy doesn't reach. If they don't, check that they "
+    "start at boot, and that the backup has their data",
+    "warning",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,59 +71,23 @@ class Boot:
     checked: str = ""
     """What was seen to be good."""
     finding: Finding | None = None
-
-
-class _BootWatch:
-    """Follows the system in a guest that already responds."""
-
-    def __init__(self, observer: Observer, sid: str, node: str) -> None:
-        self._observer = observer
-        self._systemd_is_due = observer.site.clock.deadline(SYSTEMD_APPEARS)
-        self.inside = observer.site.inside(sid, node)
-        self.state = ""
-        """The system's state as the guest last reported it."""
-        self.is_forbidden = False
-
-    def wait(self, who: str, patience: float) -> str:
-        """Wait until the boot has ended, or until we give up. Return what was seen last."""
-        return soon(self._observer, f"{who} has booted", self._ask, patience, every=1.0).saw
-
-    def record(self, name: str, began: int) -> None:
-        """Write into the journal whether the boot has ended since then (mono ns), if the guest has told us."""
-        if self.state in (*_STARTED, *_UNFINISHED):
-            value = expectations.BOOTED if self.state in _STARTED else expectations.BOOTING
-            Seen(name, None, value, began, self._observer.site.clock.now().mono, "api").write_to(self._observer.write)
-
-    def _ask(self, observer: Observer) -> Answer:
-        """Store the system's state. Answer yes if it has booted, no while it boots, and "never" to stop waiting."""
-        try:
-            self.state = _state(observer, self.inside)
-        except (CannotRun, AuthRefused) as error:
-            self.is_forbidden = isinstance(error, AgentForbids)
-            return never(str(error))
-        except AgentAway as error:
-            if NO_AGENT not in str(error):  # it may still be starting
-                raise
-            return never(str(error))
-        saw = f"its state is “{self.state}”"
-        if self.state in _STARTED:
-            return yes(saw)
-        # no state of systemd has appeared in the time that it needs
-        lacks_systemd = self.state not in _UNFINISHED and self._systemd_is_due.expired()
-        return never(saw) if lacks_systemd or self.state == _RESCUE else no(saw)
+    at: int | None = None
+    """When it had ended (mono ns), if that was seen."""
 
 
 def boot_ends(copy: RestoredCopy) -> Check:
-    """Return the check that waits until the copy's system has started, and so times the guest's boot. It only warns."""
+    """Return the check that waits until the copy has its original's services, and so times the boot. It only warns."""
     sid = copy.of.sid
 
     def ask(observer: Observer) -> Answer:
-        watch, began = _BootWatch(observer, copy.sid, copy.node), observer.site.clock.now().mono
-        saw = watch.wait(f"the copy of {sid}", copy.patience)
-        watch.record(expectations.copy_state(sid), began)
-        if watch.state in _STARTED:
-            return yes(f"the copy of {sid} has booted: {saw}")
-        if watch.state in _UNFINISHED:
+        watch = _watch(observer, copy)
+        watch.wait(f"the copy of {sid}", copy.patience)
+        watch.record(sid, of_copy=True)
+        saw = watch.answer.saw
+        if watch.has_ended:
+            differences = () if copy.compared else _differences(copy, watch)  # ``same_services`` names them itself
+            return unless(differences, yes(f"the copy of {sid} has booted: {saw}"))
+        if watch.was_seen:
             return wrong(UNFINISHED(sid, saw))
         if watch.is_forbidden and not (copy.file or copy.command):  # the checks of those report it themselves
             return wrong(NO_PROGRAMS(sid))
@@ -129,34 +96,50 @@ def boot_ends(copy: RestoredCopy) -> Check:
     return Check.of(UNFINISHED, "Copy booted", "The copy finishes its boot", ask)
 
 
-def await_restart(observer: Observer, sid: str, node: str) -> None:
-    """Wait until a VM that we have restarted has booted, and record that. Returns at once if we may not ask it."""
-    watch, began = _BootWatch(observer, sid, node), observer.site.clock.now().mono
-    watch.wait(sid, RESTART_PATIENCE)  # leaves the result in ``watch.state``
-    watch.record(expectations.system_state(sid), began)
+def same_services(copy: RestoredCopy) -> Check:
+    """Return the check that the copy offers what its original does. It may come late, so it times no boot."""
+    sid = copy.of.sid
+
+    def ask(observer: Observer) -> Answer:
+        watch = _watch(observer, copy)
+        watch.wait(f"the copy of {sid}", min(PORTS, copy.patience))
+        if watch.was_seen and not watch.has_ended:  # units that haven't started yet haven't failed either
+            return wrong(UNITS_FAILED(sid, watch.answer.saw))
+        if watch.services is None or not (watch.services.compared or watch.services.missing):
+            return Answer("not_there", f"not checked: we know no port of {sid} to compare; {watch.answer.saw}")
+        return unless(_differences(copy, watch), yes(f"the copy of {sid} is like the original: {watch.answer.saw}"))
+
+    return Check.of(PORTS_CLOSED, "Restored services", "The copy has the original's units and ports", ask)
 
 
 def await_boot(observer: Observer, copy: RestoredCopy) -> Boot:
     """Wait for a copy's boot on a standby. Return how it ended, with a finding for failed units or an unseen end."""
-    sid, watch = copy.of.sid, _BootWatch(observer, copy.sid, copy.node)
-    saw = watch.wait(f"the copy of {sid}", copy.patience)
+    # the site's command waits for the application itself, and waiting for further ports would count against the RTO
+    sid, watch = copy.of.sid, BootWatch(observer, copy.sid, copy.node, copy.offer, quiet=0 if copy.command else QUIET)
+    watch.wait(f"the copy of {sid}", copy.patience)
     if watch.is_forbidden:
         return Boot(finding=NO_PROGRAMS(sid))
-    if watch.state == _RESCUE:
+    if watch.is_in_rescue_mode:
         return Boot(finding=RESCUE_MODE(sid))
-    if watch.state not in _STARTED:
-        return Boot(finding=END_UNSEEN(sid, saw))
-    if watch.state == "listening":
-        return Boot("Windows' services listen")
-    failed = guest_system.failed_units(watch.inside, observer.site.clock.deadline(GUEST_TIMEOUT))
-    if units := sorted(unit for unit in failed if not _HARMLESS_UNITS.fullmatch(unit)):
-        return Boot("boot finished", UNITS_FAILED(sid, units=units))
-    return Boot("boot finished, no service failed")
+    if not watch.has_ended:
+        return Boot(finding=END_UNSEEN(sid, watch.answer.saw))
+    if watch.failed_units:
+        return Boot("boot finished", STANDBY_UNITS_FAILED(sid, units=sorted(watch.failed_units)), watch.at)
+    return Boot(watch.answer.saw if watch.services else "boot finished, no service failed", at=watch.at)
 
 
-def _state(observer: Observer, inside: Inside) -> str:
-    """Return systemd's state. For Windows, return ``starting`` or ``listening``."""
-    deadline = observer.site.clock.deadline(GUEST_TIMEOUT)
-    if not inside.is_windows():
-        return guest_system.system_state(inside, deadline)
-    return "listening" if _WINDOWS_PORTS & guest_system.listening_ports(inside, deadline, windows=True) else "starting"
+def _watch(observer: Observer, copy: RestoredCopy) -> BootWatch:
+    """Return a watch that expects what the original offered before the restore, and still offers."""
+    offer = copy.offer
+    if offer.is_from_inside:
+        offer = offer.lasting(read_offer(observer, copy.of.sid, node_of_original(observer, copy)))
+    return BootWatch(observer, copy.sid, copy.node, offer)
+
+
+def _differences(copy: RestoredCopy, watch: BootWatch) -> Iterator[Finding]:
+    """Yield a warning for the units that have failed only in the copy, and one for its closed ports."""
+    services = watch.services
+    if services and services.failed_units:
+        yield UNITS_FAILED(copy.of.sid, f"failed in {copy.sid}: {', '.join(services.failed_units)}")
+    if services and services.closed:
+        yield PORTS_CLOSED(copy.of.sid, f"closed in {copy.sid}: TCP {', '.join(map(str, services.closed))}")

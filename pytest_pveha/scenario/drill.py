@@ -290,7 +290,7 @@ class Drill:
                 if turn.line.started is not None or self._has_ended(copy):
                     turn.line = replace(turn.line, ended=self._now())
                 raise
-            turn.line = replace(turn.line, ended=self._now())
+            turn.line = replace(turn.line, ended=turn.line.back or self._now())
             copies.enter_context(this_copy.pop_all())  # it came up, so it outlives this block
         if copy.network is not None:
             turn.copy = copy
@@ -323,8 +323,8 @@ class Drill:
         may_run_programs = boot.finding is None or boot.finding.code != NO_PROGRAMS.name
         if copy.command and may_run_programs:
             self._run_command(turn, copy)
-        else:
-            turn.line = replace(turn.line, back=self._now())
+        else:  # we may have waited for further ports since its boot ended
+            turn.line = replace(turn.line, back=boot.at or self._now())
 
     def _confirm_isolation(self, copy: RestoredCopy) -> None:
         """Raise NotMet or CantTell unless the running copy is seen to be isolated, so that it is removed at once."""

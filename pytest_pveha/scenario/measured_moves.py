@@ -15,11 +15,10 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.scenario.watch import Watch
-from pytest_pveha.staging.moves.guarded_moves import AUDIT
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import in_words
-from pytest_pveha.terms.move_harm import NODE_LOST
+from pytest_pveha.terms.move_harm import AUDIT, NODE_LOST
 from pytest_pveha.terms.price import LIVE
 
 

@@ -26,6 +26,7 @@ STORAGE_KINDS = ("rbd", "cephfs", "drbd", *SERVED, "zfs", "lvm", "dir")
 
 _Spec = TypeVar(
     "_Spec",
+    "GuestServiceSpec",
     "BmcSpec",
     "NodeSpec",
     "GuestSpec",

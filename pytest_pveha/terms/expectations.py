@@ -44,7 +44,7 @@ NOT_MET: Final = define(
 
 
 def copy_state(sid: str) -> str:
-    """Return the name under which the journal has the state of the system in that guest's restored copy."""
+    """Return the name under which journals before 0.7 have the state of the system in that guest's restored copy."""
     return f"copy/{sid}"
 
 

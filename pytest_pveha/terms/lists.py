@@ -12,6 +12,12 @@ def listed(names: Sequence[str], most: int = 4, *, conjunction: str = "and") -> 
     return f"{', '.join(names[:-1])} {conjunction} {names[-1]}"
 
 
+def named_ports(ports: Iterable[int], most: int = 12) -> str:
+    """Return ``port 22``, or ``ports 22, 443 and 5432``."""
+    numbers = [str(port) for port in sorted(ports)]
+    return f"{'port' if len(numbers) == 1 else 'ports'} {listed(numbers, most)}"
+
+
 def abridged(texts: Iterable[str], most: int, *, clauses: bool = False) -> str:
     """Return ``a, b, c``, or ``a, b, c and 5 more``. With ``clauses``: ``a; b; c; and 5 more``."""
     texts = list(texts)

@@ -6,6 +6,9 @@ from typing import Final
 
 from pytest_pveha.terms.finding import define
 
+AUDIT: Final = "moves"
+"""The audit that says whether the guests were harmed."""
+
 CRASHED: Final = define(
     "crashed-after-move",
     "{subject} crashed when we moved it from {source} to {target}",
@@ -21,6 +24,12 @@ NOT_BACK: Final = define(
     "silent-after-start",
     "{subject} doesn't respond on {target}, where we had shut it down and started it again",
     "Look at the guest's console, and check that {target} passes its network's traffic",
+)
+SERVICES_LOST: Final = define(
+    "services-lost-by-restart",
+    "{subject} came back from our restart without {missing}, and a real failover would lose the same",
+    "Start what is missing now. Then make sure that it starts at boot, for example with `systemctl enable`",
+    "warning",
 )
 UNSEEN: Final = define(
     "moved-unseen",

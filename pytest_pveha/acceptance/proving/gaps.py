@@ -220,6 +220,19 @@ BOOT_UNFINISHED: Final = GapCode(
     "It was still booting when we stopped waiting, after {seconds:length}.",
     "Find out what its boot waits for. If its copy is only slow without a network, raise `backup.restore.boot_within`.",
 )
+SERVICES_LOST: Final = GapCode(
+    "services-lost",
+    _UNPROVABLE,
+    "It came back from our restart without {missing:listed}.",
+    "Make sure that its services start at boot. Then restore a new backup of it, or test its node again.",
+)
+COPY_LACKS_SERVICES: Final = GapCode(
+    "copy-lacks-services",
+    _UNPROVABLE,
+    "Its restored copy came up without {missing:listed}. We can't tell whether that needs another machine.",
+    "Make sure that its services start at boot. If they need another machine, allow the restart that "
+    "`pveha plan --preset acceptance --consent` offers if it is safe.",
+)
 LACKS_MEMORY: Final = GapCode("lacks-memory", _UNPROVABLE)
 CLUSTER_UNREADY: Final = GapCode("cluster-unready", _MISSING, "Its proof counts again once the cluster is ready.")
 

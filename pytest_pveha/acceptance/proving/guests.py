@@ -23,6 +23,7 @@ from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.come_back import least_recovery, mostly_waits
+from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.results.report.answer import stayed_down
 from pytest_pveha.results.report.come_back import ONLY_AGENT
@@ -150,6 +151,9 @@ class Guest:
             return self._stays_down(forecast.why, is_certain=forecast.latest is None)
         if forecast.boot is not None and forecast.boot.unfinished:
             return gaps.BOOT_UNFINISHED(seconds=forecast.boot.high)
+        if forecast.boot is not None and forecast.boot.missing:
+            code = gaps.SERVICES_LOST if forecast.boot.by == Timed.RESTART else gaps.COPY_LACKS_SERVICES
+            return code(missing=forecast.boot.missing)
         rto = self.site.rtos.get(self.sid, forecast.rto)
         misses_new_rto = rto is not None and rto != forecast.rto and forecast.latest > rto
         # an outdated boot says nothing about a new RTO

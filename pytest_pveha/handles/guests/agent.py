@@ -44,7 +44,9 @@ THAW_POLL: Final = 1.0
 
 NO_REPLY: Final = "QEMU guest agent is not running"
 """PVE's message if its ping times out. A busy agent causes it too, because it takes one command at a time."""
-NOT_RUNNING: Final = (NO_REPLY, "is not running", "No QEMU guest agent configured")
+NO_AGENT: Final = "No QEMU guest agent configured"
+"""PVE's message for a VM that is configured without an agent. It says nothing about the guest's system."""
+NOT_RUNNING: Final = (NO_REPLY, "is not running", NO_AGENT)
 """PVE's messages, with status 500, for a guest that can't answer (qemu-server, QemuServer/Agent.pm)."""
 
 _NOT_STARTED: Final = re.compile(r"Failed to execute (?:child process|helper program)")
@@ -54,6 +56,8 @@ _DISABLED: Final = "has been disabled"
 commands while the file systems are frozen (QEMU's qapi/qmp-dispatch.c and qga/main.c)."""
 _NO_INIT: Final = "Failed to get init pid"
 """Message of lxc-attach for a container that is stopped, or unknown on that node (seen with LXC 5.0.2)."""
+NOT_EXECUTED: Final = "Failed to exec"
+"""Message of lxc-attach for a program that the container lacks."""
 _KILLED: Final = 128 + 9
 """Exit status after SIGKILL."""
 _EARLY: Final = 1.5
@@ -296,7 +300,10 @@ class Container:
         """Whether the last ping may still be on the node. No signal ends one that waits for a hung disk."""
 
     def ping(self, deadline: Deadline | None = None) -> None:
-        """Run ``true`` in the container; raise AgentAway if that fails. Start no second ping while one still hangs."""
+        """Run ``true`` in the container; raise AgentAway if that fails. Start no second ping while one still hangs.
+
+        A distroless container has no ``true``. It responds too, since lxc-attach has entered it to find that out.
+        """
         words = self._attached("true")
         if self._unanswered and self._still_runs(words, deadline):
             raise AgentAway(f"{self.sid}: the last `true` still hangs in it")
@@ -306,7 +313,9 @@ class Container:
         if result.exit_status == _KILLED:
             raise AgentAway(f"{self.sid}: `true` didn't end in time in it")
         self._unanswered = False
-        if (ran := self._result(result)).status != 0:
+        ran = self._result(result)
+        lacks_true = NOT_EXECUTED in ran.err and "No such file" in ran.err
+        if ran.status != 0 and not lacks_true:
             raise AgentAway(f"{self.sid}: `true` ended with status {ran.status} in it: {ran.err.strip()[:200]}")
 
     def is_windows(self, deadline: Deadline | None = None) -> bool:

@@ -10,8 +10,8 @@ import re
 from typing import Final
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.guests.agent import Agent, AgentForbids, CannotRun, Inside, ProgramResult
+from pytest_pveha.errors import ProtocolError, ReplyLost
+from pytest_pveha.handles.guests.agent import NOT_EXECUTED, Agent, AgentForbids, CannotRun, Inside, ProgramResult
 
 RANDOM_PORTS: Final = 32768
 """From here on the system hands out ports, so they differ at each boot (ip_local_port_range; Windows: 49152)."""
@@ -25,7 +25,7 @@ _SUM = re.compile(r"\\?(?P<sum>[0-9a-f]{64}) [ *].*", re.DOTALL)
 _WINDOWS_SUM = re.compile(r"^(?P<sum>[0-9a-f]{64})\r?$", re.MULTILINE)
 _LISTENS = re.compile(r"^ *\d+: [0-9A-F]+:(?P<port>[0-9A-F]{4}) 0+:0000 0A ", re.MULTILINE)
 _WINDOWS_LISTENS = re.compile(r"^ *TCP +\S+:(?P<port>\d{1,5}) +(?:0\.0\.0\.0|\[::\]):0\s", re.MULTILINE)
-_UNIT = re.compile(r"(?P<unit>\S+\.[a-z]+) +\S+ +failed\s")
+_UNIT = re.compile(r"(?P<unit>\S+\.[a-z]+) +\S+ +(?:failed|inactive)\s")
 
 
 class ProgramFailed(ProtocolError):
@@ -40,14 +40,29 @@ def run_program(inside: Inside, deadline: Deadline, *words: str, reads: bool = T
 
     ``reads`` says that the program only reads, so it may run again if a connection breaks.
     """
-    prefix = ("env",) if isinstance(inside, Agent) and not inside.is_windows(deadline) else ()
-    ran = inside.run(deadline, *prefix, *words, reads=reads)
+    if isinstance(inside, Agent) and not inside.is_windows(deadline):
+        ran = _through_env(inside, deadline, words, reads=reads)
+    else:
+        ran = inside.run(deadline, *words, reads=reads)
     is_denied = ran.status == _DENIED and ran.err.startswith("env: ") and "Permission denied" in ran.err
     if is_denied and reads:  # our own programs are executable, so SELinux confines the agent
         raise AgentForbids(f"the agent of {inside.sid} may not execute `{words[0]}`")
-    if ran.status in _NOT_FOUND and ("Failed to exec" in ran.err or ran.err.startswith("env: ")):
+    if ran.status in _NOT_FOUND and (NOT_EXECUTED in ran.err or ran.err.startswith("env: ")):
         raise CannotRun(f"{inside.sid} has no program `{words[0]}` that it can run")
     return ran
+
+
+def _through_env(agent: Agent, deadline: Deadline, words: tuple[str, ...], *, reads: bool) -> ProgramResult:
+    """Run the program in a Linux VM. Raises CannotRun if that has not even ``env``, like Talos."""
+    try:
+        return agent.run(deadline, "env", *words, reads=reads)
+    except ReplyLost:
+        agent.ping(deadline)  # it raises if the node or the agent is really gone
+        try:
+            agent.run(deadline, "env", "true", reads=True)
+        except ReplyLost:
+            raise CannotRun(f"{agent.sid} has no program `env`, so it runs none of ours") from None
+        raise
 
 
 def checksum(inside: Inside, path: str, deadline: Deadline, *, windows: bool) -> str:
@@ -87,7 +102,16 @@ def system_state(inside: Inside, deadline: Deadline) -> str:
 
 def failed_units(inside: Inside, deadline: Deadline) -> frozenset[str]:
     """Return the names of the guest's failed systemd units."""
-    words = ("systemctl", "list-units", "--state=failed", "--plain", "--full", "--no-legend", "--no-pager")
+    return _units(inside, "failed", deadline)
+
+
+def idle_units(inside: Inside, deadline: Deadline) -> frozenset[str]:
+    """Return the names of the guest's systemd units that have failed or aren't active."""
+    return _units(inside, "failed,inactive", deadline)
+
+
+def _units(inside: Inside, states: str, deadline: Deadline) -> frozenset[str]:
+    words = ("systemctl", "list-units", "--all", f"--state={states}", "--plain", "--full", "--no-legend", "--no-pager")
     ran = run_program(inside, deadline, *words)
     if ran.status != 0:
         raise _failed(inside, "systemctl list-units", ran)

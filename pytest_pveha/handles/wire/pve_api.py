@@ -25,6 +25,7 @@ from pytest_pveha.clock import READ, Clock, Deadline, Instant
 from pytest_pveha.errors import (
     AuthRefused,
     ProtocolError,
+    ReplyLost,
     SiteError,
     TimedOut,
     TokenRefused,
@@ -61,6 +62,7 @@ TASK_STARTED, QUEUED = "task started", "queued for HA"
 _HA_MOVE = re.compile(r"POST /cluster/ha/resources/[^/]+/(?:migrate|relocate)")
 _LISTINGS = re.compile(r"/nodes/[^/]+/(?:storage/[^/]+/content|vzdump/extractconfig)|/admin/datastore/[^/]+/snapshots")
 
+_REPLY_LOST = 596
 NODE_UNREACHABLE = frozenset({595, 596, 597, 599})
 """A PVE proxy's statuses, with an empty body, if the node that it forwards to is gone (AnyEvent::HTTP)."""
 
@@ -285,7 +287,7 @@ class PveApi:
                 reply = self._read(self._connection_to(index), method, path, params, limit)
             except _NodeGone as failure:
                 if failure.node is not None:  # no other endpoint would reach that node either
-                    raise Unreachable(str(failure)) from None
+                    raise failure.public(str(failure)) from None
                 failures.append(str(failure))
             except (_Gone, UnknownCertificate) as failure:
                 failures.append(str(failure))
@@ -326,7 +328,7 @@ class PveApi:
             reply = self._exchange(connection, method, path, params, deadline, changes=True)
         except _NodeGone as failure:
             carried = "was not carried out" if failure.status == _NOT_CONNECTED else "may have been carried out there"
-            raise Unreachable(f"{failure}. {method} {path} {carried}") from None
+            raise failure.public(f"{failure}. {method} {path} {carried}") from None
         except _Gone as failure:
             raise Unreachable(
                 f"{failure}. {method} {path} had gone out: it is unknown whether it was carried out; it is not repeated"
@@ -457,6 +459,10 @@ class _NodeGone(Unreachable):
         super().__init__(message)
         self.node = node
         self.status = status
+
+    def public(self, message: str) -> Unreachable:
+        """Return the error that callers get."""
+        return ReplyLost(message) if self.status == _REPLY_LOST else Unreachable(message)
 
 
 class _Refused(Exception):

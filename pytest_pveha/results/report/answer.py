@@ -238,7 +238,11 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     yield f"If the node restarts before HA has fenced it, guests may need up to {length(longest)}."
     if any(guest.boot.by != Timed.RESTART for guest in proven):
         yield "Copies were timed one at a time."
-    yield "An application may need longer to start."
+    seen_less = [guest.name for guest in proven if not guest.boot.shows_services]
+    if len(seen_less) == len(proven):
+        yield "An application may need longer to start."
+    elif seen_less:
+        yield f"An application in {listed(seen_less, _MOST_NAMED, conjunction='or')} may need longer to start."
 
 
 def _never_seen_starting(site: KnownSite, proven: Sequence[_Proven]) -> list[str]:

@@ -7,7 +7,7 @@ from math import ceil
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
-from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
@@ -15,7 +15,7 @@ from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit, span
-from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.lists import listed, named_ports
 
 COLUMNS: Final = {"Guest": 20, "Result": 19, "RTO": 7, "Expected time": 19, "Recovery node": 9, "What was seen": 26}
 """Heading → percent of the width."""
@@ -36,6 +36,7 @@ _BOOTS: Final = {
     Timed.LIVE_COPY: "Its copy's agent responded within {high} during a live restore (run {run}).",
 }
 _UNFINISHED: Final = "Its boot hadn't ended after {high} (run {run})."
+_INCOMPLETE: Final = "Not all its services started (run {run})."
 _BOOTED_COPY: Final = "Its restored copy booted within {high} (run {run})."
 ONLY_AGENT: Final = "Its boot was timed only until its guest agent or its address responded. It may need longer."
 _FAILOVERS: Final = {
@@ -143,7 +144,9 @@ def _reasons(guest: Forecast) -> Iterator[str]:
     # ``shown`` maps each thing that it needs on its recovery nodes to the outcome of its trial
     if FAILED in guest.shown.values():
         yield "A trial failed on its recovery node."
-    if guest.in_time in _LATE:
+    if guest.boot and guest.boot.missing:
+        yield _missing(guest.boot)
+    elif guest.in_time in _LATE:
         yield _LATE[guest.in_time]
     elif guest.in_time is InTime.ONLY_AGENT:
         yield ONLY_AGENT
@@ -182,10 +185,30 @@ def _boot(boot: Timed | None) -> Iterator[str]:
     """Yield a sentence that says how the guest's boot was timed, or that it didn't finish; none if it wasn't timed."""
     if boot and boot.unfinished:
         yield _filled(_UNFINISHED, boot)
+    elif boot and boot.missing:
+        yield _filled(_INCOMPLETE, boot)
     elif boot and boot.ended and boot.by == Timed.COPY:
         yield _filled(_BOOTED_COPY, boot)
     elif boot:
         yield _filled(_BOOTS.get(boot.by, ""), boot)
+    if boot and boot.ended and not boot.missing:
+        yield _ports(boot.services or Services(), boot)
+
+
+def _ports(services: Services, boot: Timed) -> str:
+    """Return the sentences about the ports with which a boot ended, and whether the guest may have more."""
+    if not services.ports:
+        return "We didn't compare its ports."
+    accepted = f"{words.capital(named_ports(services.ports))} accepted after {length(boot.high)}."
+    if not services.compared:
+        return f"{accepted} We couldn't compare that with the original."
+    return f"{accepted} We know only the ports of its probes." if services.declared else accepted
+
+
+def _missing(boot: Timed) -> str:
+    if boot.by == Timed.RESTART:
+        return f"It came back from our restart without {listed(boot.missing)}."
+    return f"Its restored copy came up without {listed(boot.missing)}, which may need another machine."
 
 
 def _filled(template: str, timed: Timed) -> str:

@@ -20,7 +20,6 @@ from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identit
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
 from pytest_pveha.passes import one_pass
-from pytest_pveha.readiness.booted_copies import await_restart
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.evacuations import Evacuations
@@ -331,9 +330,8 @@ class Stage:
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                await_boot = partial(await_restart, self._observer)
                 tested_targets = self._targets_with_tested_route(node)
-                depart(self._moves, leaving, self._check_before_move, await_boot, tested_targets)
+                depart(self._moves, leaving, self._check_before_move, tested_targets)
 
         for stopped in self._changes.of(Stopped):
             self.downtime.stopped(stopped.sid, stopped.since)
@@ -656,7 +654,8 @@ class Stage:
         ):
             start_stopped(self._changes)
             danger = self._moves.confirm_starts().danger
-        return danger  # noqa: RET504 (``tolerating`` may swallow an error before or after the assignment)
+            self._moves.restarts.await_boots()
+        return danger
 
 
 def _downtime_spent(evacuation: Evacuation) -> PreflightRefused:

@@ -19,7 +19,7 @@ from pytest_pveha.staging.moves.held_settings import hold, to_hold
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
-from pytest_pveha.staging.moves.vm_restart import AwaitBoot, restart
+from pytest_pveha.staging.moves.vm_restart import restart
 from pytest_pveha.terms.finding import carrying, some
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import NOT_EMPTIED, NOT_SHUT_DOWN, RUN_ENDED, refusal
@@ -43,7 +43,6 @@ def depart(
     guarded_moves: GuardedMoves,
     evacuation: Evacuation,
     may_go: Callable[[], None],
-    await_boot: AwaitBoot,
     just_tried: Collection[str] = (),
 ) -> None:
     """Move the node's guests away, and shut down those that can't move. ``may_go`` raises if the run is to end.
@@ -70,8 +69,9 @@ def depart(
     # some VMs restart to time their boot, which proves nothing if no probe sees them respond
     restarts = [move for move in moves if move.sid in evacuation.restarts and move.liveness.ways]
     require(guarded_moves.move_all([move for move in moves if move not in restarts], leaving=True, may_go=may_go))
+    guarded_moves.restarts.await_boots()
     for move in sorted(restarts, key=_start_position):
-        require(restart(guarded_moves, move, may_go, await_boot))
+        require(restart(guarded_moves, move, may_go))
     staying = _prepare_running(guarded_moves, evacuation, dict.fromkeys(evacuation.staying, node))
     require(_shut_down_in_order(guarded_moves, staying, may_go))
 
@@ -154,6 +154,7 @@ def _start_position(move: PlannedMove) -> float:
 def _shut_down(guarded_moves: GuardedMoves, guests: Sequence[PlannedMove], *, makes_room: bool) -> MoveTrouble:
     """Record the undo, then shut these guests down together and wait. The result names those that didn't stop."""
     changes = guarded_moves.changes
+    guarded_moves.restarts.before_stop(guests)
     heed_interrupt(changes.observer.site.clock)
     now = changes.observer.site.clock.now().utc / SECOND
     changes.open(

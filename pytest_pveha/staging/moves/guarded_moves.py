@@ -20,13 +20,11 @@ from pytest_pveha.staging.moves.move_watch import SILENCE, MoveWatch
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
+from pytest_pveha.staging.moves.restarts import Restarts
 from pytest_pveha.staging.moves.ring_watch import RingWatch, await_calm
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.identity import one_way
-from pytest_pveha.terms.move_harm import CRASHED, UNSEEN
-
-AUDIT = "moves"
-"""The audit that says whether the guests were harmed."""
+from pytest_pveha.terms.move_harm import AUDIT, CRASHED, UNSEEN
 
 FIRST_SETTLES, SETTLES = 20.0, 10.0
 """Seconds for which the first production guest of a route must work on its new node, and any other guest."""
@@ -100,6 +98,8 @@ class GuardedMoves:
         """The guests that somebody else has stopped, moved or removed while we moved them."""
         self.moved = LaterWatch(self._observer)
         """Goes on watching the guests that have worked since their move."""
+        self.restarts = Restarts(self._observer)
+        """Follows the boots of the guests that we have stopped."""
         self.passed_routes: set[frozenset[str]] = set()
         """The pairs of nodes between which a test guest has migrated in both directions."""
 
@@ -178,6 +178,7 @@ class GuardedMoves:
             arrived = [watch.move for watch in watches if watch.responds and watch.is_on_target]
             batch = planned_moves.next_batch(waiting, arrived, at_once)
             waiting = [move for move in waiting if move not in batch]
+            self.restarts.before_stop(move for move in batch if move.restarts)
             batch = self._fit_to_move(batch, trouble, leaving=leaving)
             if not batch:
                 continue
@@ -436,6 +437,7 @@ class GuardedMoves:
         restarting = any(watch.move.restarts and not watch.is_decided for watch in watches.values())
         for sid, watch in watches.items():
             watch.look(rows.get(sid), moving=sid in mover.goals, others_restart=restarting)
+            self._follow_boot(watch)
             if watch.theirs:  # somebody else has stopped, moved or removed it, so we leave it alone
                 mover.goals.pop(sid, None)
             if watch.harm is None or sid in journey.retreating or watch.harm in trouble.harm:
@@ -448,6 +450,14 @@ class GuardedMoves:
             self._open_outage(watch)
             for member in _with_group(watch, journey.watches.values()):
                 journey.retreating[member.move.sid] = self._turn_round(member, rows, mover)
+        self.restarts.look(rows)
+
+    def _follow_boot(self, watch: MoveWatch) -> None:
+        """Have the rest of a restarted guest's boot followed from its first response on."""
+        if watch.theirs or watch.harm:
+            self.restarts.forget(watch.move.sid)
+        elif watch.move.restarts and watch.first_good:
+            self.restarts.responds(watch.move.sid, watch.node)
 
     def _turn_round(self, watch: MoveWatch, rows: Mapping[str, GuestRow], mover: Mover) -> MoveWatch:
         """Give the mover the goal of sending the guest back to its source, and return a watch for that move."""

@@ -91,6 +91,8 @@ def restore_production(
             _accept(changes, changes.of(Stopped))
         _recheck_silent(changes)
         _release_settings(changes)
+        with _trying(changes, []):
+            guarded_moves.restarts.await_boots()
 
 
 def recover(guarded_moves: GuardedMoves) -> None:

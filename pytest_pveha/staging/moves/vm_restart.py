@@ -16,13 +16,8 @@ from pytest_pveha.staging.moves.held_settings import hold, ignored_by_ha, releas
 from pytest_pveha.staging.moves.mover import Goal, Mover
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 
-AwaitBoot = Callable[[str, str], None]
-"""Waits until the VM on that node has finished its boot, if it can tell."""
 
-
-def restart(
-    guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[], None], await_boot: AwaitBoot
-) -> MoveTrouble:
+def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[], None]) -> MoveTrouble:
     """Shut the VM down, migrate and start it, and give it back to HA. After any trouble, the undo does the rest.
 
     If the runner is lost, the timer on its old node gives it back to HA, which starts it wherever it is.
@@ -46,7 +41,7 @@ def restart(
         return trouble
     release(site, ignored)
     changes.close(ignored)
-    await_boot(move.sid, move.target)
+    guarded_moves.restarts.await_boots()
     mover = Mover(changes.observer, changes.dead_men, {move.sid: Goal()})
     mover.reach(f"HA manages {move.sid} again")
     return MoveTrouble(failed=mover.failed)

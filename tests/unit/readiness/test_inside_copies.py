@@ -22,6 +22,7 @@ from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.copies import Original, RestoredCopy
+from pytest_pveha.observe.offers import read_offer
 from pytest_pveha.readiness.booted_copies import boot_ends
 from pytest_pveha.readiness.copies import LINUX_FILES, same_content
 from pytest_pveha.readiness.inside_copies import application
@@ -65,12 +66,14 @@ def system(sid: str, programs: Programs, *, windows: bool = False) -> Inside:
 def answers(
     original: Programs, restored: Programs, copy: RestoredCopy = COPY, *, windows: bool = False, **settings: str
 ) -> list[Answer]:
-    """Return the answers of the checks that the copy asks for: content, command, units, ports."""
+    """Return the answers of the checks that the copy asks for: content, command, services."""
     observer = fake_observer(
         copies=dict(settings={"tags": "tag", **settings}),
         inside=lambda sid, node: system(sid, restored if sid == copy.sid else original, windows=windows),
     )
     observer.keep_looking = lambda: None  # type: ignore[method-assign]
+    if copy.compared and not copy.file:
+        copy = replace(copy, offer=read_offer(observer, WEB.sid, "n2"))
     checks = [same_content(copy)] if copy.file else application(copy)
     return [ask(check.ask, observer) for check in checks]
 
@@ -112,22 +115,22 @@ def test_a_copy_may_be_slow_and_have_other_random_ports() -> None:
         "systemctl is": [(1, ""), (1, "starting\n"), (0, "running\n")],
         "grep": [(2, HEADER), (2, HEADER + SSH + WEB6)],
     }
-    units, ports = answers({**LINUX, "grep": (0, HEADER + SSH + WEB6 + RANDOM)}, slow)
-    assert (units.verdict, ports.verdict, ports.saw) == ("yes", "yes", "both listen on TCP 22, 80")
+    (answer,) = answers({**LINUX, "grep": (0, HEADER + SSH + WEB6 + RANDOM)}, slow)
+    assert (answer.verdict, answer.saw.endswith("it listens on ports 22 and 80")) == ("yes", True)
 
 
 def test_units_and_ports_that_differ_only_warn() -> None:
     old, new = "fwupd.service loaded failed failed Firmware\n", "● srv-a\\x2db.mount loaded failed failed /srv/a-b\n"
     degraded: Programs = {**LINUX, "systemctl is": (1, "degraded\n"), "systemctl list": (0, old)}
-    units, ports = answers(degraded, {**degraded, "systemctl list": (0, old + new), "grep": (0, HEADER + SSH)})
-    assert levels(units) + levels(ports) == [("copy-units-failed", "warning"), ("copy-ports-closed", "warning")]
-    assert units.findings[0].details == "failed in vm:9000: srv-a\\x2db.mount"
-    assert ports.findings[0].details == "closed in vm:9000: TCP 80"
+    (answer,) = answers(degraded, {**degraded, "systemctl list": (0, old + new), "grep": (0, HEADER + SSH)})
+    assert levels(answer) == [("copy-units-failed", "warning"), ("copy-ports-closed", "warning")]
+    assert answer.findings[0].details == "failed in vm:9000: srv-a\\x2db.mount"
+    assert answer.findings[1].details == "closed in vm:9000: TCP 80"
 
 
 @pytest.mark.parametrize("state", ["starting", "maintenance"])
 def test_a_copy_that_has_not_booted_does_not_pass_for_lack_of_failed_units(state: str) -> None:
-    units, _ = answers(LINUX, {**LINUX, "systemctl is": (1, state)})
+    (units,) = answers(LINUX, {**LINUX, "systemctl is": (1, state)})
     assert levels(units) == [("copy-units-failed", "warning")]
 
 
@@ -136,7 +139,7 @@ def test_a_copy_that_has_not_booted_does_not_pass_for_lack_of_failed_units(state
     [{}, {"systemctl": (1, "offline\n"), "grep": (2, "")}, {"": CannotRun("Command guest-exec has been disabled")}],
 )
 def test_a_guest_without_the_means_is_not_checked(programs: Programs) -> None:
-    assert [answer.verdict for answer in answers(programs, programs)] == ["not_there", "not_there"]
+    assert [answer.verdict for answer in answers(programs, programs)] == ["not_there"]
 
 
 FORBIDDEN: Programs = {"": AgentForbids("Command guest-exec has been disabled")}
@@ -151,7 +154,7 @@ def test_a_check_that_the_agent_forbids_has_one_finding(copy: RestoredCopy) -> N
 @pytest.mark.parametrize(
     ("programs", "verdict", "warning", "waited"),
     [
-        ({"systemctl": [(1, ""), (1, "starting"), (1, "degraded")]}, "yes", None, 2),
+        ({**LINUX, "systemctl is": [(1, ""), (1, "starting"), (1, "degraded")]}, "yes", None, 2),
         ({"systemctl": (1, "starting")}, "no", "copy-boot-unfinished", 600),
         ({"systemctl": (1, "maintenance")}, "no", "copy-boot-unfinished", 0),
         ({"systemctl": (1, "offline")}, "not_there", None, 60),
@@ -196,8 +199,8 @@ NETSTAT = (
 
 
 def test_windows_has_ports_in_any_language_and_no_units() -> None:
-    units, ports = answers({"netstat": (0, NETSTAT)}, {"netstat": (0, NETSTAT)}, windows=True)
-    assert (units.verdict, ports.saw) == ("not_there", "both listen on TCP 445, 1433")
+    (answer,) = answers({"netstat": (0, NETSTAT)}, {"netstat": (0, NETSTAT)}, windows=True)
+    assert (answer.verdict, answer.saw.endswith("it listens on ports 445 and 1433")) == ("yes", True)
 
 
 @pytest.mark.parametrize(("byte", "verdict"), [("AB ", "yes"), ("cd", "no")])

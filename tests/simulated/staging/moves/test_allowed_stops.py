@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.handles.site import Site
-from pytest_pveha.readiness.booted_copies import await_restart
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.staging.moves import vm_restart
 from pytest_pveha.staging.moves.held_settings import Held, hold
@@ -93,14 +91,6 @@ def test_a_vm_restarts_once_on_another_node_is_under_ha_there_and_comes_back_liv
     night.empty()
     assert (night.end(), night.harm, night.told("guest_process_stop")) == ([], [], [110])
     assert night.where(110) == HOME
-
-
-@pytest.mark.slow
-def test_we_dont_wait_for_an_agent_that_a_restarted_vm_does_not_have() -> None:
-    night = Night(at_home(110, ha=True, agent=False))
-    observer, began = night.observer, night.site.clock.now().mono
-    await_restart(observer, "vm:110", HOME)
-    assert night.site.clock.now().mono - began < 5 * SECOND
 
 
 def test_a_run_that_dies_when_ha_ignores_a_vm_has_recorded_the_undo(monkeypatch: pytest.MonkeyPatch) -> None:

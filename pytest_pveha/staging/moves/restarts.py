@@ -1,0 +1,102 @@
+"""Compares each production guest that we stop and start again with what it offered before."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.errors import CantTell, NotMet
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.logbook.kinds import AuditLine
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.boot_watch import BootWatch
+from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offers import Offer, read_offer
+from pytest_pveha.staging.moves.planned_moves import PlannedMove
+from pytest_pveha.terms.move_harm import AUDIT, SERVICES_LOST
+
+PATIENCE: Final = 600.0
+"""Seconds from a restarted guest's first response for which we wait for its system and its ports."""
+APART: Final = 3.0
+"""Seconds between the two readings that show which ports last."""
+AGAIN: Final = 2.0
+"""Seconds between two looks into a guest that boots."""
+
+
+@dataclass(slots=True)
+class _Boot:
+    watch: BootWatch
+    given_up: Deadline
+    next_look: Deadline
+
+
+class Restarts:
+    """The guests that we have stopped, until their boots have ended. Other guests may move meanwhile."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._observer, self._clock = observer, observer.site.clock
+        self._offers: dict[str, Offer] = {}
+        """What each guest offered before our stop, until it runs again."""
+        self._boots: dict[str, _Boot] = {}
+
+    def before_stop(self, guests: Iterable[PlannedMove]) -> None:
+        """Read what these guests offer. Of one that runs none of our programs, only its probes will tell."""
+        first_readings = []
+        for guest in guests:
+            self.forget(guest.sid)
+            offer = read_offer(self._observer, guest.sid, guest.source)
+            if offer.is_from_inside:
+                first_readings.append((guest, offer))
+        if first_readings:
+            self._observer.pause(APART)
+        for guest, offer in first_readings:
+            self._offers[guest.sid] = offer.lasting(read_offer(self._observer, guest.sid, guest.source))
+
+    def responds(self, sid: str, node: str) -> None:
+        """Follow the rest of the guest's boot, if we have stopped it."""
+        if offer := self._offers.pop(sid, None):
+            watch = BootWatch(self._observer, sid, node, offer)
+            self._boots[sid] = _Boot(watch, self._clock.deadline(PATIENCE), self._clock.deadline(0))
+
+    def forget(self, sid: str) -> None:
+        """Stop following a guest that was harmed, or that somebody else has taken over."""
+        self._offers.pop(sid, None)
+        self._boots.pop(sid, None)
+
+    def look(self, rows: Mapping[str, GuestRow]) -> None:
+        """Ask each booting guest whose turn it is, and record the boots that are over."""
+        for sid, boot in list(self._boots.items()):
+            if sid not in rows or sid in self._observer.left_to_others:
+                self.forget(sid)
+            elif boot.next_look.expired():
+                boot.watch.node, boot.next_look = rows[sid].node, self._clock.deadline(AGAIN)
+                boot.watch.look()
+                if boot.watch.is_over or boot.given_up.expired():
+                    self._conclude(sid)
+
+    def await_boots(self) -> None:
+        """Wait until each guest offers what it offered before, or until we give up on it."""
+
+        def have_booted(observer: Observer) -> Answer:
+            self.look(observer.site.cluster.guests())
+            awaited = [f"{sid}: {boot.watch.answer.saw}" for sid, boot in self._boots.items()]
+            return no("; ".join(awaited)) if awaited else yes("")
+
+        if self._boots:
+            with suppress(NotMet, CantTell):  # what was seen until then is recorded
+                wait_until(Condition("the restarted guests have booted", have_booted), PATIENCE, self._observer)
+        for sid in list(self._boots):
+            self._conclude(sid)
+
+    def _conclude(self, sid: str) -> None:
+        """Record the guest's boot, and name what it has lost."""
+        watch = self._boots.pop(sid).watch
+        watch.record(sid, of_copy=False)
+        if watch.services and watch.services.missing:
+            lost = SERVICES_LOST(sid, missing=watch.services.missing)
+            AuditLine(AUDIT, "no", lost.text, (lost,)).write_to(self._observer.write)
+            self._observer.tell("", lost.text)
