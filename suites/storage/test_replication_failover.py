@@ -15,7 +15,7 @@ from pytest_pveha.api import (
 
 
 @pytest.mark.needs(replication=True, losses=1, target="replicas")
-@pytest.mark.roles("other")
+@pytest.mark.roles("other", "crm-master")
 def test_failover_to_a_replica(victim, residents, power_loss, run, objectives):
     """When a node loses power, its replicated guests start from a replica and lose no more data than their RPO."""
     replicas = power_loss.replicas

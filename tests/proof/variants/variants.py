@@ -103,7 +103,10 @@ TWO_LOST = (
 )
 MOVED = tuple(f"guests/test_each_guest.py::{name}" for name in ("test_migrated_there_and_back", "test_relocated"))
 """Where a rule ranks the nodes, HA takes the guest back at once, and there is nothing to prove."""
-IDLE = dict.fromkeys((POWER_LOSS, "nodes/test_clean_reboot.py", "nodes/test_maintenance.py"), "not proven")
+_MASTERS_FAILBACK = "nodes/test_failback.py::test_failback[crm-master]"
+IDLE = dict.fromkeys(
+    (POWER_LOSS, _MASTERS_FAILBACK, "nodes/test_clean_reboot.py", "nodes/test_maintenance.py"), "not proven"
+)
 """What the CRM master's own fate proves where it may run no guest."""
 ARBITER = {
     **IDLE,

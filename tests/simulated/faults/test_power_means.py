@@ -56,7 +56,7 @@ def test_a_room_loses_power_by_its_pdus() -> None:
 def test_an_isolated_node_that_its_watchdog_does_not_reset_is_rejected_and_healed() -> None:
     with whole_run.place() as here:
         inventory = here.inventory(**NO_BMCS, defects=["watchdog-never-bites"])
-        outcome = whole_run.run(inventory, here, suites=FAILBACK)
+        outcome = whole_run.run(inventory, here, "-k", "other-1", suites=FAILBACK)
         assert here.open_runs() == [], outcome.output
     assert outcome.test("other-1")["verdict"] == "rejected"
     assert "isolated-node-not-reset" in codes(outcome.test("other-1"))

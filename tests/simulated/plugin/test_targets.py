@@ -89,8 +89,9 @@ def test_a_run_gives_it_to_the_same_node(site: str) -> None:
 @pytest.mark.slow
 def test_an_event_goes_to_the_node_that_suits_all_its_tests() -> None:
     """On the other node, the test that needs a replica doesn't apply."""
+    chosen = "(test_failback or to_a_replica) and other"
     with whole_run.place() as here:
-        results = played(here, *REPLICATED, "--pveha-scope=covering", "-k", "test_failback or to_a_replica")
+        results = played(here, *REPLICATED, "--pveha-scope=covering", "-k", chosen)
     assert results == {
         "test_failback[other-1]": ("accepted", "pve2"),
         "test_failover_to_a_replica[other-1]": ("accepted", "pve2"),

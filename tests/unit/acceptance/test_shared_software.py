@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import ast
 from collections.abc import Collection
 from datetime import date
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -168,6 +170,17 @@ def test_after_each_update_the_job_loses_the_node_with_the_oldest_own_proof_as_m
         assert (due.nodes, due.only) == ([node], [AS_MASTER])
         lose(lab, node, versions)
         assert not job(lab, versions).reasons
+
+
+def test_each_shipped_test_of_a_power_loss_judges_the_masters_cut() -> None:
+    """Otherwise that test would cost each renewal a second cut."""
+    marks = {}
+    for file in (Path(__file__).parents[3] / "suites").rglob("test_*.py"):
+        for test in ast.parse(file.read_text()).body:
+            if isinstance(test, ast.FunctionDef) and "power_loss" in [argument.arg for argument in test.args.args]:
+                marks[test.name] = " ".join(map(ast.unparse, test.decorator_list))
+    assert "test_failover_to_a_replica" in marks
+    assert [name for name, text in marks.items() if "crm-master" not in text] == []
 
 
 def test_an_own_proof_that_expires_soon_is_the_turn_and_asks_for_no_other_cut(lab: Lab) -> None:
