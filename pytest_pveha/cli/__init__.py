@@ -124,6 +124,9 @@ def parsed(argv: Sequence[str] | None) -> argparse.Namespace:
     """Parse the command line. Leftover words are further tests, or after ``--`` the command of watch and update."""
     words = _transcript_first(list(sys.argv[1:] if argv is None else argv))
     root = parser(lists_all=_HELP_ALL in words)
+    if not words:
+        root.print_help(sys.stderr)
+        root.exit(2)
     takes_command = words[:1] in (["watch"], ["update"])
     if takes_command and "--" in words:  # argparse would take a later `--` out of the user's command
         options = root.parse_args(words[: words.index("--")])

@@ -10,11 +10,12 @@ import pytest
 from pytest_pveha.acceptance.after_a_job import mark_end_of_job
 from pytest_pveha.acceptance.folder import ComingRecord, WrittenRecord, write_record
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.proving_runs import QUICK_RUN, with_proving_runs
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.errors import PvehaError
-from pytest_pveha.hooks.conclusion import UNRECORDED, evidence
+from pytest_pveha.hooks.conclusion import UNRECORDED
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.results.report import last_screen
@@ -118,35 +119,48 @@ class FinalRecord:
 def conclude_with_record(
     progress: Progress, run: Run, stored: StoredRun, sealed: Sequence[str], record: WrittenRecord
 ) -> None:
-    """Print one screen for run and record. It ends with the owner's answer, the record's verdict and its PDF."""
+    """Print one screen for run and record. It ends with the verdict, and the PDF or a failed run's report."""
+    report = Styled(f"report:  {progress.path(run.folder) / 'report.html'}", is_command=True)
+    pdf = Styled(f"print:  {progress.path(record.pdf)}", is_command=True)
+    other_file, main_file = (report, pdf) if stored.verdict.is_accepted else (pdf, report)
     parts = last_screen.of_acceptance(
         stored,
         record.page.summary,
-        left=_left(record.status),
-        evidence=_evidence(progress, run, sealed, record),
+        left=_left(record.status, run, stored),
+        evidence=[Part(Need.NOTES, [other_file]), *_seals(progress, sealed, record)],
         asks_for_a_run=_needs_a_run(record.status),
     )
-    parts.append(Part(Need.ALWAYS, [Styled(f"print:  {progress.path(record.pdf)}", "bold", is_command=True)]))
+    parts.append(Part(Need.ALWAYS, [main_file._replace(style="bold")]))
     progress.section("acceptance record")
     progress.show((last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)).shown)
 
 
-def _left(status: Status) -> list[Part]:
-    """Return what the record lacks, as one part of the screen for each reason, with its remedy."""
+def _left(status: Status, run: Run, stored: StoredRun) -> list[Part]:
+    """Return what the record lacks, as one part of the screen for each reason, with its remedy.
+
+    What this run has missed is left out, because the screen has its causes already.
+    """
+    told_causes = {test.cause.code for test in stored.verdict.counted_tests if test.cause and not test.is_accepted}
+
+    def is_told(gap: ProofGap | None) -> bool:
+        if gap is None or not told_causes:
+            return False
+        is_of_this_run = gap.result is not None and gap.result.run.folder == run.folder.name
+        return gap.fields["cause"] in told_causes if "cause" in gap.fields else is_of_this_run
+
     by_reason: dict[str, list[Gap]] = {}
     for needed in status.requirements:
-        if not needed.is_settled:
+        if not needed.is_settled and not is_told(needed.gap):
             by_reason.setdefault(needed.why, []).append(Gap(needed.id, needed.label, needed.why, needed.remedy))
     return [Part(Need.RESULTS, [*map(Styled, gap_lines("left", gaps))]) for gaps in by_reason.values()]
 
 
-def _evidence(progress: Progress, run: Run, sealed: Sequence[str], record: WrittenRecord) -> list[Part]:
-    """Return the path of the run's report, and how the record was sealed. A missing seal or signature has priority."""
+def _seals(progress: Progress, sealed: Sequence[str], record: WrittenRecord) -> list[Part]:
+    """Return how the record was sealed. A missing seal or signature has priority."""
     folder = shell_word(progress.path(record.folder))
     lines = [line.replace(shell_word(record.folder), folder) for line in record.lines]
     troubles = dict.fromkeys(line for line in (*sealed, *lines) if line.startswith("NOT "))  # such as NOT SIGNED
     return [
-        *evidence(progress, run, (), Need.NOTES),
         *last_screen.each(Need.TO_ACT, troubles, "yellow"),
         *last_screen.each(Need.CONTEXT, [line for line in lines if line not in troubles]),
     ]

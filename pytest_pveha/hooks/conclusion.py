@@ -101,13 +101,13 @@ def conclude(
         sealed: how the evidence was sealed.
     """
     summary = summarise(stored)
-    parts = [*_results(stored, summary), *evidence(progress, run, sealed, Need.ALWAYS)]
+    parts = [*_results(stored, summary), *_evidence(progress, run, sealed)]
     parts.append(Part(Need.ALWAYS, list(_about_the_site(run, verdict))))
     # an unfinished update has its own advice above
     omits_steps = _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)
     if not omits_steps:
         parts += last_screen.steps(summary.steps)
-    parts += [*last_screen.answer(summary), Part(Need.ALWAYS, [terminal.verdict_line(summary)])]
+    parts += [*last_screen.answer(summary), Part(Need.ALWAYS, [last_screen.verdict(summary, summary)])]
     screen = last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)
     tell_notes(progress, stored, estimate, screen.left_out)
     progress.section("proven and not proven")
@@ -132,11 +132,11 @@ def _results(stored: StoredRun, summary: Summary) -> list[Part]:
     return [heading, *last_screen.measured(summary), *last_screen.causes(summary)]
 
 
-def evidence(progress: Progress, run: Run, sealed: Sequence[str], need: Need) -> list[Part]:
+def _evidence(progress: Progress, run: Run, sealed: Sequence[str]) -> list[Part]:
     """Return the path of the run's report, and how its folder was sealed."""
     folder = progress.path(run.folder)
-    parts = last_screen.each(need, [f"report:  {folder / 'report.html'}"])
-    return parts + last_screen.each(need, [line.replace(shell_word(run.folder), shell_word(folder)) for line in sealed])
+    seals = [line.replace(shell_word(run.folder), shell_word(folder)) for line in sealed]
+    return last_screen.each(Need.ALWAYS, [f"report:  {folder / 'report.html'}", *seals])
 
 
 def _about_the_site(run: Run, verdict: Verdict) -> Iterator[Styled]:

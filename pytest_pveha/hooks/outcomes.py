@@ -335,7 +335,9 @@ class Outcomes:
         self._cancelled.update(cancelled_tests)
         if cancelled_tests:
             count, why = len(cancelled_tests), next(iter(cancelled_tests.values()))
-            self._progress.prose(f"  {count} later test{'s are' if count > 1 else ' is'} cancelled: {why.text}", "red")
+            self._progress.prose(
+                f"  {count} later test{'s are' if count > 1 else ' is'} cancelled: {why.headline}", "red"
+            )
         for text in dict.fromkeys(why_by_guest.values()):
             names = some([guest for guest in why_by_guest if why_by_guest[guest] == text]).replace(";", ",")
             self._progress.prose(f"  later tests that take down {names} are cancelled: {text}", "red")

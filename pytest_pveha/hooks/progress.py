@@ -29,11 +29,12 @@ from pytest_pveha.results.report.junit import PROPERTY, RESULT
 from pytest_pveha.results.report.plan import rejection_lines
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.terminal import Styled, colour
-from pytest_pveha.results.report.words import short
+from pytest_pveha.results.report.words import first_sentences, short
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.refusals import RUN_ENDED
 from pytest_pveha.terms.updates import STEPS
 from pytest_pveha.terms.verdicts import GATE, UNCOUNTED, WORST_FIRST
 
@@ -120,6 +121,8 @@ class Progress:
         self._passed_checks, self._warned_checks = 0, 0
         self._shown_verdict = ""
         """The present test's verdict, once a terminal shows it."""
+        self._headline = ""
+        """The present test's cause in short, if that is enough for now: the end of the run has details and remedy."""
         self._last_reason = ""
         """Why the previous test wasn't accepted."""
         self._prompt = ""
@@ -189,7 +192,8 @@ class Progress:
             self._sum_up_checks()
         if test not in self._uncounted:  # those don't apply to the site
             self._number += 1
-        self._present, self._title, self._shown_verdict = test, title, ""
+        self._present, self._title = test, title
+        self._shown_verdict = self._headline = ""
         self._first_test_at = self._first_test_at or (now, self._real())
         self._start, self._expected = now, expected
         self._waiting_for = self._broken = ""
@@ -217,7 +221,9 @@ class Progress:
         if self.verbose or (self._present_is_update and test.verdict == "accepted"):
             return
         verdict, result = test.verdict, results.of_test(test)
-        warned = bool(test.warnings)
+        warned = bool(test.warnings) and verdict != "rejected"
+        if test.cause and (verdict == "rejected" or test.cause.code == RUN_ENDED.name):
+            self._headline = test.cause.headline
         if verdict == "accepted":
             self._last_reason = ""
         if self._only_looks and verdict == "accepted":
@@ -363,8 +369,9 @@ class Progress:
         if site_seconds_left < _TOO_NEAR:
             return place
         # in real time, at the pace so far
-        minutes = site_seconds_left * (self._real() - real_start) / (now - site_start) / 60
-        time_left = length(round(minutes) * 60) if minutes >= 1 else "less than 1 min"
+        seconds = site_seconds_left * (self._real() - real_start) / (now - site_start)
+        step = 60 if seconds >= 60 else 5  # only a simulated site is that fast
+        time_left = length(max(1, round(seconds / step)) * step)
         if left_of_this_test < 0:  # we don't know when a test ends that has outlasted its estimate
             return f"{place}, {time_left} left after it"
         return f"{place}, {time_left} left"
@@ -556,13 +563,14 @@ class Progress:
     def _print_reason(self, report: pytest.TestReport, text: str, *styles: str) -> None:
         """Print why a test didn't pass. ``text`` is ``verdict: reason``; what was just printed isn't repeated."""
         verdict, _, reason = text.partition(": ")
+        reason = reason and (self._headline or reason)
         if reason and verdict in (*WORST_FIRST, *UNCOUNTED):
             text = "for the same reason" if reason == self._last_reason else reason
             if verdict != self._shown_verdict:
                 word = dict(report.user_properties).get(RESULT, results.word(verdict))
                 text = f"{word}: {text}"
         self._last_reason = reason
-        self.prose(f"  {short(text, 500)}", *styles)
+        self.prose(f"  {first_sentences(text, 500)}", *styles)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:

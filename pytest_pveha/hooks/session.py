@@ -6,6 +6,7 @@ import contextlib
 import gc
 import os
 from collections.abc import Generator, Iterator
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
@@ -59,6 +60,7 @@ from pytest_pveha.run.planning.preview import Preview
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.covering import EVENT
+from pytest_pveha.run.selection.rest import CONSENT_FILE
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import left_out
 from pytest_pveha.run.selection.waivers import expired
@@ -347,11 +349,15 @@ class RunSession:
         if self._config.option.pveha_if_due and preview.may_narrow:
             self._narrow_to_due(preview, session, tests)
         with self._progress.busy("working out what the record will lack"):
-            lines, granted = preview.tell(self._progress.width, gaps)
+            told = preview.tell(self._progress.width, gaps)
+        self._plan_refused = not told.can_run
+        lines = [clean(line) for line in told.lines]
+        if told.handover:
+            Path(os.environ[CONSENT_FILE]).write_text(replace(told.handover, plan=lines).dumps(), encoding="utf-8")
+            return
         self._progress.section("plan" if self._progress.verbose else "plan (-v has all details)")
         for line in lines:
-            self._progress.line(clean(line))
-        self._plan_refused = not granted
+            self._progress.line(line)
 
     def _narrow_to_due(self, preview: Preview, session: pytest.Session, tests: list[SuiteTest]) -> None:
         """Let the plan show only the tests that a run with ``--pveha-if-due`` would keep."""

@@ -122,7 +122,9 @@ def _plan_and_consent(print_plan: Callable[[], int], proposal: Path) -> int:
     handed_over = proposal.read_text(encoding="utf-8")
     if code not in (0, 1) or not handed_over:
         return code
-    grant_consent.write(INVENTORY, approved(Handover.loads(handed_over).block, "demo", "DEMO-1"))
+    handover = Handover.loads(handed_over)
+    plan.show(handover)
+    grant_consent.write(INVENTORY, approved(handover.block, "demo", "DEMO-1"))
     say()
     prose(f"The demo has written this consent into {INVENTORY}. For your cluster, a person does that.")
     return 0

@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING
 
-from pytest_pveha.cli.output import say
+from pytest_pveha.cli.output import prose, say
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.permissions import OPTIONS, guest_ids, pytest_option
 from pytest_pveha.terms.production import MODES
@@ -107,14 +107,14 @@ def _asks_for_consent(options: argparse.Namespace) -> bool:
 def run(options: argparse.Namespace) -> int:
     """Print the plan, and return its exit code.
 
-    With a consent to write on a terminal, ask the owner for each further permission that the plan could use, and plan
-    again after each change. Then offer to write the consent into the inventory.
+    With a consent to write on a terminal, first ask the owner for each further permission that the plan could use. Then
+    print the plan with these permissions, and offer to write its consent into the inventory.
     """
     if not _asks_for_consent(options) or not _is_at_a_terminal():
         return _plan(options, {})
     from pytest_pveha.cli.ask_offers import Answers
 
-    answers = Answers(_given_guests(options))
+    answers, is_interrupted = Answers(_given_guests(options)), False
     while True:
         code, handover = _plan_and_propose(options)
         if handover is None:
@@ -123,17 +123,20 @@ def run(options: argparse.Namespace) -> int:
             if not answers.ask(handover.offers):
                 break
         except UsageError:  # Ctrl-D
-            say()
-            return code
+            is_interrupted = True
+            break
         for option, sids in answers.guests.items():
             setattr(options, _attribute(option), sids)
-    if _offer(options, handover):
+    show(handover)
+    if not is_interrupted and _offer(options, handover):
         return 0 if handover.suffices else 1  # whether the run can begin with this consent alone
+    if handover.next_step_by_hand:
+        prose(f"next: {handover.next_step_by_hand}")
     return code
 
 
 def _plan_and_propose(options: argparse.Namespace) -> tuple[int, Handover | None]:
-    """Print the plan. Return its exit code, and the consent and offers that it hands over; None if it has none."""
+    """Return the plan's exit code, and what it hands over. A plan that proposes no consent prints itself instead."""
     from pytest_pveha.run.planning.handover import Handover
     from pytest_pveha.run.selection.rest import CONSENT_FILE
 
@@ -141,6 +144,13 @@ def _plan_and_propose(options: argparse.Namespace) -> tuple[int, Handover | None
         code = _plan(options, {CONSENT_FILE: proposal.name})
         handed_over = proposal.read()
     return code, Handover.loads(handed_over) if code in (0, 1) and handed_over else None
+
+
+def show(handover: Handover) -> None:
+    """Print the plan and its consent."""
+    say()
+    for line in handover.plan:
+        say(line)
 
 
 def _plan(options: argparse.Namespace, variables: dict[str, str]) -> int:

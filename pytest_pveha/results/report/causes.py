@@ -117,7 +117,7 @@ def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
     return VerdictReason(
         first.verdict,
         entries=tuple(sorted(dict.fromkeys(test.id for test, _ in group), key=classic_first)),
-        sentence=words.short(names.sentence(worst.headline), _LONGEST),
+        sentence=words.first_sentences(names.sentence(worst.headline), _LONGEST),
         remedy=names.remedy(worst.remedy),
         details=words.named(details, names.guests),
     )

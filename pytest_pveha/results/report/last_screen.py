@@ -18,7 +18,7 @@ from pytest_pveha.terms.counts import counted
 
 ROWS: Final = 24
 """The section's heading is the 25th."""
-_LONGEST, _LONGEST_STEP = 230, 480
+_LONGEST_STEP: Final = 480
 
 
 class Need(IntEnum):
@@ -100,12 +100,22 @@ def _result(row: results.ResultRow, width: int) -> str:
 
 
 def causes(summary: Summary) -> Iterator[Part]:
-    """Yield what went wrong, each cause with its remedy."""
-    lines = terminal.causes(summary)
+    """Yield what else went wrong, each cause with its remedy. The verdict has the first one."""
+    lines = terminal.causes(replace(summary, causes=summary.causes[1:]), "what else went wrong, and what to do:")
     if lines:
-        yield Part(Need.TO_ACT, lines[:2])  # the heading and the main cause
+        yield Part(Need.TO_ACT, lines[:2])  # the heading and one cause
     for line in lines[2:]:
         yield Part(Need.NOTES, [line])
+
+
+def verdict(summary: Summary, run: Summary) -> Styled:
+    """Return the summary's verdict, followed by the run's first cause with its whole remedy."""
+    if not run.causes:
+        return terminal.verdict_line(summary)
+    first = run.causes[0]
+    cause = "" if first.sentence in summary.sentence else f"{first.label}{first.sentence}"
+    sentence = words.joined(summary.sentence, cause, first.details, first.remedy)
+    return terminal.verdict_line(replace(summary, sentence=sentence))
 
 
 def steps(next_steps: Sequence[NextStep]) -> Iterator[Part]:
@@ -143,20 +153,18 @@ def of_acceptance(
     scope = [fact for fact in record.scope if not fact.is_about_production]
     scope += [fact for fact in of_this_run.scope if fact.is_about_production]
     parts = [Part(Need.NOTES, [Styled(terminal.heading(run))]), *measured(replace(record, scope=tuple(scope)))]
-    verdict_lines = [terminal.verdict_line(record)]
+    verdict_lines = [verdict(record, of_this_run)]
     # if the verdicts differ, show both, and the run's last; if only their reasons differ, add the run's reason
     if not run.verdict.is_accepted and words.word(of_this_run.verdict) != words.word(record.verdict):
-        shortened = replace(of_this_run, sentence=words.short(of_this_run.sentence, _LONGEST))
         verdict_lines = [Styled(f"record: {record.headline}", terminal.colour(record.verdict))]
-        verdict_lines.append(terminal.verdict_line(shortened))
-    elif not run.verdict.is_accepted and of_this_run.sentence != record.sentence:
-        sentence = words.short(f"this run: {of_this_run.headline}", _LONGEST)
-        parts.append(Part(Need.ALWAYS, [Styled(sentence, terminal.colour(of_this_run.verdict))]))
+        verdict_lines.append(verdict(of_this_run, of_this_run))
+    elif not run.verdict.is_accepted and not of_this_run.causes and of_this_run.sentence != record.sentence:
+        parts += each(Need.ALWAYS, [f"this run: {of_this_run.headline}"], terminal.colour(of_this_run.verdict))
     parts += [*causes(of_this_run), *left]
     parts += each(Need.NOTES, terminal.remarks(run))
     if warned := warnings(run.verdict, {}):
         parts += each(Need.NOTES, [f"The report has {counted(len(warned), 'warning')}."], "yellow")
     parts += evidence
     next_steps = record.steps if asks_for_a_run else (*run.environment.steps, *record.steps)
-    next_steps = tuple(replace(step, text=words.short(step.text, _LONGEST_STEP)) for step in next_steps)
+    next_steps = tuple(replace(step, text=words.first_sentences(step.text, _LONGEST_STEP)) for step in next_steps)
     return [*parts, *steps(next_steps), *answer(record), Part(Need.ALWAYS, verdict_lines)]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -12,6 +11,7 @@ from typing import Protocol
 
 from pytest_pveha.results.report.one_screen import COLUMNS, Cut, fitted
 from pytest_pveha.results.report.price import production_lines, staging_lines
+from pytest_pveha.results.report.words import first_sentences
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
@@ -39,10 +39,9 @@ def gap_lines(heading: str, gaps: Sequence[Gap], *, details: bool = False) -> It
         most_names = len(alike) if details else 2 * NAMED
         first, names = alike[0], listed([gap.name for gap in alike], most_names)
         yield f"{heading}: {names}. {first.why}".rstrip()
-        if any(gap.remedy != first.remedy for gap in alike):
-            yield f"  what to do, such as for {first.name}: {first.remedy}"
-        elif first.remedy:
-            yield f"  what to do: {first.remedy}"
+        if example := next((gap for gap in alike if gap.remedy), None):
+            suits_all = all(gap.remedy == example.remedy for gap in alike)
+            yield f"  what to do{'' if suits_all else f', such as for {example.name}'}: {example.remedy}"
 
 
 def rejection_lines(findings: Sequence[Finding], cut: Cut = Cut.DETAILS) -> Iterator[str]:
@@ -183,13 +182,13 @@ class PlanPage:
         if self.short_window:
             yield self.short_window
         for notice in self.notices:
-            yield _gist(notice, width) if cut >= Cut.ADVICE else notice
+            yield first_sentences(notice, width) if cut >= Cut.ADVICE else notice
         if cut < Cut.REMARKS:
             yield from self.remarks
         if cut is Cut.NOTHING or self.approval is not None:
             yield f"plan {self.digest}"
         for warning in self._warnings(cut):
-            yield _gist(warning, width) if cut >= Cut.LISTS else warning
+            yield first_sentences(warning, width) if cut >= Cut.LISTS else warning
         yield from self._obstacles(cut)
         yield from self._gaps(cut)
         yield from self.offers
@@ -300,11 +299,6 @@ class PlanPage:
             yield f"second signature: REFUSED: {self.approval}"
         elif self.approval is not None:
             yield "second signature: valid"
-
-
-def _gist(text: str, width: int) -> str:
-    """Return the text without its later sentences if it needs several rows. Half a sentence would tell nothing."""
-    return text if len(text) <= width else re.split(r"(?<=\w\.) (?=[A-Z`])", text, maxsplit=1)[0]
 
 
 def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:

@@ -101,11 +101,11 @@ def _results(rows: Sequence[results.ResultRow]) -> list[Styled]:
     return lines
 
 
-def causes(summary: Summary) -> list[Styled]:
+def causes(summary: Summary, heading: str = "what went wrong, and what to do:") -> list[Styled]:
     """Return a heading, and a line for each cause with its remedy; nothing if nothing went wrong."""
     if not summary.causes:
         return []
-    lines = [Styled("what went wrong, and what to do:", colour(summary.verdict))]
+    lines = [Styled(heading, colour(summary.verdict))]
     for cause in summary.causes[:_CAUSES]:
         lines.append(Styled(f"  {_label(cause)}{words.joined(cause.sentence, cause.details, cause.remedy)}"))
     if more := summary.causes[_CAUSES:]:

@@ -43,6 +43,16 @@ def short(text: str, most: int = 160) -> str:
     return text if len(text) <= most else f"{text[: most - 1].rsplit(' ', 1)[0].rstrip(',;:. ')}…"
 
 
+def first_sentences(text: str, most: int) -> str:
+    """Return as many whole sentences as fit into ``most`` characters, and at least the first."""
+    kept, *others = re.split(r"(?<=\w\.) (?=[A-Z`])", text)
+    for other in others:
+        if len(kept) + 1 + len(other) > most:
+            break
+        kept += f" {other}"
+    return kept
+
+
 def sentence(text: str) -> str:
     """Return the text with a full stop, unless it ends in an ellipsis."""
     return text if text.endswith(("…", ".")) else f"{text}."

@@ -39,6 +39,10 @@ class Handover:
     offers: Sequence[Offer] = ()
     kernel_change: str | None = None
     """Warns that the run will boot a new kernel, after which its results no longer count."""
+    next_step_by_hand: str = ""
+    """What to do if the consent isn't written."""
+    plan: Sequence[str] = ()
+    """The lines of the plan, which end with the consent."""
 
     def dumps(self) -> str:
         return json.dumps(asdict(self))
@@ -46,4 +50,5 @@ class Handover:
     @classmethod
     def loads(cls, text: str) -> Handover:
         values = json.loads(text)
-        return cls(**values | {"offers": [Offer(**offer) for offer in values["offers"]]})
+        offers = [Offer(**offer) for offer in values["offers"]]
+        return cls(**values | {"offers": offers, "plan": tuple(values["plan"])})

@@ -49,11 +49,11 @@ class NextSteps:
         """
         present = self._inventory.model.consent
         put = f"Add it to {self._file}" if present is None else f"Replace the consent in {self._file} by it"
-        sentences = ["Have the block below approved.", f"{put}, and fill in granted_by and ticket."]
+        sentences = ["Have this consent approved.", f"{put}, and fill in granted_by and ticket."]
         if present is not None and present.window is not None and not standing:
             sentences.append("Put the standing consent back afterwards.")
         first = self._before_the_run(unsigned=needed(self._inventory), hindered=hindered)
-        sentences.append(first or f"Then run: {self._run_command()}")
+        sentences.append(first or f"Then run: {self._run_command(has_new_consent=True)}")
         return " ".join(sentences)
 
     def after_limited_proposal(self) -> str:
@@ -82,6 +82,10 @@ class NextSteps:
     def after_grant(self, *, unsigned: bool, hindered: bool) -> str:
         """Say what to do if the consent grants the plan. ``unsigned``: it lacks the second signature."""
         return self._before_the_run(unsigned=unsigned, hindered=hindered) or self._run_command()
+
+    def after_new_consent(self, *, unsigned: bool, hindered: bool) -> str:
+        """Say what to do once the proposed consent is in the inventory."""
+        return self._before_the_run(unsigned=unsigned, hindered=hindered) or self._run_command(has_new_consent=True)
 
     def ask_for_consent(self) -> str:
         return f"To get a consent for this, run: {self._consent_command()}"
@@ -155,13 +159,17 @@ class NextSteps:
             words.append(RESTORE_ALL)
         return shlex.join(["pveha", "plan", self._file, *words, *more, *self._for_pytest()])
 
-    def _run_command(self) -> str:
+    def _run_command(self, *, has_new_consent: bool = False) -> str:
         """Return the command that starts the run which the session plans."""
         if self._purpose == UPDATE:
             return shlex.join([*self._update(), "--", "COMMAND"])
         # if ``pveha`` has started pytest, this variable has the command that the user typed
         if typed := os.environ.get(TYPED):
-            return self._for_the_rest(shlex.split(typed), "--if-due")
+            words = shlex.split(typed)
+            consent_chooses_preset = has_new_consent or acceptance.has_consent(self._inventory)
+            if words[3:] == ["--preset", ACCEPTANCE] and consent_chooses_preset and not self._only_due:
+                return shlex.join(["pytest", "--inventory", words[2], "-m", "destructive"])
+            return self._for_the_rest(words, "--if-due")
         given = [str(word) for word in self._config.invocation_params.args]
         # drop the options that only a plan has, with their values
         kept = [

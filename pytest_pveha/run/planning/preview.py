@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -72,6 +73,14 @@ from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
 
 
+class ToldPlan(NamedTuple):
+    lines: list[str]
+    can_run: bool
+    """Whether the whole plan can run now, and isn't known to fail."""
+    handover: Handover | None
+    """With this, the ``pveha`` command prints the lines itself, after its questions."""
+
+
 class Preview:
     """Says before a run what its tests will break, and whether consent, approval and site allow it."""
 
@@ -124,10 +133,8 @@ class Preview:
         if self._proposal is not None and (shorter := self._propose_consent()):
             self._proposal = replace(self._proposal, not_after=shorter.not_after)
 
-    def tell(
-        self, width: int | None, foresee_record: Callable[[Mapping[str, Finding]], RecordOutlook]
-    ) -> tuple[list[str], bool]:
-        """Return the plan as lines of text, and whether the whole plan can run now, and isn't known to fail.
+    def tell(self, width: int | None, foresee_record: Callable[[Mapping[str, Finding]], RecordOutlook]) -> ToldPlan:
+        """Return the plan for its reader.
 
         Writes the plan to the file that ``--pveha-plan-json`` names, and notes the guests of a proposed consent.
 
@@ -159,18 +166,20 @@ class Preview:
         steps = NextSteps(self._config, self._inventory, self._asked.purpose, only_due=only_due)
         page = self._page(document, checksum, risks, consent_check)
         page = replace(page, failures=failures, next_step=self._next_step(consent_check, steps, hindered=hindered))
-        proposal = []
+        proposal, handover = [], None
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
             if self._proposal is not None and document.connected:
                 self._note_guests(self._proposal)
             offers = self._useful_offers(gaps)
-            will_be_asked = self._hand_over(steps, document, offers, hindered=hindered)
-            questions = _offer_lines([] if will_be_asked else offers, steps)
+            handover = self._handover(steps, document, offers, page.next_step, hindered=hindered)
+            questions = _offer_lines([] if handover else offers, steps)
             page = replace(page, offers=[*findings.shortages, *self._withheld_restarts(gaps), *questions])
+        if handover:  # the next step depends on the owner's answer
+            page = replace(page, next_step="")
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or hindered)
-        return [*lines, *proposal], can_run
+        return ToldPlan([*lines, *proposal], can_run, handover)
 
     def _read_standing_window(self) -> Window | None:
         """Return the window of the standing consent that is asked for; by default that of the present consent.
@@ -295,20 +304,22 @@ class Preview:
                     return True
         return False
 
-    def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer], *, hindered: bool) -> bool:
-        """Write the proposal to the file that the ``pveha`` command names, if there is one. Return whether we did."""
-        path = os.environ.get(CONSENT_FILE)
-        if not path or self._proposal is None or self._plan_understates_proposal():
-            return False
-        needs_approval = needed(self._inventory)
-        next_step = steps.after_grant(unsigned=needs_approval, hindered=hindered)
-        consent_suffices = not (needs_approval or hindered)
-        window_warning = self._short_window(document, self._proposal)
-        handover = Handover("\n".join(as_yaml(self._proposal)), next_step, consent_suffices, window_warning, offers)
-        if change := self._findings.kernel_change:
-            handover = replace(handover, kernel_change=f"{change.why} {change.remedy}")
-        Path(path).write_text(handover.dumps(), encoding="utf-8")
-        return True
+    def _handover(
+        self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer], by_hand: str, *, hindered: bool
+    ) -> Handover | None:
+        """Return the proposal for the ``pveha`` command; None unless that waits for one."""
+        if not os.environ.get(CONSENT_FILE) or self._proposal is None or self._plan_understates_proposal():
+            return None
+        needs_approval, change = needed(self._inventory), self._findings.kernel_change
+        return Handover(
+            block="\n".join(as_yaml(self._proposal)),
+            next_step=steps.after_new_consent(unsigned=needs_approval, hindered=hindered),
+            suffices=not (needs_approval or hindered),
+            short_window=self._short_window(document, self._proposal),
+            offers=offers,
+            kernel_change=change and f"{change.why} {change.remedy}",
+            next_step_by_hand=by_hand,
+        )
 
     def _useful_offers(self, gaps: Sequence[Gap]) -> list[Offer]:
         """Return the offers, without restarts that neither save time nor close a gap of the acceptance record.

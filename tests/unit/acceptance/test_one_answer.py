@@ -203,6 +203,17 @@ def test_the_last_screen_keeps_the_first_step_the_answer_and_the_verdict(lab: La
     assert texts[-1].startswith("verdict: REJECTED")
 
 
+def test_the_verdict_has_the_first_cause_with_its_whole_remedy(lab: Lab) -> None:
+    lab.promise("2 min").run()
+    _, verdict, environment = last_run(lab)
+    stored, record = StoredRun.read(verdict, environment), document(lab.combined(), grouped=True).summary
+    parts = last_screen.of_acceptance(stored, record, left=[], evidence=[], asks_for_a_run=True)
+    *others, last = (line.text for line in last_screen.whole(parts).shown)
+    cause = summarise(stored).causes[0]
+    assert (last.count(cause.sentence), last.endswith(cause.remedy)) == (1, True)
+    assert cause.remedy not in " ".join(others)
+
+
 def test_the_last_screen_counts_only_the_moves_of_its_run(lab: Lab) -> None:
     for node, migrations in (("pve1", 40), ("pve2", 4)):
         stops = [{"guest": "vm:101", "complete": True, "migrations": migrations}]

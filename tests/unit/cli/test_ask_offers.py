@@ -4,7 +4,9 @@ import io
 
 import pytest
 
+from pytest_pveha.cli import parsed
 from pytest_pveha.cli.ask_offers import Answers
+from pytest_pveha.cli.commands import plan
 from pytest_pveha.run.planning.handover import Handover, Offer
 from pytest_pveha.terms.permissions import KEEP_RUNNING, MAY_RESTART, MAY_SHUT_DOWN, OPTIONS, guest_ids
 
@@ -35,6 +37,22 @@ def test_no_question_is_asked_twice(monkeypatch):
     monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
     answers = Answers(dict.fromkeys(OPTIONS, ()))
     assert (answers.ask([RESTART]), answers.ask([RESTART])) == (False, False)
+
+
+@pytest.mark.parametrize(("is_written", "last_line"), [(True, "next:    run it"), (False, "next: paste it")])
+def test_the_plan_is_printed_once_after_the_questions(monkeypatch, capsys, is_written, last_line):
+    def planned(options):
+        lines, offers = [f"restarts: {options.may_restart}"], [] if options.may_restart else [RESTART]
+        return 1, Handover("", "run it", suffices=True, offers=offers, next_step_by_hand="paste it", plan=lines)
+
+    monkeypatch.setattr(plan, "_plan_and_propose", planned)
+    monkeypatch.setattr(plan, "_is_at_a_terminal", lambda: True)
+    monkeypatch.setattr("pytest_pveha.cli.grant_consent.offer", lambda *_: is_written)
+    monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
+    assert plan.run(parsed(["plan", "site.yml", "--consent"])) == (0 if is_written else 1)
+    said = capsys.readouterr().out
+    assert (said.count("restarts:"), said.splitlines()[-1]) == (1, last_line)
+    assert said.index(RESTART.question) < said.index("restarts: ['vm:101']")
 
 
 def test_offers_survive_their_handover():

@@ -176,7 +176,7 @@ def test_the_time_left_is_told_once_the_pace_is_known() -> None:
     shown = progress(screen)
     shown.begin(0, 1200, "first")
     shown.begin(1200, 1200, "second")
-    assert screen.lines[-1] == "test 2 of 2, less than 1 min left: second"
+    assert screen.lines[-1] == "test 2 of 2, 5 s left: second"
 
 
 def test_refused_tests_of_one_event_take_its_time_from_the_rest_only_once(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -33,6 +33,7 @@ def test_version_and_help(shell: Shell) -> None:
     assert all(f"  {name} " in text for name in commands())
     assert cli.EXITS in text
     assert "  verify " in shell.pveha("--help").out
+    assert shell.pveha().err == shell.pveha("--help").out
 
 
 @pytest.mark.parametrize("words", [[], ["chekc"], ["check"], ["schema", "report"], ["judge", "--wrong", "x"]])

@@ -2,7 +2,10 @@
 
 import sys
 
+import pytest
+
 from pytest_pveha.cli.output import complain, instructions
+from pytest_pveha.results.report.words import first_sentences
 from pytest_pveha.results.report.wrapping import wrapped
 
 
@@ -24,3 +27,9 @@ def test_an_error_is_broken_between_words_and_keeps_the_line_that_it_quotes(caps
     quoted = "    gold: {rto: six minutes or so}"
     complain(f"this is not a duration\n{quoted}")
     assert capsys.readouterr().err.splitlines() == ["pveha: this is not a", "  duration", quoted]
+
+
+@pytest.mark.parametrize(("most", "sentences"), [(3, 1), (24, 1), (25, 2), (99, 3)])
+def test_a_text_loses_only_whole_sentences(most, sentences):
+    parts = ["It took 2.5 s.", "`qm` knew.", "Read its log."]
+    assert first_sentences(" ".join(parts), most) == " ".join(parts[:sentences])

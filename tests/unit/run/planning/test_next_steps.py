@@ -85,3 +85,19 @@ def test_an_unfinished_acceptance_goes_on_with_the_rest(
     monkeypatch.setenv(TYPED, typed)
     advice, _ = steps(tmp_path, "acceptance", only_due=True, **given)
     assert advice.after_grant(unsigned=False, hindered=False) == command
+
+
+@pytest.mark.parametrize(
+    ("options", "only_due", "command"),
+    [
+        ("", False, "pytest --inventory site.yml -m destructive"),
+        ("", True, "pveha run site.yml --preset acceptance --if-due"),
+        (" --production all", False, "pveha run site.yml --preset acceptance --production all"),
+    ],
+)
+def test_a_consent_for_a_first_acceptance_is_followed_by_the_third_command(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str, only_due: bool, command: str
+) -> None:
+    monkeypatch.setenv(TYPED, f"pveha run site.yml --preset acceptance{options}")
+    advice, _ = steps(tmp_path, "acceptance", only_due=only_due)
+    assert advice.after_new_consent(unsigned=False, hindered=False) == command
