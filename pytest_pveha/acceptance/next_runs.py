@@ -279,7 +279,7 @@ def _by_proving_run(due: Sequence[AdvisedRequirement]) -> dict[ProvingRun, list[
 def _wants_one_run(site: Evidence) -> bool:
     """Return whether to advise the preset ``acceptance``: the consent is for it, or a real site has none yet."""
     consent = site.inventory.model.consent
-    return consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
+    return consent.purpose in purposes.OF_ACCEPTANCES if consent else not site.inventory.simulated
 
 
 def _is_in_acceptance(site: Evidence, proving_run: ProvingRun) -> bool:

@@ -36,10 +36,11 @@ from pytest_pveha.run.planning.codes import check_levels
 from pytest_pveha.run.planning.planner import only_plans
 from pytest_pveha.run.read_only import one_reading
 from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.suite_files import default_paths
+from pytest_pveha.run.selection.suite_files import SUITES, default_paths
 from pytest_pveha.run.selection.suite_test import INVENTORY
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.terms.purposes import ACCEPTANCE
+from pytest_pveha.terms.updates import STEPS
 
 
 def use_defaults(config: pytest.Config) -> None:
@@ -88,6 +89,12 @@ def _takes_preset_of_consent(config: pytest.Config, inventory: InventoryFile) ->
     return acceptance.has_consent(inventory) and acceptance.is_bare(config) and not config.option.pveha_plan_consent
 
 
+def _collect_update_steps(config: pytest.Config) -> None:
+    """Add the steps of an update to the acceptance's tests. Their file has a name that pytest otherwise ignores."""
+    config.addinivalue_line("python_files", Path(STEPS).name)
+    config.args.append(str(SUITES / STEPS))
+
+
 def activate(config: pytest.Config, path: Path | None) -> None:
     """Register fixtures and hooks, for the inventory in that file if there is one.
 
@@ -109,6 +116,8 @@ def activate(config: pytest.Config, path: Path | None) -> None:
             why_no_guests = f"the cluster's guests can't be read: {error}"
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
+        if update is not None and update.renews:
+            _collect_update_steps(config)
         if update is None and _takes_preset_of_consent(config, inventory):
             config.option.pveha_preset = ACCEPTANCE
         with early_step("planning the test guests and their trials"):

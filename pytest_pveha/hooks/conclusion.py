@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.advice import after_run
+from pytest_pveha.acceptance.earlier_records import record_folders
 from pytest_pveha.acceptance.folder import ComingRecord, link_from_run
 from pytest_pveha.acceptance.overview import list_open_run
 from pytest_pveha.errors import PvehaError, printable
@@ -67,7 +68,7 @@ def outlook(
         record: the acceptance record that the session writes next, if any. It names the next steps itself.
     """
     completeness = None
-    if run.asked.destructive and not run.declared.updating:
+    if run.asked.destructive and (not run.declared.updating or record or _has_outdated_record(run, verdict)):
         # the completeness is only advice, so an error in it must not spoil this run's record
         with contextlib.suppress(OSError, ValueError, LookupError, TypeError, PvehaError):
             completeness = _completeness(progress, run, record)
@@ -183,6 +184,15 @@ def site_afterwards(run: Run, verdict: Verdict) -> Styled:
 def _is_updating(run: Run, verdict: Verdict) -> bool:
     """Return whether nodes still wait for their update."""
     return any(row.state not in FINISHED for row in verdict.updated_nodes if row.node not in run.declared.never_touch)
+
+
+def has_finished_update(run: Run, verdict: Verdict) -> bool:
+    return bool(verdict.updated_nodes) and not _is_updating(run, verdict)
+
+
+def _has_outdated_record(run: Run, verdict: Verdict) -> bool:
+    """Return whether the update is finished, on a cluster that has had an acceptance record."""
+    return has_finished_update(run, verdict) and bool(record_folders(run.folder.parent))
 
 
 def _how_to_sign(run: Run, arguments: Sequence[str]) -> NextStep:

@@ -11,7 +11,7 @@ import pytest
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.handles.site import Site
-from pytest_pveha.inventory import InventoryFile, production_refusal
+from pytest_pveha.inventory import InventoryFile, grants, production_refusal
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
@@ -32,12 +32,15 @@ from pytest_pveha.run.planning.trials import with_trials, without_needless
 from pytest_pveha.run.planning.unseen_needs import left_out_by_trials, tried_without_loss
 from pytest_pveha.run.selection import acceptance, preset, rest
 from pytest_pveha.run.selection.granted import granted
-from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
-from pytest_pveha.run.update import due, turns
+from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest
+from pytest_pveha.run.update import due, renewal, turns
+from pytest_pveha.run.update.renewal import Renewal
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.staging.moves import held_settings
+from pytest_pveha.terms import left_out as why_left_out
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.production import empties_nodes
+from pytest_pveha.terms.updates import RecordNeeds
 
 OPTION = "--pveha-production"
 
@@ -126,8 +129,6 @@ class PinnedTests:
             one_run: False if they are still to be distributed over several runs, so that they have no price yet.
         """
         inventory, test_guests = self.inventory, self.staging.guests
-        if self._update is not None:
-            return self._arrange_update(tests, history, self._update), {}
         # restores need no test guests, unless the acceptance record needs this run's trials
         if only_restores(tests, inventory.own_ids) and not self._completes_record:
             self.staging = Staging()
@@ -216,36 +217,69 @@ class PinnedTests:
 
         return pins.within(consent.max_downtime, tests, downtimes)
 
-    def _arrange_update(self, tests: Sequence[SuiteTest], history: History, update: UpdateRequest) -> list[SuiteTest]:
-        """Choose the update's nodes, set ``turns`` and ``staging``, and return the tests that stay, pinned.
+    def arrange_update(
+        self, tests: Sequence[SuiteTest], history: History, needs: RecordNeeds
+    ) -> tuple[list[SuiteTest], dict[SuiteTest, Finding]]:
+        """Choose the update's nodes, and set ``turns`` and ``staging``. Return as ``arrange`` does.
 
         A PvehaError while choosing is kept for ``trouble``. All tests then stay as they are.
         """
+        update = self._update
+        assert update is not None
         if self._trouble is not None:
-            return list(tests)
+            return list(tests), {}
+        left_out = self._beyond_an_update(tests) if update.renews else {}
         try:
             turns.require_trials(self.staging)
             with studied(self.inventory, history, self.staging.guests) as (site, facts):
                 software, rebalances = due.read(site), held_settings.rebalances(site)
-                self.turns = turns.decide(facts, software, update, new_consent=self._new_consent)
-                node_of_test = turns.with_nodes(tests, self.turns.nodes, facts, update, new_consent=self._new_consent)
-                pins = replace(self._pins(site, facts), chosen=node_of_test)
-                pins.give(list(node_of_test))
+                self.turns = turns.decide(facts, software, update, needs.master_turns, new_consent=self._new_consent)
+                if update.renews:
+                    possible = [test for test in tests if test not in left_out]
+                    chosen = renewal.arrange(possible, self.turns, update, needs)
+                else:
+                    nodes = self.turns.nodes
+                    chosen = Renewal(turns.with_nodes(tests, nodes, facts, update, new_consent=self._new_consent))
+                pins = replace(self._pins(site, facts), chosen=chosen.on_nodes)
+                pins.give(list(chosen.on_nodes))
         except PvehaError as error:
             self._trouble = error
-            return list(tests)
-        kept = [test for test in node_of_test if test not in pins.left_out]
+            return list(tests), {}
+        on_nodes = {test: node for test, node in chosen.on_nodes.items() if test not in pins.left_out}
+        for test in chosen.afterwards:
+            test.pin = Pin(all_at_home=True)
+        kept = [*on_nodes, *chosen.afterwards]
         turns.refuse_together(kept)
-        nodes_to_fence = [node_of_test[test] for test in kept if not turns.is_update(test)]
+        of_tests = renewal.announcement(on_nodes, self.turns) if update.renews else turns.fence_announcement(on_nodes)
         self.staging = replace(
             self.staging,
             emptied=tuple(pins.emptied),
-            update=tuple(turns.announcement(self.turns, software, update, nodes_to_fence, rebalances=rebalances)),
+            update=tuple(turns.announcement(self.turns, software, update, of_tests, rebalances=rebalances)),
             taken_over=update.earlier.left,
             awaits_repair=update.earlier.awaits_repair,
             wait=turns.wait_after_first(self.turns, update),
         )
-        return kept
+        self._note_uses_of_test_guests(kept)
+        return kept, left_out
+
+    def _beyond_an_update(self, tests: Sequence[SuiteTest]) -> dict[SuiteTest, Finding]:
+        """Return the acceptance's tests that can't spare production, or that the consent lacks, each with why."""
+        reasons = {}
+        for test in tests:
+            if turns.is_update(test):
+                continue
+            if why := without_network(test, self.staging.guests):
+                reasons[test] = why
+            elif hits_production(test, self.inventory):
+                reasons[test] = why_spared(test, self.inventory)
+            elif lacking := self._ungranted_faults(test):
+                reasons[test] = why_left_out.NOT_GRANTED(kind=lacking[0])
+        return reasons
+
+    def _ungranted_faults(self, test: SuiteTest) -> list[str]:
+        if self._new_consent:
+            return []
+        return [family for family in test.footprint.families if not grants(self.inventory, fault=family)]
 
     def refused_by_consent(self, test: SuiteTest) -> bool:
         """Return whether the consent refuses an arranged test at any time. One that is being asked for refuses none."""
@@ -261,7 +295,8 @@ class PinnedTests:
         """
         test_guests = self.staging.guests
         asks_for_shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
-        follows_the_record = acceptance.is_chosen(self._config) or self._config.getoption("--pveha-if-due")
+        is_acceptance = acceptance.is_chosen(self._config) and self._update is None
+        follows_the_record = is_acceptance or self._config.getoption("--pveha-if-due")
         evacuations = Evacuations(
             self.inventory,
             site,
@@ -277,7 +312,7 @@ class PinnedTests:
             partial(homes_on, site, test_guests),
             consent_is_unwritten,
             asks_for_shutdowns=asks_for_shutdowns,
-            master_last=acceptance.is_chosen(self._config),
+            master_last=is_acceptance,
         )
 
     def _to_restart(self, agenda: Agenda) -> frozenset[str]:

@@ -15,6 +15,7 @@ from typing import Any, Literal, cast
 import pytest
 
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.next_update import record_needs
 from pytest_pveha.acceptance.passed_trials import passed_trials
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.acceptance.whose_turn import with_agenda
@@ -69,6 +70,7 @@ from pytest_pveha.run.selection.suite_test import (
 )
 from pytest_pveha.run.selection.targets import ROLES, left_out, targets
 from pytest_pveha.run.selection.waivers import deleted_tests, refusal, waiver_of, without_test
+from pytest_pveha.run.update import renewal
 from pytest_pveha.scenario.footprint import PARAMETRISED, Risk
 from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.scenario.target_needs import backup, ha_guests
@@ -76,9 +78,19 @@ from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import empties_nodes
-from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, QUICK, SCOPES, UPDATE, Purpose
+from pytest_pveha.terms.purposes import (
+    ACCEPTANCE,
+    NIGHT,
+    OF_ACCEPTANCES,
+    QUICK,
+    SCOPES,
+    UPDATE,
+    UPDATE_AND_ACCEPTANCE,
+    Purpose,
+)
 from pytest_pveha.terms.pytest_ids import file_of, without_target
 from pytest_pveha.terms.system import System
+from pytest_pveha.terms.updates import STEPS, RecordNeeds
 
 _Heading = Literal["not applicable", "waived", "unprovable", "covered", "not granted", "not selected", "not collected"]
 """Under which heading a plan lists a test that is left out."""
@@ -188,6 +200,10 @@ class SelectedTests:
         return "one-per-role" if self._inventory is not None and self._inventory.simulated else "covering"
 
     @property
+    def _renews_in_update(self) -> bool:
+        return self._inventory is not None and self._inventory.updating and acceptance.is_chosen(self._config)
+
+    @property
     def _only_lists(self) -> bool:
         return bool(self._config.option.collectonly) and not only_plans(self._config)
 
@@ -208,7 +224,7 @@ class SelectedTests:
         """Return the ids that each parametrised fixture gets in that test."""
         function = metafunc.definition
         roles_marker = function.get_closest_marker("roles")
-        takes_all_targets = self._every_target or only_reads(function)
+        takes_all_targets = self._every_target or only_reads(function) or function.path.match(STEPS)
         # ``_leave_out_surplus`` thins the nodes out later
         takes_widest_scope = takes_all_targets or self._takes_every_node(metafunc)
         scope = "all" if takes_widest_scope else self.scope
@@ -468,6 +484,8 @@ class SelectedTests:
             return
         if name == ACCEPTANCE:
             tests = acceptance.outside(suite_tests(items))
+            if self._renews_in_update:
+                tests = [test for test in tests if not renewal.is_added(test)]
         else:
             tests = preset.outside(suite_tests(items), restore_all=self._config.getoption(preset.RESTORE_ALL))
         self._leave_out(items, "not selected", dict.fromkeys(tests, why.OUTSIDE_PRESET(preset=name)))
@@ -475,7 +493,7 @@ class SelectedTests:
     def _leave_out_unlisted(self, items: list[pytest.Item]) -> None:
         """Remove the site's own tests that the approver of an acceptance hasn't seen."""
         consent = self._inventory.model.consent if self._inventory is not None else None
-        if consent is None or consent.purpose != ACCEPTANCE or self._asks_for_consent:
+        if consent is None or consent.purpose not in OF_ACCEPTANCES or self._asks_for_consent:
             return
         for test in acceptance.with_own_faults(suite_tests(items)):
             name = acceptance.own_name(test)
@@ -689,7 +707,9 @@ class SelectedTests:
         tests = suite_tests(items)
         arranged = self._arranged(tests)
         if acceptance.is_chosen(self._config) and self._inventory is not None and self.campaign is None:
-            arranged = acceptance.restores_last(arranged, self._longest, one_first=restore_required(self._inventory))
+            # in an update, a restore before the first node would try the old software
+            one_first = restore_required(self._inventory) and not self._inventory.updating
+            arranged = acceptance.restores_last(arranged, self._longest, one_first=one_first)
         if self._pinned is not None:
             self._pinned.fit_trials(arranged, lambda: self._passed_trials)
         _take_places(items, tests, arranged)
@@ -704,9 +724,13 @@ class SelectedTests:
             return tests
         earlier_runs = self._history
         with self._progress.busy("choosing the nodes, and planning the moves of production"):
-            kept, left_out_tests = self._pinned.arrange(
-                tests, earlier_runs, reorder=self.campaign is None, one_run=one_run
-            )
+            if self._pinned.inventory.updating:
+                needs = record_needs(self.status) if self._renews_in_update else RecordNeeds()
+                kept, left_out_tests = self._pinned.arrange_update(tests, earlier_runs, needs)
+            else:
+                kept, left_out_tests = self._pinned.arrange(
+                    tests, earlier_runs, reorder=self.campaign is None, one_run=one_run
+                )
         for test, reason in left_out_tests.items():
             applies = reason.verdict != why.NOT_APPLICABLE.verdict
             self._left_out["not granted" if applies else "not applicable"].append(test.row(reason))
@@ -758,15 +782,15 @@ class SelectedTests:
     def _needs_a_look(self) -> bool:
         """Whether the acceptance's status needs the cluster's present state, and not only the stored runs.
 
-        It does for the plan of a whole acceptance, for ``--pveha-if-due`` and ``--pveha-continue``, and for the
-        readiness test that checks whether earlier faults were repeated in time. The stored runs suffice to choose whose
-        turn it is.
+        It does for the plan of a whole acceptance, for ``--pveha-if-due`` and ``--pveha-continue``, for an update
+        that renews the record, and for the readiness test that checks whether earlier faults were repeated in time. The
+        stored runs suffice to choose whose turn it is.
         """
         assert self._inventory is not None
         option = self._config.option
         if not self._may_connect:
             return False
-        if self._config.getoption(rest.OPTION):
+        if self._config.getoption(rest.OPTION) or self._renews_in_update:
             return True
         if only_plans(self._config):
             return acceptance.is_whole(self._config)
@@ -944,7 +968,7 @@ class SelectedTests:
         It is an update, or else a preset that includes all selected tests. NIGHT stands for any other selection.
         """
         if inventory.updating:
-            return UPDATE
+            return UPDATE_AND_ACCEPTANCE if self._renews_in_update else UPDATE
         if self.campaign is not None:  # it may draw a test again and again
             return NIGHT
         tests = {test.id: test for test in [*all_tests, *self._deselected, *self._asked]}.values()

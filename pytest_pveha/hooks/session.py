@@ -376,7 +376,7 @@ class RunSession:
         planner = Planner(self._config, inventory)
         run = Run(inventory, run_folder.root, self._tell, self._prompt)
         self._interruptions.catch()
-        if acceptance.is_whole(self._config):
+        if acceptance.is_whole(self._config) and not inventory.updating:
             self._progress.prose(f"preset {ACCEPTANCE}: {PURPOSES[ACCEPTANCE]}; then the record", "bold")
         self._warn(inventory)
         self._warn_of_mistakes(tests)
@@ -537,8 +537,10 @@ class RunSession:
         if record is not None:
             record.tell_trouble(progress)
 
-    def _ends_with_record(self, verdict: Verdict) -> bool:
-        """Return whether the record follows the run. It must not hide the commands that heal a dirty site."""
+    def _ends_with_record(self, run: Run, verdict: Verdict) -> bool:
+        """Return whether the record follows the run. It must not hide how to heal the site or to finish an update."""
+        if run.declared.updating and not conclusion.has_finished_update(run, verdict):
+            return False
         is_orderly = self._exit_reason == "finished" and verdict.exit_code != conclusion.DIRTY
         return is_orderly and acceptance.is_whole(self._config)
 
@@ -576,7 +578,7 @@ class RunSession:
         self._renewals += unknown_certificates(run.site)
         self._progress.clear()
         arguments = [str(word) for word in self._config.invocation_params.args]
-        if self._ends_with_record(verdict):
+        if self._ends_with_record(run, verdict):
             self._coming_record = ComingRecord(run.declared.path, given_key(self._config))
         outlook = partial(conclusion.outlook, self._progress, run, verdict, arguments, self._coming_record)
         self._entries.add_verdict(StoredVerdict.read(verdict.to_json()))  # first, because the disk may be full

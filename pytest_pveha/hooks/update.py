@@ -18,9 +18,10 @@ from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.run.steering import Steering, without_scheduling
 from pytest_pveha.run.update import command_check
 from pytest_pveha.run.update.node_steps import NodeSteps
+from pytest_pveha.run.update.renewal import is_reset
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.run.update.rollout import Rollout
-from pytest_pveha.run.update.turns import Turns, is_update
+from pytest_pveha.run.update.turns import POWER_LOSS, Turns, is_update
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.terms.durations import length
@@ -29,10 +30,15 @@ from pytest_pveha.terms.finding import carried_by
 from pytest_pveha.terms.refusals import TOO_LATE
 from pytest_pveha.terms.updates import USUAL_COMMAND
 
-_FENCE = "the fence"
-
 _WINDOW_MARGIN = 120.0
 """Seconds before the window's end at which a wait ends, so that the run isn't stopped."""
+
+
+def _name_in_proof(test: SuiteTest) -> str | None:
+    """Return how a node's row names that test; None if only the acceptance record needs it."""
+    if is_reset(test):
+        return "the reset by its watchdog"
+    return "the fence" if test.place.startswith(POWER_LOSS) else None
 
 
 class UpdateSession(Steering):
@@ -128,7 +134,7 @@ class UpdateSession(Steering):
             for line in self._rollout.run.asked.staging.update:
                 self._progress.prose(line)
         result = yield
-        if self._window_is_over:
+        if self._window_is_over or not test.pin.node:  # a test without a node follows the last node's update
             return result
         try:
             why = self._failure(test) or self._go_on(test)
@@ -151,7 +157,7 @@ class UpdateSession(Steering):
     # --- after a test --------------------------------------------------------------------------------------------
 
     def _failure(self, test: SuiteTest) -> str:
-        """Return why that test ends the update; empty if it doesn't. A refused or skipped power loss is harmless."""
+        """Return why that test ends the update; empty if it doesn't. Other tests may be refused or skipped."""
         run = self._rollout.run
         verdict = run.verdict_of(test.id) or {"verdict": "inconclusive", "reason": "its test has no result"}
         harmless = ("accepted",) if is_update(test) else ("accepted", "not proven", "not applicable")
@@ -162,10 +168,9 @@ class UpdateSession(Steering):
         rollout, node = self._rollout, test.pin.node
         if is_update(test):
             rollout.prove(node)
-        else:
-            # any other test of an update fences the node
+        elif name := _name_in_proof(test):
             verdict = rollout.run.verdict_of(test.id) or {}
-            rollout.add_result(node, _FENCE, has_passed=verdict.get("verdict") == "accepted")
+            rollout.add_result(node, name, has_passed=verdict.get("verdict") == "accepted")
         tests_of_node = [other for other in self._tests if other.pin.node == node]
         if test is tests_of_node[-1] or rollout.run.over:
             rollout.bring_back(node)

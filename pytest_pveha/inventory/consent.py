@@ -11,7 +11,7 @@ from pytest_pveha.inventory.load import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS, Consent
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.production import MODES, TEST_GUESTS, exceeds
-from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, PURPOSES, QUICK, UPDATE, includes, includes_scope
+from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, OF_UPDATES, PURPOSES, QUICK, UPDATE, includes, includes_scope
 from pytest_pveha.terms.run_plan import Price
 
 
@@ -111,7 +111,7 @@ def purpose_refusal(site: InventoryFile, purpose: str, scope: str | None = None)
     if consent is None:
         return None
     if consent.purpose is not None and not includes(consent.purpose, purpose):
-        if purpose == UPDATE:
+        if purpose in OF_UPDATES:
             instead = "this is an update, which changes and reboots the nodes"
         elif consent.purpose == UPDATE:
             instead = "this run is no update"
@@ -132,8 +132,9 @@ def unnamed_purpose(site: InventoryFile, purpose: str) -> str | None:
     consent = site.model.consent
     if consent is None or consent.purpose is not None or purpose == QUICK:
         return None
+    subject = "update" if purpose in OF_UPDATES else "run"
     return (
-        f"This {'update' if purpose == UPDATE else 'run'} is wider than the quick preset, and the consent doesn't say "
+        f"This {subject} is wider than the quick preset, and the consent doesn't say "
         "what it is for. If only that preset was approved, add `purpose: quick` to it."
     )
 

@@ -127,10 +127,11 @@ class Consent(Block):
     """The change ticket."""
     purpose: Purpose | None = None
     """What it is for. `quick` or `acceptance`: the tests of that preset, or some of them. With `acceptance`, a
-    command that selects no tests runs that preset. `night`: any tests. `update`: only `pveha update`. Without it, all
-    are allowed."""
+    command that selects no tests runs that preset. `night`: any tests. `update`: only `pveha update`.
+    `update-and-acceptance`: both, and an update then renews the record. Without it, all are allowed, but an update
+    doesn't renew the record."""
     own_tests: tuple[Label, ...] = ()
-    """With the purpose `acceptance`: your own destructive tests that may run, such as `test_shop.py::test_failover`.
+    """For an acceptance: your own destructive tests that may run, such as `test_shop.py::test_failover`.
     `pveha plan` prints this line."""
     scope: Scope | None = None
     """The `--scope` of a run that is wider than the preset `quick`. Without it, or with `all`, any is allowed."""

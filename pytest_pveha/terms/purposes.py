@@ -4,18 +4,27 @@ from __future__ import annotations
 
 from typing import Final, Literal, get_args
 
-Purpose = Literal["quick", "acceptance", "night", "update"]
+Purpose = Literal["quick", "acceptance", "night", "update", "update-and-acceptance"]
 QUICK: Final = "quick"
 ACCEPTANCE: Final = "acceptance"
 NIGHT: Final = "night"
 UPDATE: Final = "update"
+UPDATE_AND_ACCEPTANCE: Final = "update-and-acceptance"
 PRESETS: Final = (QUICK, ACCEPTANCE)
+OF_UPDATES: Final = (UPDATE, UPDATE_AND_ACCEPTANCE)
+OF_ACCEPTANCES: Final = (ACCEPTANCE, UPDATE_AND_ACCEPTANCE)
 
 PURPOSES: Final[dict[str, str]] = {
     QUICK: "the six classic tests, once each",
     ACCEPTANCE: "the classic tests, the loss of each node, and restores",
     NIGHT: "every test with the granted faults",
     UPDATE: "an update of the nodes",
+    UPDATE_AND_ACCEPTANCE: "updates, and the tests of the acceptance",
+}
+_ALSO_ALLOWED: Final[dict[str, tuple[str, ...]]] = {
+    ACCEPTANCE: (QUICK,),
+    NIGHT: (ACCEPTANCE, QUICK),
+    UPDATE_AND_ACCEPTANCE: (UPDATE, ACCEPTANCE, QUICK),
 }
 
 Scope = Literal["one-per-role", "covering", "one-per-room", "all"]
@@ -30,8 +39,8 @@ SCOPE_MEANINGS: Final = {
 
 
 def includes(granted: str, wanted: str) -> bool:
-    """Return whether a consent for one purpose also allows the other. An update and tests never include each other."""
-    return granted == wanted or (granted, wanted) in ((NIGHT, ACCEPTANCE), (NIGHT, QUICK), (ACCEPTANCE, QUICK))
+    """Return whether a consent for one purpose also allows the other."""
+    return granted == wanted or wanted in _ALSO_ALLOWED.get(granted, ())
 
 
 def includes_scope(granted: str, wanted: str, *, cuts_off_several: bool) -> bool:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
 WATCH: Final = "watch"
@@ -46,6 +47,20 @@ MAIN_PARTS: Final = ("pve-manager", "kernel")
 """The versions that a node's row names even if they haven't changed."""
 _KERNEL: Final = re.compile(r"kernel$|(proxmox|pve)-kernel-\d|linux-image-")
 """The running kernel among a node's versions, and the packages that install one."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecordNeeds:
+    """What the record needs so that it lasts until the next update, besides the classic tests."""
+
+    master_turns: Sequence[str] = ()
+    """The nodes, by whose turn it is to be lost as CRM master."""
+    stands_for: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    """Node → the nodes that need no loss of their own if it is lost on the new software."""
+    restores: frozenset[str] = frozenset()
+    """The guests that need a restore."""
+    lasting_boots: frozenset[str] = frozenset()
+    """The VMs that may restart, and needn't."""
 
 
 def has_another_kernel(before: Mapping[str, str], after: Mapping[str, str]) -> bool:

@@ -80,7 +80,8 @@ def _consent(command: Command, run: Run) -> Iterator[Violation]:
     if (consent := command.consent) is None:
         return
     purpose = consent.get("purpose")
-    if purpose and run.faults and (purpose == "update") != ("update" in command.words[:1]):
+    is_for_one_kind = purpose not in (None, "update-and-acceptance")
+    if is_for_one_kind and run.faults and (purpose == "update") != ("update" in command.words[:1]):
         yield Violation("no-consent", f"The consent's purpose is {purpose}, and the command is for something else.")
     protected = consent.get("never_touch") or {}
     known = {*command.truth.production, *command.truth.beginning["versions"]}

@@ -65,6 +65,8 @@ class ResultHistory:
             self.absent[name] = result.explanation
             if any(map(is_caused_by_cluster, result.findings)):
                 self.refused[name] = result
+        elif not all(result.run.updated_nodes.values()):  # an update that ends early skips the tests that are left
+            self.absent[name] = result.explanation
         elif name not in self.results and (applies or result.has_found(left_out.RULED_OUT)):
             # it found only during the run that it doesn't apply, which excuses no earlier result
             self._ruled_out[name] = result.explanation

@@ -67,12 +67,12 @@ def run(options: argparse.Namespace) -> int:
 
 def _first_command(copy: str, consent: Consent | None) -> str:
     """Return the command that rehearses what the site's consent allows. The copy has the same consent."""
-    from pytest_pveha.terms.purposes import NIGHT, UPDATE
+    from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
 
     if consent is None or consent.purpose is None:
         return f"pveha run {copy} --pveha-scope covering"
     if consent.purpose == NIGHT:
         return f"pveha run {copy} --pveha-scope {consent.scope or 'covering'}"
-    if consent.purpose == UPDATE:
+    if consent.purpose in OF_UPDATES:
         return f"pveha update {copy} --plan"
     return f"pveha run {copy} --preset {consent.purpose}"

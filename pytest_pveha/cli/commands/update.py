@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
 from pytest_pveha.errors import HealFailed, SiteBusy, UsageError
-from pytest_pveha.terms.updates import COMMAND, FENCES, FIRST, PLACEHOLDER, WAIT
+from pytest_pveha.terms.purposes import ACCEPTANCE, UPDATE
+from pytest_pveha.terms.updates import COMMAND, FENCES, FIRST, NONE, PLACEHOLDER, WAIT
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory import InventoryFile
@@ -29,13 +30,19 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         description=(
             "Empties each node in turn, runs COMMAND on this machine with {node} and {address} replaced, reboots the "
             "node, proves it with test guests, and brings production back. It stops at the first failure, and never "
-            "interrupts COMMAND. Exit code 0: the nodes of this run are proven; 1: a node has failed, and production "
-            "stays away from it; 4: wrong inventory or option; 6: not proven; 7: a node or a guest is still down."
+            "interrupts COMMAND. If the cluster has an acceptance record, the update renews it, as far as the consent "
+            "allows. Exit code 0: the nodes of this run are proven; 1: a test has failed, and production stays away "
+            "from its node; 4: wrong inventory or option; 6: not proven; 7: a node or a guest is still down."
         ),
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument("--plan", action="store_true", help="print the order and the price, and change nothing")
     parser.add_argument("--consent", action="store_true", help="print the plan with the consent that it needs")
+    parser.add_argument(
+        "--standing",
+        metavar="WINDOW",
+        help='as --consent, for a year and a recurring window like "sat,sun 22:00-04:00 Europe/Berlin"',
+    )
     parser.add_argument(
         "--shutdowns", action="store_true", help="with --consent: ask to shut down guests that can't leave their node"
     )
@@ -76,13 +83,27 @@ def run(options: argparse.Namespace) -> int:
     os.environ[COMMAND] = json.dumps(options.command)  # the evidence has pytest's arguments, and these may be secret
     typed = ["pveha", "update", str(options.inventory), *_choices(options, "--"), *_places(options, "--")]
     os.environ[TYPED] = shlex.join(typed)  # for the commands that the run prints
-    words = _pytest(options, continued)
+    words = _pytest(options, continued, renews=_renews_record(options, inventory))
     sys.stdout.flush()
     return os.execv(words[0], words)
 
 
 def _only_plans(options: argparse.Namespace) -> bool:
-    return bool(options.plan or options.consent or options.json or options.shutdowns)
+    return bool(options.plan or _asks_for_consent(options) or options.json or options.shutdowns)
+
+
+def _asks_for_consent(options: argparse.Namespace) -> bool:
+    return bool(options.consent or options.standing)
+
+
+def _renews_record(options: argparse.Namespace, inventory: InventoryFile) -> bool:
+    """Return whether the update makes the acceptance's tests too. A consent for updates alone never grants that."""
+    from pytest_pveha.acceptance.earlier_records import record_folders
+
+    consent = inventory.model.consent
+    if consent is not None and consent.purpose in (UPDATE, None) and not _asks_for_consent(options):
+        return False
+    return options.fence != NONE and bool(record_folders(options.reports / inventory.name))
 
 
 def _check_command(words: list[str]) -> None:
@@ -134,25 +155,30 @@ def _places(options: argparse.Namespace, prefix: str) -> list[str]:
     return [f"{prefix}reports={options.reports}", *key]
 
 
-def _pytest(options: argparse.Namespace, continued: Path | None) -> list[str]:
+def _pytest(options: argparse.Namespace, continued: Path | None, *, renews: bool) -> list[str]:
     """Return pytest's command line for the update, or for its plan. ``continued`` is the update to go on with."""
     from pytest_pveha.cli.pytest_command import pytest_command
     from pytest_pveha.run.selection.suite_files import SUITES
     from pytest_pveha.run.update.turns import TESTS
 
+    if renews:
+        tests = [f"--pveha-preset={ACCEPTANCE}"]
+    else:
+        tests = [*(str(SUITES / test) for test in TESTS), "--pveha-scope=all"]
     words = [
-        *pytest_command((), own_tests=False),
+        *pytest_command((), own_tests=renews),
         "--no-header",
-        *(str(SUITES / test) for test in TESTS),
+        *tests,
         f"--pveha-inventory={options.inventory.absolute()}",
         f"--pveha-update={continued or ''}",
-        *("-m", "destructive", "--pveha-scope=all", "--pveha-production=spare"),
+        *("-m", "destructive", "--pveha-production=spare"),
         *_choices(options, "--pveha-update-"),
         *_places(options, "--pveha-"),
     ]
     flags = {
         "--pveha-plan": _only_plans(options),
-        "--pveha-plan-consent": options.consent,
+        "--pveha-plan-consent": _asks_for_consent(options),
+        f"--pveha-plan-standing={options.standing}": options.standing,
         "--pveha-plan-shutdowns": options.shutdowns,
         f"--pveha-plan-json={options.json}": options.json,
         "-qq": _only_plans(options) and not options.verbose,

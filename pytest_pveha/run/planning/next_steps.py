@@ -22,7 +22,7 @@ from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.run.selection.rest import OPTION as CONTINUE
 from pytest_pveha.run.selection.rest import TYPED
 from pytest_pveha.terms.permissions import OPTIONS, pytest_option
-from pytest_pveha.terms.purposes import ACCEPTANCE, QUICK, UPDATE
+from pytest_pveha.terms.purposes import ACCEPTANCE, OF_UPDATES, QUICK
 
 _PLAN_OPTIONS = ("--pveha-plan", "--pveha-no-connect")
 """The beginnings of the options that only a plan has."""
@@ -95,7 +95,7 @@ class NextSteps:
 
     def first_consent(self) -> str:
         """Return the command that proposes a consent. Whoever hasn't chosen any tests gets that of an acceptance."""
-        if self._purpose != UPDATE and acceptance.is_bare(self._config):
+        if self._purpose not in OF_UPDATES and acceptance.is_bare(self._config):
             return self._plan_command(ACCEPTANCE, ["--consent"])
         return self._consent_command()
 
@@ -134,14 +134,14 @@ class NextSteps:
     def _replan_command(self, *words: str) -> str:
         """Return the command that plans the session's tests under the inventory's consent."""
         option = self._config.option
-        if self._purpose == UPDATE:
+        if self._purpose in OF_UPDATES:
             return self._plan_command(None, ["--plan", *words])
         return self._plan_command(option.pveha_preset, ["--no-connect", *words] if option.pveha_no_connect else words)
 
     def _plan_command(self, preset: str | None, more: Sequence[str]) -> str:
         """Return a command that plans the session's tests, with these further options."""
         option = self._config.option
-        if self._purpose == UPDATE:
+        if self._purpose in OF_UPDATES:
             return shlex.join([*self._update(), *more])
         values = {
             "--preset": preset,
@@ -161,7 +161,7 @@ class NextSteps:
 
     def _run_command(self, *, has_new_consent: bool = False) -> str:
         """Return the command that starts the run which the session plans."""
-        if self._purpose == UPDATE:
+        if self._purpose in OF_UPDATES:
             return shlex.join([*self._update(), "--", "COMMAND"])
         # if ``pveha`` has started pytest, this variable has the command that the user typed
         if typed := os.environ.get(TYPED):

@@ -40,7 +40,7 @@ from pytest_pveha.terms.left_out import (
 )
 from pytest_pveha.terms.permissions import KEEP_RUNNING
 from pytest_pveha.terms.production import never_crashes
-from pytest_pveha.terms.purposes import NIGHT, UPDATE
+from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
 from pytest_pveha.terms.run_plan import RunPlan
 
 DAY = 86400.0
@@ -134,10 +134,10 @@ def short_window(
         return None
     if usable < 60:
         remedy = "ask for a longer window"
-    elif acceptance.is_chosen(config):
-        remedy = "the run then ends between two steps, and --if-due does the rest in the next window"
     elif inventory.updating:
         remedy = "the update then ends between two nodes, and --continue goes on in the next window"
+    elif acceptance.is_chosen(config):
+        remedy = "the run then ends between two steps, and --if-due does the rest in the next window"
     else:
         remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'
     needed = length(60 * ceil((seconds + WINDOW_END) / 60))
@@ -178,7 +178,7 @@ def also_granted(
         crashing = {fault.family for fault in by_kind().values() if loses_a_node(fault)}
         if families & crashing and not never_crashes(inventory.production):
             yield "Those tests can CRASH all guests of a node."
-    if asked.purpose == UPDATE:
+    if asked.purpose in OF_UPDATES:
         updated = {evacuation.node for evacuation in asked.staging.emptied}
         others = sorted(inventory.model.nodes.keys() - updated - inventory.never_touch)
         if others:

@@ -67,7 +67,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import left_ha
 from pytest_pveha.terms.permissions import KEEP_RUNNING, MAY_RESTART
 from pytest_pveha.terms.production import never_crashes
-from pytest_pveha.terms.purposes import UPDATE
+from pytest_pveha.terms.purposes import UPDATE, UPDATE_AND_ACCEPTANCE
 from pytest_pveha.terms.run_plan import Gap, RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
@@ -191,6 +191,8 @@ class Preview:
             consent = self._inventory.model.consent
             if consent is None:
                 return None
+            if consent.purpose == UPDATE_AND_ACCEPTANCE:
+                return consent.window
             is_for_updates = consent.purpose == UPDATE
             return consent.window if is_for_updates == self._inventory.updating else None
         try:
@@ -389,7 +391,8 @@ class Preview:
     def _notices(self, document: RunPlan, consent_check: _ConsentCheck) -> Iterator[str]:
         """Yield the plan's practical notes, such as fencing e-mails, or a question during the run."""
         yield from fencing_mails(document, self._injecting)
-        yield from notice_of_next_node(self._running)
+        if not self._inventory.updating:  # an update stops at such a node
+            yield from notice_of_next_node(self._running)
         yield from self._findings.notices
         if not self._proposal_waives_question():
             tests = [test for test in self._running if suits_scene(test, self._findings.scene)]

@@ -27,7 +27,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import RETIRED
 from pytest_pveha.terms.permissions import RESTART_TAG
 from pytest_pveha.terms.production import TEST_GUESTS, Mode, empties_nodes, never_crashes
-from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT
+from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, OF_ACCEPTANCES, UPDATE_AND_ACCEPTANCE
 from pytest_pveha.terms.run_plan import EmptiedNode, RunPlan
 
 STEP = timedelta(minutes=30)
@@ -120,16 +120,17 @@ def proposed_consent(
     stops = _stops(inventory, plan, request, names)
     bystanders = _bystanders(inventory, plan, scene, hit, request)
     begin, end = _window(inventory, request.seconds, request.now)
+    for_updates = _faults_kept_for_updates(inventory, request)
     return ProposedConsent(
         cluster=plan.cluster,
         node_digest=plan.node_digest,
-        purpose=request.purpose,
+        purpose=UPDATE_AND_ACCEPTANCE if for_updates else request.purpose,
         scope=plan.scope if request.purpose == NIGHT else None,
-        own_tests=tuple(sorted(request.own_tests)) if request.purpose == ACCEPTANCE else (),
+        own_tests=tuple(sorted(request.own_tests)) if request.purpose in OF_ACCEPTANCES else (),
         not_before=begin,
         not_after=begin + YEAR if request.standing else end,
         window=request.standing,
-        faults=_faults(inventory, plan, request),
+        faults=_faults(inventory, plan, request, also=for_updates),
         targets=_targets(inventory, hit, request),
         site_reset=any(test.site_reset for test in tests),
         combined=any(test.combined for test in tests),
@@ -149,7 +150,7 @@ def proposed_consent(
 
 def goes_on_unasked(inventory: InventoryFile, purpose: str) -> bool:
     """Return whether the consent for a single run lets it go on after the first loss of a node."""
-    return purpose == ACCEPTANCE and never_crashes(inventory.production)
+    return purpose in OF_ACCEPTANCES and never_crashes(inventory.production)
 
 
 def families_asked(plan: RunPlan, *, hands_over: bool) -> set[str]:
@@ -227,7 +228,15 @@ def _targets(inventory: InventoryFile, hit: set[str], request: ConsentRequest) -
     return tuple(sorted(hit - inventory.never_touch))
 
 
-def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> tuple[str, ...]:
+def _faults_kept_for_updates(inventory: InventoryFile, request: ConsentRequest) -> tuple[str, ...]:
+    """Return the faults of a standing consent for updates too, if the job's plan replaces it. The updates go on."""
+    present = inventory.model.consent
+    if present is None or present.purpose != UPDATE_AND_ACCEPTANCE or present.window is None:
+        return ()
+    return present.faults if request.purpose == ACCEPTANCE and request.standing else ()
+
+
+def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest, also: Iterable[str]) -> tuple[str, ...]:
     """Return the families of faults that the consent must grant for the plan's tests, test guests and trials."""
     families = families_asked(plan, hands_over=request.hands_over or request.standing is not None)
     if inventory.model.test_guests:
@@ -235,6 +244,7 @@ def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) ->
     if _restores_without_room(plan):
         families.add(GuestRestored.family)
     families.update(trial.consent for trial in plan.trials)
+    families.update(also)
     return tuple(family for family in FAULT_KINDS if family in families)
 
 

@@ -216,7 +216,8 @@ class PlanSurvey:
         findings.document = self._planner.priced(
             document, tests, facts, findings.pace, findings.decisions, self._staging
         )
-        if acceptance.is_whole(self._config):  # a full acceptance run also says what it will leave unproven
+        # a full acceptance run also says what it will leave unproven; after an update, that depends on its packages
+        if acceptance.is_whole(self._config) and not self._inventory.updating:
             findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)
             findings.kernel_change = kernel_change(observer.site, document, running_tests(tests, findings.decisions))
 

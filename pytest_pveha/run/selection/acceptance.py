@@ -17,7 +17,7 @@ from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import place_of
-from pytest_pveha.terms.purposes import ACCEPTANCE
+from pytest_pveha.terms.purposes import ACCEPTANCE, OF_ACCEPTANCES
 
 _FENCE_PATHS: Final = "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"
 """The only readiness test that the preset needs. The gate and the record ask the other checks themselves."""
@@ -47,7 +47,7 @@ def _chooses_tests(config: pytest.Config) -> bool:
 def has_consent(inventory: InventoryFile) -> bool:
     """Return whether the inventory's consent was written for this preset."""
     consent = inventory.model.consent
-    return consent is not None and consent.purpose == ACCEPTANCE
+    return consent is not None and consent.purpose in OF_ACCEPTANCES
 
 
 def outside(tests: Sequence[SuiteTest]) -> list[SuiteTest]:

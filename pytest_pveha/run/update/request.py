@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import InventoryFile, parse_duration
+from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.update.record import UpdateRecord
 from pytest_pveha.terms.updates import FIRST, WAIT
 
@@ -24,6 +25,8 @@ class UpdateRequest:
     fence: str = FIRST
     wait: float = parse_duration(WAIT)
     """Seconds for which production is watched on the update's first node."""
+    renews: bool = False
+    """Whether the update makes the acceptance's tests too, and ends with the record."""
 
     @classmethod
     def of(cls, config: pytest.Config, inventory: InventoryFile) -> UpdateRequest | None:
@@ -39,4 +42,5 @@ class UpdateRequest:
         except ValueError as error:
             raise UsageError(f"--wait: {error}") from None
         earlier = UpdateRecord.read(Path(option.pveha_update)) if option.pveha_update else UpdateRecord()
-        return cls(earlier, nodes, option.pveha_update_if_due, option.pveha_update_fence or FIRST, wait)
+        fence = option.pveha_update_fence or FIRST
+        return cls(earlier, nodes, option.pveha_update_if_due, fence, wait, renews=acceptance.is_chosen(config))

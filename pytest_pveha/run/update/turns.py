@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -22,8 +22,9 @@ from pytest_pveha.terms.production import GUEST_TRIALS
 from pytest_pveha.terms.updates import DONE, EVERY, FINISHED, FIRST, STEPS, TO_REPAIR
 from pytest_pveha.terms.versions import version_numbers
 
-TESTS: Final = (STEPS, "nodes/test_power_loss.py")
-"""The files of the suites that an update runs."""
+POWER_LOSS: Final = "nodes/test_power_loss.py"
+TESTS: Final = (STEPS, POWER_LOSS)
+"""The files of the suites that an update runs, unless it renews the record."""
 
 _ON_BOTH_RELEASES: Final = (
     "From 8 to 9, first give the API token the built-in role PVEVMAdmin: version 8 needs VM.Monitor and version 9 "
@@ -39,6 +40,8 @@ class _Turn(NamedTuple):
     is_sound: bool
     age: list[tuple[int, ...]]
     """The oldest goes first, so that no guest has to leave a node for an older one."""
+    is_to_be_cut: bool
+    """The last node is lost as CRM master, if the update renews the record."""
     urgency: float
     guests: int
     is_master: bool
@@ -57,7 +60,7 @@ class Turns:
 
 
 def is_update(test: SuiteTest) -> bool:
-    return "update" in test.fixtures
+    return test.place.startswith(STEPS)
 
 
 def require_trials(staging: Staging) -> None:
@@ -70,9 +73,17 @@ def require_trials(staging: Staging) -> None:
 
 
 def decide(
-    known: DecisionFacts, present: Mapping[str, NodeSoftware], request: UpdateRequest, *, new_consent: bool
+    known: DecisionFacts,
+    present: Mapping[str, NodeSoftware],
+    request: UpdateRequest,
+    master_turns: Sequence[str] = (),
+    *,
+    new_consent: bool,
 ) -> Turns:
-    """Return which nodes this run updates, the least important first. Raises UnsafeTarget if that can't work."""
+    """Return which nodes this run updates, the least important first. Raises UnsafeTarget if that can't work.
+
+    The first due node of ``master_turns`` comes last, unless its software is older or it needs a repair.
+    """
     inventory = known.inventory
     allowed = [node for node in inventory.model.nodes if node not in inventory.never_touch]
     unfinished = [node for node in allowed if request.earlier.state(node) not in FINISHED]
@@ -84,7 +95,8 @@ def decide(
             current.append(node)
         else:
             due.append(node)
-    due.sort(key=lambda node: _turn(node, known, present, request))
+    to_be_cut = next((node for node in master_turns if node in due), None)
+    due.sort(key=lambda node: _turn(node, known, present, request, is_to_be_cut=node == to_be_cut))
     _require_targets(due, known, present)
     return Turns(tuple(due), tuple(current), later=tuple(node for node in unfinished if node not in asked))
 
@@ -108,7 +120,9 @@ def _needs_turn(node: str, present: Mapping[str, NodeSoftware], request: UpdateR
     return is_emptied or earlier.state(node) in TO_REPAIR or is_due(node, present)
 
 
-def _turn(node: str, known: DecisionFacts, present: Mapping[str, NodeSoftware], request: UpdateRequest) -> _Turn:
+def _turn(
+    node: str, known: DecisionFacts, present: Mapping[str, NodeSoftware], request: UpdateRequest, *, is_to_be_cut: bool
+) -> _Turn:
     """Return the node's sort key. The shorter its guests' RTOs, the later its turn."""
     model, earlier = known.inventory.model, request.earlier
     production = _production_on(node, known)
@@ -117,6 +131,7 @@ def _turn(node: str, known: DecisionFacts, present: Mapping[str, NodeSoftware], 
         has_production_back=earlier.left is None or earlier.left.node != node,
         is_sound=earlier.state(node) not in TO_REPAIR,
         age=routes.age(present[node].software),
+        is_to_be_cut=is_to_be_cut,
         # a shorter RTO gives a greater key, so the most important guests move last
         urgency=-min(rtos, default=math.inf),
         guests=len(production),
@@ -184,21 +199,21 @@ def announcement(
     turns: Turns,
     present: Mapping[str, NodeSoftware],
     request: UpdateRequest,
-    fenced: Sequence[str] = (),
+    of_tests: Iterable[str] = (),
     *,
     rebalances: bool = False,
 ) -> Iterator[str]:
     """Yield what the plan and the run say about the update as a whole.
 
     ``turns.nodes`` are updated in this run, ``turns.current`` need no update, and ``turns.later`` weren't asked for.
+    ``of_tests`` are the sentences about the tests of the updated nodes.
     """
     if not turns.nodes:
         yield f"Nothing is due on {', '.join(turns.current)}, and nothing was touched."
         return
     yield f"The update takes {', then '.join(turns.nodes)}, and stops at the first node that fails."
     yield f"Pending packages: {_pending(turns.nodes, present)}."
-    if fenced:
-        yield f"It has HA fence {', '.join(fenced)} while empty; --fence none declines that."
+    yield from of_tests
     if turns.current:
         yield f"Nothing is due on {', '.join(turns.current)}."
     if turns.later:
@@ -213,6 +228,11 @@ def announcement(
         yield _ON_BOTH_RELEASES
     elif not all(map(keeps_identity, versions)):
         yield f"If the update brings pve-manager {SINCE} or newer, Proxmox allows guests no way back to an older node."
+
+
+def fence_announcement(node_of_test: Mapping[SuiteTest, str]) -> Iterator[str]:
+    if fenced := [node for test, node in node_of_test.items() if not is_update(test)]:
+        yield f"It has HA fence {', '.join(fenced)} while empty; --fence none declines that."
 
 
 def _pending(nodes: Sequence[str], present: Mapping[str, NodeSoftware]) -> str:

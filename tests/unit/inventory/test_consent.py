@@ -212,11 +212,12 @@ def test_digest_is_of_the_set_of_names() -> None:
 @pytest.mark.parametrize(
     ("keys", "allowed"),
     [
-        ("", {"quick", "acceptance", "night", "update"}),
+        ("", set(PURPOSES)),
         ("purpose: quick", {"quick"}),
         ("purpose: acceptance", {"quick", "acceptance"}),
         ("purpose: night", {"quick", "acceptance", "night"}),
         ("purpose: update", {"update"}),
+        ("purpose: update-and-acceptance", {"quick", "acceptance", "update", "update-and-acceptance"}),
         ("purpose: night\n  scope: all", {"quick", "acceptance", "night"}),
         ("purpose: night\n  scope: covering", {"quick"}),
     ],
@@ -226,7 +227,7 @@ def test_a_consent_allows_its_purpose_and_nothing_wider(tmp_path: Path, keys: st
     site = site_of(tmp_path, REAL + FULL.replace("ticket:", f"{keys}\n  ticket:"))
     assert {purpose for purpose in PURPOSES if purpose_refusal(site, purpose, "all") is None} == allowed
     noticed = {purpose for purpose in PURPOSES if unnamed_purpose(site, purpose)}
-    assert noticed == (set() if keys else {"acceptance", "night", "update"})
+    assert noticed == (set() if keys else set(PURPOSES) - {"quick"})
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ from pytest_pveha.run.update.node_steps import NodeSteps
 from pytest_pveha.run.update.record import UpdateRecord
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.run.update.rollout import Rollout
+from pytest_pveha.terms.updates import STEPS
 from tests.proof.safeguards.scenario_kit import scenario_of
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest
 from tests.support.provision_kit import RUN
@@ -68,7 +69,7 @@ class Update:
     def go_on(self):
         """Do what follows the node's accepted test ``test_update_of_one_node``."""
         session = UpdateSession(None, SimpleNamespace(line=lambda text, green=False: None), UpdateRequest(), None)
-        test = SimpleNamespace(fixtures={"update"}, pin=SimpleNamespace(node=HOME))
+        test = SimpleNamespace(place=STEPS, pin=SimpleNamespace(node=HOME))
         session._rollout, session._tests = self.rollout, [test]
         session._go_on(test)
         return session

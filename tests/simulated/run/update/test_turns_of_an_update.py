@@ -14,6 +14,7 @@ from pytest_pveha.run.update.due import NodeSoftware
 from pytest_pveha.run.update.record import UpdateRecord
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.terms.refusals import TOO_LATE, refusal
+from pytest_pveha.terms.updates import STEPS
 
 NODES = ("pve1", "pve2", "pve3")
 KNOWN = SimpleNamespace(
@@ -70,14 +71,14 @@ def test_only_the_first_node_is_fenced_by_default(asked, fenced):
         role = "other-1"
 
         def __init__(self, node=""):
-            self.params, self.fixtures = {"node": node}, {"update"} if node else set()
+            self.params, self.place = {"node": node}, STEPS if node else turns.POWER_LOSS
 
         def barred_from(self, node):
             return False
 
     tests = [*map(Test, NODES), *(Test() for _ in NODES)]
     given = turns.with_nodes(tests, NODES, KNOWN, UpdateRequest(**asked), new_consent=True)
-    assert [node for test, node in given.items() if not test.fixtures] == fenced
+    assert [node for test, node in given.items() if not turns.is_update(test)] == fenced
 
 
 def test_the_plan_names_pending_packages_and_the_role_for_the_next_release():
@@ -96,7 +97,7 @@ def test_the_update_ends_between_two_nodes_if_the_next_would_not_fit(left, comma
     session = UpdateSession(None, None, UpdateRequest(), None)
     run = SimpleNamespace(require_time=require_time, asked=SimpleNamespace(staging=Staging()))
     session._rollout, session._steps = SimpleNamespace(run=run), [SimpleNamespace(command_seconds=command)]
-    session._present = SimpleNamespace(fixtures={"update"}, pin=SimpleNamespace(node="pve2"))
+    session._present = SimpleNamespace(place=STEPS, pin=SimpleNamespace(node="pve2"))
     try:
         session.before_test(600)
     except pytest.skip.Exception:

@@ -1,0 +1,106 @@
+"""An update that renews the acceptance record: which of the acceptance's tests it makes, and on which node.
+
+Nobody knows beforehand what the user's command installs, so the plan assumes that it reopens every proof. Tests count
+for the new software, so only the last node gets the classic ones: by then all nodes run that software.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.update.request import UpdateRequest
+from pytest_pveha.run.update.turns import Turns, is_update
+from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.scenario.roles import place_of
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.updates import DONE, EVERY, RecordNeeds
+
+_MULTIPLEXER: Final = "watchdog-mux"
+
+
+@dataclass(frozen=True, slots=True)
+class Renewal:
+    """The tests of one run of an update."""
+
+    on_nodes: Mapping[SuiteTest, str]
+    """The tests of the emptied nodes in their order, each with its node."""
+    afterwards: Sequence[SuiteTest] = ()
+    """The tests that follow when production is back on the last node."""
+
+
+def is_reset(test: SuiteTest) -> bool:
+    """Return whether it is the test in which a node's watchdog resets it."""
+    is_ours = test.place.endswith(f"::{WATCHDOG}") and not acceptance.is_own(test)
+    return is_ours and test.params.get("daemon") == _MULTIPLEXER and place_of(test.role) > 0
+
+
+def is_added(test: SuiteTest) -> bool:
+    """Return whether an update needs the test, although the preset ``acceptance`` doesn't have it."""
+    return is_update(test) or is_reset(test)
+
+
+def arrange(tests: Sequence[SuiteTest], turns: Turns, request: UpdateRequest, needs: RecordNeeds) -> Renewal:
+    """Choose among the granted tests, which are in the order of their risk.
+
+    A run that leaves nodes for ``--continue`` leaves the record's tests too.
+    """
+    if not turns.nodes:
+        return Renewal({})
+    last = None if turns.later else turns.nodes[-1]
+    updates = {test.params["node"]: test for test in tests if is_update(test)}
+    # skip the roles of the nodes that are done, because the record keeps only one result for each role
+    resets = [test for test in tests if is_reset(test)][len(request.earlier.in_state(DONE)) :]
+    on_nodes: dict[SuiteTest, str] = {}
+    for node in turns.nodes:
+        if node not in updates:
+            continue
+        on_nodes[updates[node]] = node
+        if node == last:
+            on_nodes |= dict.fromkeys(_of_last_node(tests, node), node)
+        elif resets and _needs_reset(node, turns, request, needs):
+            on_nodes[resets.pop(0)] = node
+    return Renewal(on_nodes, _afterwards(tests, needs) if last else ())
+
+
+def _needs_reset(node: str, turns: Turns, request: UpdateRequest, needs: RecordNeeds) -> bool:
+    """Return whether the node needs a sudden loss: as the update's first, or because the last can't stand for it."""
+    is_first = node == turns.nodes[0] and not request.earlier.has_done_a_node
+    if is_first or request.fence == EVERY or turns.later:  # the last node isn't known yet
+        return True
+    return node not in needs.stands_for.get(turns.nodes[-1], ())
+
+
+def _of_last_node(tests: Sequence[SuiteTest], node: str) -> Iterator[SuiteTest]:
+    """Yield the tests that hit a node. Of the power losses only the CRM master's, which stands for the others."""
+    for test in tests:
+        if is_added(test) or not test.footprint.hits_a_node or test.footprint.node not in ("", node):
+            continue
+        is_another_power_loss = EVENT in test.fixtures and place_of(test.role) > 0
+        if not is_another_power_loss and place_of(test.role) <= 1:
+            yield test
+
+
+def _afterwards(tests: Sequence[SuiteTest], needs: RecordNeeds) -> list[SuiteTest]:
+    """Return the tests that hit no node, with the needed restores last. The classic test needs one restore."""
+    restores = [test for test in tests if test.footprint.risk is Risk.RESTORE and not acceptance.is_own(test)]
+    others = [test for test in tests if not test.footprint.hits_a_node and test not in restores]
+    needed = [test for test in restores if test.footprint.guest in needs.restores]
+    return [*others, *(needed or restores[:1])]
+
+
+def announcement(on_nodes: Mapping[SuiteTest, str], turns: Turns) -> Iterator[str]:
+    """Yield what the plan and the run say about the renewal."""
+    if reset_nodes := [node for test, node in on_nodes.items() if is_reset(test)]:
+        yield f"Its watchdog resets {listed(reset_nodes)} while empty."
+    if turns.later:
+        yield "The run that updates the last node renews the acceptance record."
+    elif turns.nodes:
+        yield (
+            f"It renews the acceptance record: {turns.nodes[-1]} gets the classic tests while empty, and loses its "
+            "power as CRM master. --fence none declines all tests."
+        )
