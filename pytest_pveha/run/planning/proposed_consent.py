@@ -25,6 +25,7 @@ from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import RETIRED
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.permissions import RESTART_TAG
 from pytest_pveha.terms.production import TEST_GUESTS, Mode, empties_nodes, never_crashes
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, OF_ACCEPTANCES, UPDATE_AND_ACCEPTANCE
@@ -308,9 +309,13 @@ def _stops(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest, nam
     # add a tag by which the owner can allow the restart of later guests
     if is_standing and not any(entry.startswith("tag:") for entry in written.clean_stops):
         written = written._replace(clean_stops=(*written.clean_stops, MAY_RESTART))
+    stops = _needed_stops(_evacuations(plan))
+    if is_standing:  # a container that makes room today must restart on another node once there is room
+        containers = [sid for sid in stops.stops_for_memory if GuestId.of(sid).kind == "ct"]
+        stops = stops._replace(clean_stops=(*stops.clean_stops, *containers))
     # for each of the three keys: its entries as written, plus the needed guests that they don't cover
     lists = []
-    for written_entries, granted_ids, needed in zip(written, granted, _needed_stops(_evacuations(plan)), strict=True):
+    for written_entries, granted_ids, needed in zip(written, granted, stops, strict=True):
         entries = inherited(inventory, written_entries, {})
         entries = [entry for entry in entries if not _may_cover_a_kept_guest(inventory, entry)]
         # the other guests of a withdrawn selector keep their permission

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.planning.notices import newly_stopped
 from pytest_pveha.run.planning.proposed_consent import ConsentRequest, lacks_stops, proposed_consent
 from pytest_pveha.terms.found_guests import UNDER_HA, FoundGuest
@@ -51,6 +52,18 @@ def test_healing_may_restart_only_the_guests_that_the_consent_lets_us_stop(tmp_p
     assert keeping(site, "ct:113").granted_restarts == ["ct:110", "vm:111", "vm:112"]
     site.blocks["production"] = "all"
     assert site.inventory().granted_restarts is None
+
+
+@pytest.mark.parametrize(("is_standing", "restarts"), [(False, ()), (True, ("ct:110", "tag:pveha-restart"))])
+def test_a_standing_consent_still_empties_a_node_once_its_container_need_not_make_room(tmp_path, is_standing, restarts):
+    stops = dict.fromkeys(("ct:110", "ct:111", "vm:112"), "the other nodes lack the memory for it")
+    document = run_plan(
+        tests=(entry("test", ["pve1"]),), emptied=(EmptiedNode("pve1", {}, stops, for_memory=(*stops,)),)
+    )
+    window = Window.parse("sat 22:00-04:00 UTC") if is_standing else None
+    request = ConsentRequest("acceptance", 600, datetime(2026, 6, 1, tzinfo=UTC), standing=window)
+    new = proposed_consent(keeping(Moving(tmp_path), "ct:111"), document, SCENE, request)
+    assert (new.clean_stops, new.stops_for_memory) == (restarts, ("ct:110", "vm:112"))
 
 
 def test_the_plan_names_the_stops_that_a_new_consent_adds(tmp_path: Path) -> None:
