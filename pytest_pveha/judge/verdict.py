@@ -225,7 +225,11 @@ def exit_code(verdict: str) -> int:
 
 def judge(lines: Sequence[Line]) -> Verdict:
     """Judge the journal's lines. Never raises, whatever they contain."""
-    facts = gather(lines)
+    return judge_facts(gather(lines))
+
+
+def judge_facts(facts: RunFacts) -> Verdict:
+    """Judge a journal whose lines are gathered already."""
     opened = facts.opened
     levels = Levels.from_json(opened.levels)
 

@@ -23,9 +23,12 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
+from io import BytesIO
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Final, NoReturn, TypeVar
+
+from pydantic_core import from_json
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import EvidenceError, SiteBusy, Unrecorded
@@ -45,13 +48,6 @@ D = TypeVar("D", bound=LineData)
 _KEYS: Final = frozenset({"data", "kind", "mono", "prev", "schema", "seq", "sum", "test", "utc"})
 _HEX: Final = re.compile(r"[0-9a-f]{64}\Z", re.ASCII)
 
-
-def _reject_constant(name: str) -> NoReturn:
-    """Reject NaN and the infinities, which Python's decoder would otherwise accept."""
-    raise ValueError(f"{name} is not JSON")
-
-
-_DECODER: Final = json.JSONDecoder(parse_constant=_reject_constant)
 _ENCODER: Final = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
 _UTC: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z\Z", re.ASCII)
 _verified: Final[deque[tuple[str, str]]] = deque(maxlen=16)
@@ -358,6 +354,18 @@ def parse(path: Path, content: bytes, *, tolerant_tail: bool = False, after: Lin
     return lines
 
 
+def verify(path: Path) -> None:
+    """Verify the journal's complete lines as ``read`` does, without keeping them. Raises EvidenceError."""
+    whole, _ = _split_tail(_read_bytes(path))
+    deque(_verified_lines(path, whole, None), maxlen=0)
+
+
+def read_unverified(path: Path) -> list[Line]:
+    """Return the lines of a journal for which another process calls ``verify``. They count only if that passes."""
+    whole, torn = _split_tail(_read_bytes(path))
+    return read(path) if torn or not whole else _decoded_lines(whole)
+
+
 def being_written(path: Path) -> bool:
     """Return whether a process holds the writer's lock on this file."""
     try:
@@ -388,13 +396,24 @@ def _split_tail(content: bytes) -> tuple[bytes, bytes]:
 
 
 def _parse_chain(path: Path, whole: bytes, last: Line | None) -> list[Line]:
+    """Return the complete lines that follow ``last``. A process verifies the same bytes only once."""
+    cache_key = _prev_after(last), digest(whole)
+    if cache_key in _verified:
+        return _decoded_lines(whole)
+    lines = list(_verified_lines(path, whole, last))
+    _verified.append(cache_key)
+    return lines
+
+
+def _prev_after(line: Line | None) -> str:
+    return FIRST if line is None else digest(line.encode())
+
+
+def _verified_lines(path: Path, whole: bytes, last: Line | None) -> Iterator[Line]:
     """Parse complete lines that follow ``last``, and verify their sequence, hash chain and order in time."""
-    lines: list[Line] = []
-    prev = FIRST if last is None else digest(last.encode())
-    cache_key = prev, digest(whole)
-    if cache_key in _verified:  # this process has verified the same bytes before
-        return [_verified_line(encoded) for encoded in whole.split(b"\n")[:-1]]
-    for number, encoded in enumerate(whole.split(b"\n")[:-1], start=1):
+    prev = _prev_after(last)
+    for number, with_newline in enumerate(BytesIO(whole), start=1):
+        encoded = with_newline[:-1]
         line = _parse_line(path, number, encoded)
         expected = 0 if last is None else last.seq + 1
         if line.seq != expected:
@@ -403,24 +422,25 @@ def _parse_chain(path: Path, whole: bytes, last: Line | None) -> list[Line]:
             _refuse(path, number, "the chain is broken: the line before was changed")
         if last is not None and line.mono < last.mono:
             _refuse(path, number, "its time is before that of the line above")
-        lines.append(line)
+        yield line
         last, prev = line, digest(encoded)
-    _verified.append(cache_key)
+
+
+def _decoded_lines(whole: bytes) -> list[Line]:
+    """Parse complete lines without any check."""
+    lines = []
+    for encoded in BytesIO(whole):
+        value = from_json(encoded)
+        del value["sum"]
+        lines.append(Line(**value))
     return lines
-
-
-def _verified_line(encoded: bytes) -> Line:
-    """Parse a line that has passed ``_parse_line`` before."""
-    value = _DECODER.decode(encoded.decode("utf-8"))
-    del value["sum"]
-    return Line(**value)
 
 
 def _parse_line(path: Path, number: int, encoded: bytes) -> Line:
     """Parse the line with this number, and verify its keys, types, checksum and canonical form."""
     try:
-        value = _DECODER.decode(encoded.decode("utf-8"))
-    except (UnicodeDecodeError, ValueError, RecursionError) as error:
+        value = from_json(encoded, allow_inf_nan=False)  # faster than json, and equal texts share their memory
+    except ValueError as error:
         _refuse(path, number, f"is not JSON: {error}")
     if not isinstance(value, dict) or value.keys() != _KEYS:
         _refuse(path, number, "does not have the keys of a journal line")

@@ -15,6 +15,7 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.evidence.verify import VerifyReport, verify_run
@@ -180,7 +181,7 @@ def test_a_sealed_run_counts_for_later_ones(
     if today == "stricter":
         if rules_of(sealed_run / "journal.jsonl") == RULES:
             pytest.skip("this release judged by today's rules")
-        monkeypatch.setattr(folder, "judge", lambda lines: judge([line for line in lines if line.kind != "audit"]))
+        monkeypatch.setattr(folder, "gather", lambda lines: gather([line for line in lines if line.kind != "audit"]))
     found = earlier.history(sealed_run.parents[1], *SITES[release.name], simulated=True)
     assert found.uncounted == ()
     assert {(proof.cell.fault, proof.cell.subject) for proof in found.proofs} == PROVEN[release.name]

@@ -5,11 +5,12 @@ from __future__ import annotations
 import gc
 import multiprocessing
 import os
-from collections.abc import Mapping, Sequence
-from concurrent.futures import ProcessPoolExecutor
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Executor, ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import suppress
 from dataclasses import replace
+from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +20,7 @@ from pytest_pveha.acceptance.inputs import RecordInputs
 from pytest_pveha.acceptance.sources import gap_of_killed, read_run
 from pytest_pveha.acceptance.status import Archive
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.journal import Line, read, read_unverified, verify
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.folder import finished_part, read_folder
 from pytest_pveha.results.history.history import without_former_guests
@@ -41,8 +42,21 @@ def judge_runs(folders: Sequence[Path]) -> dict[str, HistoryEntry | EvidenceErro
         # If a worker is killed for lack of memory, or can't be started, this process does the work alone.
         spawn = multiprocessing.get_context("spawn")
         with suppress(BrokenProcessPool, OSError), ProcessPoolExecutor(workers, spawn, _prepare_worker) as pool:
-            return dict(zip(names, pool.map(_judged, largest_first), strict=True))
+            return dict(zip(names, _judged_in(pool, largest_first), strict=True))
     return dict(zip(names, map(_judged, largest_first), strict=True))
+
+
+def _judged_in(pool: Executor, largest_first: Sequence[Path]) -> list[HistoryEntry | EvidenceError]:
+    """Judge the runs side by side. One run is often most of the work, so two workers share the largest.
+
+    One of them judges its journal while the other verifies the lines. If either fails, the usual way says why.
+    """
+    largest, *others = largest_first
+    judging = pool.submit(_judged, largest, read_unverified)
+    verifying = pool.submit(verify, largest / JOURNAL)
+    of_others = list(pool.map(_judged, others))
+    has_failed = verifying.exception() or judging.exception()
+    return [pool.submit(_judged, largest).result() if has_failed else judging.result(), *of_others]
 
 
 def _journal_size(folder: Path) -> int:
@@ -51,11 +65,12 @@ def _journal_size(folder: Path) -> int:
 
 
 def _workers(sizes: Sequence[int]) -> int:
-    """Return how many journals of these sizes to judge at once. Together they use at most half of the memory."""
-    if sum(sizes) - max(sizes, default=0) < _WORTH_PROCESSES:
+    """Return how many processes to start for journals of these sizes. Together they use at most half of the memory."""
+    if sum(sizes) < _WORTH_PROCESSES:
         return 1
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return min(len(sizes), os.cpu_count() or 1, memory // 2 // (max(sizes) * _MEMORY_PER_BYTE))
+    at_once = accumulate([*sorted(sizes, reverse=True), 0])  # one more process only verifies, and keeps no lines
+    return min(os.cpu_count() or 1, sum(size * _MEMORY_PER_BYTE <= memory // 2 for size in at_once))
 
 
 def _prepare_worker() -> None:
@@ -63,9 +78,9 @@ def _prepare_worker() -> None:
     gc.disable()  # a journal is millions of objects, and searching them is slow
 
 
-def _judged(folder: Path) -> HistoryEntry | EvidenceError:
+def _judged(folder: Path, read_journal: Callable[[Path], list[Line]] = read) -> HistoryEntry | EvidenceError:
     try:
-        return read_folder(folder)
+        return read_folder(folder, read_journal)
     except EvidenceError as error:
         return error
     finally:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import combinations, zip_longest
+from itertools import combinations, islice, zip_longest
 from math import sqrt
 from typing import Any, Final, Protocol, TypeVar
 
@@ -431,13 +431,17 @@ def _drift(readings: list[WritesReading], index: int) -> tuple[int, int]:
     """Return the bounds (ns) of how much further our clock advanced than the guest's since the previous reading."""
     if readings[index].uptime is None:
         return 0, 0
-    earlier_newest_first = [reading for reading in reversed(readings[:index]) if reading.uptime is not None]
-    from_this_on = [reading for reading in readings[index:] if reading.uptime is not None]
+    earlier_newest_first = _nearest(readings, range(index - 1, -1, -1))
     if not earlier_newest_first:
         return 0, 0
     old_low, old_high = _clock_offset(earlier_newest_first)
-    new_low, new_high = _clock_offset(from_this_on)
+    new_low, new_high = _clock_offset(_nearest(readings, range(index, len(readings))))
     return new_low - old_high, new_high - old_low
+
+
+def _nearest(readings: list[WritesReading], indexes: range) -> list[WritesReading]:
+    """Return the first ``NEAR`` readings at these indexes that have an uptime."""
+    return list(islice((readings[index] for index in indexes if readings[index].uptime is not None), NEAR))
 
 
 def _clock_offset(readings: list[WritesReading]) -> tuple[int, int]:
@@ -448,7 +452,7 @@ def _clock_offset(readings: list[WritesReading]) -> tuple[int, int]:
     """
     first_uptime = readings[0].uptime or 0
     low, high = -NEVER, NEVER
-    for reading in readings[:NEAR]:
+    for reading in readings:
         uptime = reading.uptime or 0
         slew = round(abs(uptime - first_uptime) * RATE)
         narrower_low = max(low, reading.asked - uptime - STEP - slew)

@@ -195,15 +195,16 @@ def plain(test: str) -> str:
     return _STEP.sub("", test).removesuffix("[]")
 
 
-def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> HistoryEntry:
+def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any], facts: RunFacts | None = None) -> HistoryEntry:
     """Return the run's summary.
 
     Args:
         folder: the name of its folder.
         lines: its journal.
         verdict: its verdict.json.
+        facts: those of ``lines``, if the caller has gathered them.
     """
-    facts = gather(lines)
+    facts = facts or gather(lines)
     opened = facts.opened
     tests = [_Judged(text(row.get("id")), text(row.get("verdict"))) for row in dicts(verdict.get("tests"))]
     return HistoryEntry(

@@ -5,14 +5,15 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
 from pytest_pveha.errors import EvidenceError
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.own_measures import lacking
-from pytest_pveha.judge.records import mapping
-from pytest_pveha.judge.verdict import dump, judge
+from pytest_pveha.judge.records import RunFacts, mapping
+from pytest_pveha.judge.verdict import dump, judge, judge_facts
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, check_manifest, extended_by_heal, is_plain_file
 from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.logbook.journal import Line, being_written, read
@@ -52,7 +53,7 @@ def _files(folder: str, prefix: str) -> Iterator[tuple[str, int, int, int, int]]
                 yield prefix + file.name, about.st_mode, about.st_size, about.st_mtime_ns, about.st_ctime_ns
 
 
-def read_folder(folder: Path) -> HistoryEntry:
+def read_folder(folder: Path, read_journal: Callable[[Path], list[Line]] = read) -> HistoryEntry:
     """Return the run's summary, after verifying its seal, its journal's chain and its verdict.
 
     The verdict is the sealed one: today's rules may ask for lines that the run couldn't write yet.
@@ -62,16 +63,19 @@ def read_folder(folder: Path) -> HistoryEntry:
     """
     if not os.path.lexists(folder / MANIFEST) and is_in_progress(folder):
         raise EvidenceError("still running, so it has no seal yet")
-    journals: list[list[Line]] = []
+    journals: list[tuple[list[Line], RunFacts]] = []
     extended = extended_by_heal(folder)  # set if a heal has appended lines after the seal, which don't count
 
     def judge_again(run: Path) -> bytes:
         # ``verify_run`` calls this first. Keep the journal for the rest, because reading it takes a while.
-        journals.append(extended.sealed if extended else read(run / "journal.jsonl"))
-        return dump(judge(journals[0]))
+        lines = extended.sealed if extended else read_journal(run / "journal.jsonl")
+        facts = gather(lines)
+        journals.append((lines, facts))
+        return dump(judge_facts(facts))
 
     def missing(run: Path) -> str:
-        return lacking(journals[0])
+        lines, _ = journals[0]
+        return lacking(lines)
 
     try:
         # first what is quick: a killed run has no manifest, and its journal may be long
@@ -83,7 +87,8 @@ def read_folder(folder: Path) -> HistoryEntry:
         verdict = mapping(json.loads((folder / "verdict.json").read_text(encoding="utf-8")))
     except (OSError, ValueError, RecursionError) as error:
         raise EvidenceError(f"cannot be read ({error})") from None
-    return replace(entry(folder.name, journals[0], verdict), appended=extended.appended if extended else 0)
+    lines, facts = journals[0]
+    return replace(entry(folder.name, lines, verdict, facts), appended=extended.appended if extended else 0)
 
 
 def read_killed(folder: Path) -> HistoryEntry | None:

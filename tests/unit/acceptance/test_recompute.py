@@ -20,7 +20,7 @@ from pytest_pveha.acceptance.folder import PAGE, PDF, rendered, write_record
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs
 from pytest_pveha.acceptance.status import LAST_LOOK
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UsageError
+from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import RECORD, SOURCES, write_manifest
 from pytest_pveha.logbook.evidence.seal import seal
@@ -321,6 +321,21 @@ def test_several_processes_judge_alike(lab: Lab, monkeypatch: pytest.MonkeyPatch
     runs = [lab.run(), lab.run("no")]
     monkeypatch.setattr(judged_again, "_workers", lambda sizes: 2)
     assert judged_again.judge_runs(runs) == {run.name: read_folder(run) for run in runs}
+
+
+@pytest.mark.parametrize(("old", "new"), [(b'"seq":3,', b'"seq":4,'), (b'"seq":3,', b'"seq":3, '), (b'"sum', b'"x')])
+def test_a_journal_that_two_processes_share_is_still_verified(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, old: bytes, new: bytes
+) -> None:
+    """The first two edits leave the verdict as it is, so only the check of the lines notices them."""
+    journal = lab.run() / "journal.jsonl"
+    journal.write_bytes(journal.read_bytes().replace(old, new, 1))
+    write_manifest(journal.parent)
+    with pytest.raises(EvidenceError, match=r"journal\.jsonl:\d") as alone:
+        read_folder(journal.parent)
+    monkeypatch.setattr(judged_again, "_workers", lambda sizes: 2)
+    (shared,) = judged_again.judge_runs([journal.parent]).values()
+    assert str(shared) == str(alone.value)
 
 
 def test_a_file_without_its_folder_is_refused(tmp_path: Path) -> None:
