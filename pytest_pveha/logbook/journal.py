@@ -426,11 +426,24 @@ def _verified_lines(path: Path, whole: bytes, last: Line | None) -> Iterator[Lin
         last, prev = line, digest(encoded)
 
 
+def _decoded(encoded: bytes) -> Any:
+    """Return the JSON's value. Pydantic's decoder is faster, but refuses deep nesting that the writer accepts."""
+    try:
+        return from_json(encoded, allow_inf_nan=False)
+    except ValueError:
+        return json.loads(encoded.decode("utf-8"), parse_constant=_reject_constant)
+
+
+def _reject_constant(name: str) -> NoReturn:
+    """Reject NaN and the infinities, which Python's decoder would otherwise accept."""
+    raise ValueError(f"{name} is not JSON")
+
+
 def _decoded_lines(whole: bytes) -> list[Line]:
     """Parse complete lines without any check."""
     lines = []
     for encoded in BytesIO(whole):
-        value = from_json(encoded)
+        value = _decoded(encoded)
         del value["sum"]
         lines.append(Line(**value))
     return lines
@@ -439,8 +452,8 @@ def _decoded_lines(whole: bytes) -> list[Line]:
 def _parse_line(path: Path, number: int, encoded: bytes) -> Line:
     """Parse the line with this number, and verify its keys, types, checksum and canonical form."""
     try:
-        value = from_json(encoded, allow_inf_nan=False)  # faster than json, and equal texts share their memory
-    except ValueError as error:
+        value = _decoded(encoded)
+    except (ValueError, RecursionError) as error:
         _refuse(path, number, f"is not JSON: {error}")
     if not isinstance(value, dict) or value.keys() != _KEYS:
         _refuse(path, number, "does not have the keys of a journal line")

@@ -74,6 +74,14 @@ def test_what_is_written_is_read(tmp_path: Path) -> None:
     assert lines[0].data["nested"] == {"a": None, "b": [1, 2]}
 
 
+def test_deeply_nested_data_is_read_too(tmp_path: Path) -> None:
+    path = tmp_path / "j"
+    with Journal(path, SetClock()) as journal:
+        line = journal.write("note", {"text": "x", "nested": json.loads("[" * 250 + "]" * 250)})
+    assert read(path) == [line], "while the lines are verified"
+    assert read(path) == [line], "once they are known to be right"
+
+
 def test_the_file_is_private_and_never_written_over(tmp_path: Path) -> None:
     """A journal is readable by its owner only, and a second one does not begin in its place."""
     path = tmp_path / "j"
