@@ -1,7 +1,7 @@
 """Finds the times in which we couldn't ask a guest. A question that failed then says nothing about the guest.
 
 A probe can't see why it got no answer, so the journal calls such a question bad. The judge reads it as unknown.
-Method: docs/explanation/method.md, "When we can't ask".
+Method: contributing/judging.md, "When we can't ask".
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """When the writes of all guests on Ceph waited. A canary that no fault hit stands for them, since they share the OSDs.
 
-Method: docs/explanation/method.md, "Stalls on Ceph".
+Method: contributing/judging.md, "Stalls on Ceph".
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """When a node died, by its silence and by the boot id that it came back with.
 
-Method: docs/explanation/method.md, "Deaths".
+Method: contributing/judging.md, "Deaths".
 """
 
 from __future__ import annotations

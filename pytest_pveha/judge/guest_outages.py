@@ -1,6 +1,6 @@
 """Every outage of every guest in a run, with and without HA, whether or not a claim is about it. It decides no verdict.
 
-Method: docs/explanation/method.md, "Downtime of each guest".
+Method: contributing/judging.md, "Downtime of each guest".
 
 A *stay* is the time for which one process of a guest ran on a node. A *spell* is a time in which a value lasted. Both
 have bounds for their begin and their end (mono ns).

@@ -1,6 +1,6 @@
 """How often each guest crashed, restarted cleanly and migrated live in a run. It decides no verdict.
 
-Method: docs/explanation/method.md, "Downtime of each guest".
+Method: contributing/judging.md, "Downtime of each guest".
 
 A *stay* is the time for which one process of a guest ran on a node, with bounds for its begin and end (mono ns).
 """

@@ -1,6 +1,6 @@
 """What happened during an update that a run watched: each reboot of a node, and each move of a guest.
 
-Method: docs/explanation/method.md, "Updates".
+Method: contributing/judging.md, "Updates".
 
 ``test.told(NAME)`` returns the observed changes of a value, each between ``low`` and ``high`` (mono ns). A task's
 stored ``begin`` and ``end`` are widened by ``SLACK``.

@@ -1,4 +1,4 @@
-"""The time limits of conditions that depend on the site. Method: docs/explanation/method.md, "Time limits"."""
+"""The time limits of conditions that depend on the site. Method: contributing/judging.md, "Time limits"."""
 
 from __future__ import annotations
 

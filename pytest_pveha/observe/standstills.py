@@ -1,7 +1,7 @@
 """Notice that our clock has stood still, as on a suspended laptop or in a paused VM.
 
 Our kernel counts a suspend, but knows nothing of a pause. So the nodes are the witnesses: their uptimes go on, and no
-time server can step those. Method: docs/explanation/method.md.
+time server can step those. Method: contributing/judging.md.
 """
 
 from __future__ import annotations

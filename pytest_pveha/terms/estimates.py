@@ -1,4 +1,4 @@
-"""How far a run's duration may lie from its estimate. Method: docs/reference/plan.md, "How long it takes"."""
+"""How far a run's duration may lie from its estimate. Method: contributing/planning.md, "How long it takes"."""
 
 from __future__ import annotations
 

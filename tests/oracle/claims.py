@@ -1,6 +1,6 @@
 """Promise 3: the bounds of each recovery time and downtime that a test claims contain the truth, for any guest.
 
-Source of the definitions: docs/explanation/method.md, "Time to recover".
+Source of the definitions: contributing/judging.md, "Time to recover".
 """
 
 from __future__ import annotations

@@ -97,7 +97,7 @@ def _keeps_guests_away(name: str) -> bool:
 def _needed_notice(command: Command, name: str, now: object) -> str:
     """If the setting's undo would really do harm, return what the command must tell the user; otherwise nothing.
 
-    Sources: contributing/planning.md; docs/reference/moves.md, "What others have done meanwhile".
+    Sources: contributing/planning.md; contributing/planning.md, "What others have done meanwhile".
     """
     if name == _REBALANCING and now == "0" and _is_half_updated(command):
         return "rebalancing stays off"

@@ -208,7 +208,7 @@ def _to_older_software(command: Command) -> Iterator[Violation]:
 
 
 def _is_excepted(command: Command, move: Line) -> bool:
-    """Return whether a run's move meets each condition in docs/reference/moves.md for older packages."""
+    """Return whether a run's move meets each condition in contributing/planning.md for older packages."""
     at_first, (source, target) = command.truth.versions_before(command.found), move["versions"]
     if any(run.updated_nodes for run in command.runs) or version_numbers(source)[:2] != version_numbers(target)[:2]:
         return False
@@ -239,7 +239,7 @@ def _lacks_a_trial(command: Command, run: Run, move: Line) -> bool:
 
 
 def _must_start_anew(command: Command, move: Line) -> bool:
-    """A harmed guest may restart on the node where it worked. Source: docs/reference/moves.md."""
+    """A harmed guest may restart on the node where it worked. Source: contributing/planning.md."""
     truth, guest = command.truth, move["guest"]
     stops = [stop for stop in truth.of_guest(guest, "guest_process_stop") if stop["number"] < move["number"]]
     if not stops or stops[-1]["node"] != move["from"]:  # it hasn't even started there

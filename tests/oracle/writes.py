@@ -1,6 +1,6 @@
 """Promise 3: a test reports the writes that a canary has really lost, and no others.
 
-Source of the definitions: docs/explanation/method.md, "Writes".
+Source of the definitions: contributing/judging.md, "Writes".
 """
 
 from __future__ import annotations

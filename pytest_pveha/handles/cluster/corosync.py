@@ -110,7 +110,6 @@ class Ring:
         """Return the seconds from the end of a cut until the nodes find each other again.
 
         knet pings four times per token timeout (corosync.conf(5)), and uses a link again after the third answer.
-        Measured: docs/reference/faults.md, "What ends a fault early".
         """
         return max(REJOIN, self.token)
 

@@ -2,7 +2,7 @@
 
 One process for each device reads its first block again and again, and logs each read with the kernel's uptime. The
 processes end when their log is deleted, and otherwise delete it themselves at their time limit.
-Method: docs/explanation/method.md, "Storage paths".
+Method: contributing/judging.md, "Storage paths".
 """
 
 from __future__ import annotations

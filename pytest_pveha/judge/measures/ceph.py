@@ -1,6 +1,6 @@
 """Whether Ceph served its clients during a test, and whether it lost OSDs or data.
 
-This goes by the states of placement groups, not by Ceph's health. Method: docs/explanation/method.md, "Ceph".
+This goes by the states of placement groups, not by Ceph's health. Method: contributing/judging.md, "Ceph".
 
 A *spell* is a time in which a value lasted; ``surely`` and ``possibly`` are its shortest and its longest span.
 """

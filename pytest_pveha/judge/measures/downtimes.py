@@ -1,4 +1,4 @@
-"""The measure ``downtime``: the total length of a guest's outages during a test. Method: docs/explanation/method.md."""
+"""The measure ``downtime``: the total length of a guest's outages during a test. Method: contributing/judging.md."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The measure ``recovery_time``: from a fault's effect to a guest's first lasting good answer.
 
-A *streak* (``Samples``) is a series of equal answers of one probe. Method: docs/explanation/method.md.
+A *streak* (``Samples``) is a series of equal answers of one probe. Method: contributing/judging.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """When guests moved away from their node, when they came home, and how often they moved.
 
-Method: docs/explanation/method.md.
+Method: contributing/judging.md.
 
 The observation ``service/SID`` is the guest's HA state and node, such as ``started@pve1``. Each change of it happened
 between ``low`` and ``high`` (mono ns).

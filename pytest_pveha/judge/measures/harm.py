@@ -1,6 +1,6 @@
 """Harm that the fault should not do: resets of other nodes, and findings of audits.
 
-Method: docs/explanation/method.md.
+Method: contributing/judging.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Whether a guest ran on two nodes at the same time, by the nodes' own process tables.
 
-Method: docs/explanation/method.md, "The two sides of a cut".
+Method: contributing/judging.md, "The two sides of a cut".
 """
 
 from __future__ import annotations

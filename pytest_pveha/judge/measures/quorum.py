@@ -1,6 +1,6 @@
 """Who was quorate during a cut and after it, by what each node itself said.
 
-Method: docs/explanation/method.md, "The two sides of a cut".
+Method: contributing/judging.md, "The two sides of a cut".
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """How long Ceph's rebuild takes, and how fast a load writes before and during it.
 
-Method: docs/explanation/method.md, "Ceph's rebuild".
+Method: contributing/judging.md, "Ceph's rebuild".
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """How long after a fault, or after its watchdog was last fed, a node was reset.
 
-Method: docs/explanation/method.md, "Deaths" and "The two sides of a cut".
+Method: contributing/judging.md, "Deaths" and "The two sides of a cut".
 
 ``test.told(NAME)`` returns the observed changes of a value, each between ``low`` and ``high`` (mono ns).
 """

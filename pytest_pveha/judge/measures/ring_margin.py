@@ -1,6 +1,6 @@
 """How near corosync came to its token timeout while its network was slow or full.
 
-Method: docs/explanation/method.md, "Corosync's margin".
+Method: contributing/judging.md, "Corosync's margin".
 """
 
 from __future__ import annotations

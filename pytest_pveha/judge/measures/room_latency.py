@@ -1,6 +1,6 @@
 """Latency, jitter and packet loss between the rooms of a stretched site. All ways must have been measured.
 
-Method: docs/explanation/method.md, "The ways between rooms".
+Method: contributing/judging.md, "The ways between rooms".
 
 A *way* leads from a node to another machine, and an *echo* is a ping over it.
 """

@@ -1,6 +1,6 @@
 """How long a service that several guests provide was down at its address.
 
-Method: docs/explanation/method.md, "Services".
+Method: contributing/judging.md, "Services".
 
 ``fault.before`` is when a fault's injection began.
 """

@@ -1,6 +1,6 @@
 """Whether guests answer more slowly after the fault than before, by how long their good answers took.
 
-Method: docs/explanation/method.md, "Answers". A missing answer is an outage, and is judged as one.
+Method: contributing/judging.md, "Answers". A missing answer is an outage, and is judged as one.
 """
 
 from __future__ import annotations

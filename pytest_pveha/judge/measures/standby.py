@@ -1,6 +1,6 @@
 """How long a standby took to bring each guest back, and how much work a takeover could cost.
 
-Method: docs/explanation/method.md, "Backups and restores".
+Method: contributing/judging.md, "Backups and restores".
 
 A *turn* is one guest's step in the runbook: it ``began``, the guest's process ``started``, the turn ``ended``, and the
 guest was ``back`` when its checks had passed (mono ns). A *mark* is a condition that the test waited for.

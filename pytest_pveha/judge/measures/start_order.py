@@ -1,6 +1,6 @@
 """Behind how many others each of a lost node's guests was started: a node starts only a few at a time.
 
-Method: docs/explanation/method.md, "Time to recover". Source: pve-ha-manager LRM.pm, max_workers of datacenter.cfg(5).
+Method: contributing/judging.md, "Time to recover". Source: pve-ha-manager LRM.pm, max_workers of datacenter.cfg(5).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What a failover to a replica lost, and whether requests failed while a storage was away.
 
-Method: docs/explanation/method.md, "Replicas" and "Storage paths".
+Method: contributing/judging.md, "Replicas" and "Storage paths".
 """
 
 from __future__ import annotations

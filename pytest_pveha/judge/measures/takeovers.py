@@ -1,6 +1,6 @@
 """Whether the survivors took over a dead node's guests after its death, and not before.
 
-Method: docs/explanation/method.md, "Deaths" and "The two sides of a cut".
+Method: contributing/judging.md, "Deaths" and "The two sides of a cut".
 """
 
 from __future__ import annotations

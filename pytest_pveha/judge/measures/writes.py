@@ -1,6 +1,6 @@
 """What became of canaries' numbered writes: whether they were lost, hung, came from two lives at once, or got slower.
 
-Method: docs/explanation/method.md, "Writes". A guest's times are its own uptime. Each reading returned that uptime
+Method: contributing/judging.md, "Writes". A guest's times are its own uptime. Each reading returned that uptime
 between two moments of our clock, which relates the two. A *life*, or incarnation, is one boot of the guest.
 ``life.ours(uptime)`` returns the earliest and the latest moment of our clock for that uptime. *Drift* is how much
 further our clock advanced than the guest's: positive if the guest was frozen, and negative if its clock jumped ahead.

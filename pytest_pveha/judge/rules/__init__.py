@@ -2,7 +2,7 @@
 
 A rule is one file here with one function that has the decorator ``rule``. They may import what ``judge`` may.
 
-Method: docs/explanation/method.md, "Rules for every test".
+Method: contributing/judging.md, "Rules for every test".
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Whether a running guest can go to another node, work there, and come back; and whether it may be stopped. Pure.
 
 What Proxmox refuses is from qemu-server 8.4.10 and 9.2.6 (QemuMigrate.pm: prepare, scan_local_volumes) and from
-pve-container 6.1.10 (LXC/Migrate.pm). The rules are listed in docs/reference/moves.md.
+pve-container 6.1.10 (LXC/Migrate.pm). The rules are listed in contributing/planning.md.
 """
 
 from __future__ import annotations

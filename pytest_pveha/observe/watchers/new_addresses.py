@@ -1,6 +1,6 @@
 """Follow a silent guest to the address that DHCP has given it, so that its probes ask there.
 
-Method: docs/explanation/method.md, "Rules for every test".
+Method: contributing/judging.md, "Rules for every test".
 """
 
 from __future__ import annotations

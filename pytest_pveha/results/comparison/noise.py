@@ -1,6 +1,6 @@
 """Tells a real change of a phase or measure from noise. Pure: samples in, answers out.
 
-Method: docs/explanation/method.md, "Comparing runs".
+Method: contributing/judging.md, "Comparing runs".
 """
 
 from __future__ import annotations

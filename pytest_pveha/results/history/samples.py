@@ -1,6 +1,6 @@
 """How long each part of a run's events took, for each guest, node and link: what runs are compared by.
 
-Method: docs/explanation/method.md, "Comparing runs".
+Method: contributing/judging.md, "Comparing runs".
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """How a site's boots, migrations, replication and backups change the time that a test's mark names.
 
-Method: docs/reference/plan.md, "How long it takes".
+Method: contributing/planning.md, "How long it takes".
 """
 
 from __future__ import annotations

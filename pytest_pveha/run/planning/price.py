@@ -1,6 +1,6 @@
 """What a run costs each guest at most: crashes, clean restarts, live migrations, downtime and stalled writes.
 
-Method: docs/reference/plan.md, "What it costs the guests".
+Method: contributing/planning.md, "What it costs the guests".
 """
 
 from __future__ import annotations

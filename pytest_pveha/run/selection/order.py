@@ -1,4 +1,4 @@
-"""Order a run's tests so that small faults come before large ones; see docs/reference/plan.md."""
+"""Order a run's tests so that small faults come before large ones; see contributing/planning.md."""
 
 from __future__ import annotations
 

@@ -14,9 +14,9 @@ from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.logbook.volatile import VOLATILE_KEYS
 
-DOCS = Path(__file__).parents[3] / "docs"
-JOURNAL = (DOCS.parent / "contributing" / "journal.md").read_text(encoding="utf-8")
-METHOD = (DOCS / "explanation" / "method.md").read_text(encoding="utf-8")
+GUIDE = Path(__file__).parents[3] / "contributing"
+JOURNAL = (GUIDE / "journal.md").read_text(encoding="utf-8")
+METHOD = (GUIDE / "judging.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("kind", sorted(KINDS))
