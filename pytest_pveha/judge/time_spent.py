@@ -1,4 +1,7 @@
-"""How much of a run's time the site took, the tests watched, and the tool added. Method: contributing/judging.md, "Time"."""
+"""How much of a run's time the site took, the tests watched, and the tool added.
+
+Method: contributing/judging.md, "Time".
+"""
 
 from __future__ import annotations
 

@@ -24,8 +24,8 @@ def recorded(journal: Sequence[Line]) -> list[Foreseen]:
 def disagreements(journal: Sequence[Line], verdict: Mapping[str, Any], plan: Sequence[Foreseen] = ()) -> list[str]:
     """Return the tests of our suites that didn't go as planned.
 
-    contributing/planning.md lists what a plan can't know. A test that fails excuses the refusals that name it. A rejected
-    one excuses all later refusals if the site stayed damaged.
+    contributing/planning.md lists what a plan can't know. A test that fails excuses the refusals that name it. A
+    rejected one excuses all later refusals if the site stayed damaged.
     """
     tests = {test["id"]: test for test in verdict["tests"]}
     events = {line.test: line.data["event"] for line in journal if line.kind == "event"}
