@@ -54,7 +54,7 @@ def test_healing_may_restart_only_the_guests_that_the_consent_lets_us_stop(tmp_p
     assert site.inventory().granted_restarts is None
 
 
-@pytest.mark.parametrize(("is_standing", "restarts"), [(False, ()), (True, ("ct:110", "tag:pveha-restart"))])
+@pytest.mark.parametrize(("is_standing", "restarts"), [(False, ()), (True, ("ct:110",))])
 def test_a_standing_consent_still_empties_a_node_once_its_container_need_not_make_room(tmp_path, is_standing, restarts):
     stops = dict.fromkeys(("ct:110", "ct:111", "vm:112"), "the other nodes lack the memory for it")
     document = run_plan(
