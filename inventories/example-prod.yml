@@ -203,7 +203,7 @@ backup:
     token_secret: file:keys/pbs-token
     ca_file: keys/pbs-ca.pem  # or fingerprint
     # confirmed_outside: J. Doe, 2026-02-15   # who checked that it isn't a guest here, if the nodes can't tell
-  restore:                    # tests restore a copy with its network links down, and remove it afterwards
+  restore:                    # tests restore a copy that reaches no other machine, and remove it afterwards
     ids: [9000, 9099]         # VMIDs for the copies; only free ones are used
     storage: vm-ssd
     node: pve3

@@ -49,7 +49,7 @@ storages:
 replication:
   max_age: 30 min
 
-# A restored copy gets a VMID from this range. Its network links stay down, and the run removes it afterwards.
+# A restored copy gets a VMID from this range. It boots on a closed bridge, and the run removes it afterwards.
 backup:
   storage: pbs1
   restore:

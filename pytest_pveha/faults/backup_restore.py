@@ -11,20 +11,23 @@ from math import inf
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import NotMet, ProtocolError, SiteError
+from pytest_pveha.faults.closed_network import ClosedNetwork
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
-from pytest_pveha.handles.backup import job_exclusions, restored_guests
+from pytest_pveha.handles.backup import job_exclusions, neighbour, restored_guests
 from pytest_pveha.handles.backup.backups import LOCKED, NOT_OWNER, WRONG_KEY, Backup, Backups, Contents, StorageUsage
+from pytest_pveha.handles.backup.closed_network import connected_nics, leaks, links, port_of, removal_if_empty
 from pytest_pveha.handles.backup.isolation import configured_memory, hazards, isolated, kept_volumes, new_volumes
 from pytest_pveha.handles.backup.restored_guests import UNUSED, TaskState
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
+from pytest_pveha.handles.network import services
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import shared_lvm
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, LVM
@@ -32,7 +35,7 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.logbook.kinds import BackupLine, Note
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.copies import Original, RestoredCopy, age, original, restore_failed
+from pytest_pveha.observe.copies import Original, RestoredCopy, age, can_respond, original, restore_failed
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.observer import Observer
@@ -41,6 +44,7 @@ from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_o
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
 from pytest_pveha.observe.site_facts.standby import Takeover
+from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import is_planning, once_per_pass
 from pytest_pveha.terms.finding import Finding, carrying
 from pytest_pveha.terms.guest_id import GuestId
@@ -94,6 +98,7 @@ class GuestRestored(Fault):
     Blast radius: the copy, and the storage's space and bandwidth. Undo: stop and destroy the copy. It must have our tag
     or be what a failed restore left, and the task list must contain our restore. Only volumes that this restore
     created are deleted. Backup jobs for all guests that begin meanwhile exclude the copy's number until it is gone.
+    The bridges of the copy's closed network, if it has one, are created and deleted with it.
     """
 
     kind = "guest-restored"
@@ -102,7 +107,8 @@ class GuestRestored(Fault):
     prerequisites = Prerequisites(free_vmid=_no_free_vmid)
     undo = (
         "on its node: qm unlock NUMBER; qm stop NUMBER; delete the lines unusedN from its configuration file with an "
-        "editor; qm destroy NUMBER (a container: pct); if a backup job excludes NUMBER, take it off that list"
+        "editor; qm destroy NUMBER (a container: pct); if a backup job excludes NUMBER, take it off that list; "
+        "ip link del dev NAME, for each bridge whose name begins with pveha"
     )
     takes = 180.0
     hits = "sid"
@@ -133,6 +139,13 @@ class GuestRestored(Fault):
     """Each job and number that we have excluded for the copies that run beside it."""
     boot_settings: tuple[tuple[str, str], ...] = ()
     """The virtual hardware in the backup. The guest may have got another since."""
+    bridges: tuple[tuple[str, str, int, bool], ...] = ()
+    """Those of its own closed network, as in ``ClosedNetwork``."""
+
+    @property
+    def closed(self) -> ClosedNetwork:
+        """The copy's own closed network. It has no bridge if the copy's links stay down."""
+        return ClosedNetwork(self.node, self.bridges, forwards=False)
 
     @property
     def reach(self) -> Reach:
@@ -175,6 +188,7 @@ class GuestRestored(Fault):
         for job, excluded_before in self.jobs:
             other_copies = [number for other, number in self.also_excluded if other == job]
             script += (job_exclusions.dead_man(job, excluded_before, GuestId.of(self.copy).number, other_copies),)
+        script += tuple(map(removal_if_empty, self.closed.network.names.values()))
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
 
     def inject(self, observer: Observer) -> None:
@@ -200,11 +214,12 @@ class GuestRestored(Fault):
         return yes(f"{self.copy} is there on {self.node}")
 
     def heal(self, observer: Observer) -> None:
-        """Remove the copy step by step, and then take its VMID off the backup jobs' lists of exclusions."""
+        """Remove the copy step by step. Then delete its bridges, and let the backup jobs include its VMID again."""
         for step in range(STEPS):
             if not self._take_undo_step(observer):
                 if step == 0:  # the copy was gone already, perhaps by an undo timer
                     self._remove_devices(observer)
+                self.closed.heal(observer)
                 for job in self._jobs_excluding_copy(observer):
                     self._exclude(
                         observer, job, [number for number in job.excluded if number != GuestId.of(self.copy).number]
@@ -217,8 +232,10 @@ class GuestRestored(Fault):
         return [len(observer.site.cluster.task_log(upid, self.node)) for upid in self._removals(observer)]
 
     def healed(self, observer: Observer) -> Answer:
-        """Whether the copy is gone, and no backup job still excludes its VMID."""
+        """Whether the copy and its bridges are gone, and no backup job still excludes its VMID."""
         gone = self._gone(observer)
+        if gone.verdict == "yes" and (bridges := self.closed.healed(observer)).verdict != "yes":
+            return bridges
         if gone.verdict == "yes" and (jobs := self._jobs_excluding_copy(observer)):
             return no(f"backup job {jobs[0].id} still excludes the number of {self.copy}")
         return gone
@@ -368,31 +385,43 @@ def _number(sid: str) -> int:
 
 @verb
 def guest_restored(
-    faults: Faults, guest: Guest, *, live: bool = False, at_most: str = "12 h"
+    faults: Faults, guest: Guest, *, live: bool = False, at_most: str = "12 h", connected: bool = False
 ) -> AbstractContextManager[RestoredCopy]:
     """Keep a copy of the guest, made from its newest backup, with its links down. It isn't started.
 
     Args:
         live: start it at once, while its disk is still being restored.
+        connected: give it a link on a closed bridge at its start, if the consent grants `closed-network` and the
+            bridge is seen to be closed. A live restore starts too early for that.
     """
-    return _restored(faults.run, guest, live, parse_duration(at_most))
+    may_connect = connected and not live and faults.run.site.may_connect_copies
+    return _restored(faults.run, guest, live, parse_duration(at_most), connected=may_connect)
 
 
 @contextmanager
-def _restored(run: FaultScenario, guest: Guest, live: bool, at_most: float) -> Iterator[RestoredCopy]:
-    with copy_of(run, chosen(run.observer, guest), at_most, live=live) as copy:
+def _restored(
+    run: FaultScenario, guest: Guest, live: bool, at_most: float, *, connected: bool
+) -> Iterator[RestoredCopy]:
+    with copy_of(run, chosen(run.observer, guest), at_most, live=live, connected=connected) as copy:
         yield copy
 
 
 @contextmanager
 def copy_of(
-    run: FaultScenario, choice: Choice, at_most: float, *, live: bool = False, beside: Iterable[RestoredCopy] = ()
+    run: FaultScenario,
+    choice: Choice,
+    at_most: float,
+    *,
+    live: bool = False,
+    beside: Iterable[RestoredCopy] = (),
+    connected: bool = False,
 ) -> Iterator[RestoredCopy]:
     """Start restoring the chosen backup, and yield the copy. Remove the copy at the end of the block.
 
     Args:
         at_most: seconds for which the copy may exist.
         beside: the copies that exist already. Backup jobs must go on excluding them.
+        connected: it gets a closed network of its own, if that is possible.
     """
     made: list[GuestRestored] = []
     excluded = []
@@ -403,14 +432,65 @@ def copy_of(
     # the session calls this with the fault's tag, and the list keeps the fault for the copy's description
     def make(tag: str) -> GuestRestored:
         fault = planned(run.observer, choice, tag, live=live, at_most=lifetime)
-        made.append(replace(fault, also_excluded=tuple(excluded)))
+        bridges = _own_bridges(run.observer, choice, tag) if connected else ()
+        made.append(replace(fault, also_excluded=tuple(excluded), bridges=bridges))
         return made[-1]
 
     offer = Offer()
     if run.site.standby is None and not is_planning():  # a standby can't ask the original
         offer = read_offer(run.observer, choice.guest.sid, choice.original.node)
     with run.break_with(make, GuestRestored.kind, (choice.guest.sid,), at_most, dies=False):
-        yield replace(choice.copy(made[-1]), offer=offer)
+        copy = replace(choice.copy(made[-1]), offer=offer)
+        if made[-1].bridges:
+            copy = _connected(run.observer, copy, made[-1].closed, _known_hosts(choice))
+        yield copy
+
+
+def _own_bridges(observer: Observer, choice: Choice, tag: str) -> tuple[tuple[str, str, int, bool], ...]:
+    """Return the closed bridges for a single copy; none if one of their names is taken.
+
+    There are none either if the node lacks one of the guest's bridges. The copy's start must fail then, as the guest's
+    would.
+    """
+    node = observer.site.nodes[choice.node]
+    try:
+        node_links = once_per_pass((node.name, links), partial(links, node))
+    except SiteError as error:
+        _note_links_down(observer, choice.copy_sid, [str(error)])
+        return ()
+    closed = ClosedNetwork.of(choice.node, tag, [choice.contents.settings], node_links)
+    is_possible = all(real in node_links and own not in node_links for real, own in closed.network.names.items())
+    return closed.bridges if is_possible else ()
+
+
+def _known_hosts(choice: Choice) -> set[str]:
+    """Return where the copy may answer: the addresses in its configuration, and those of its original's probes."""
+    guest = choice.guest
+    hosts = {probe.target for probe in (*guest.probes, *guest.slow_ports)}
+    hosts.update(host.address for host in guest.hosts)
+    return hosts | services.configured(choice.contents.settings)
+
+
+def _connected(observer: Observer, copy: RestoredCopy, closed: ClosedNetwork, hosts: Iterable[str]) -> RestoredCopy:
+    """Create the copy's closed network, and return the copy that will join it.
+
+    Its links stay down if that network isn't seen to be closed, or if our program doesn't run in it.
+    """
+    node, network = observer.site.nodes[copy.node], replace(closed.network, copies=frozenset({copy.sid}))
+    try:
+        closed.inject(observer)
+        if not (reasons := leaks(node, network)):
+            ports = [port_of(copy.sid, nic) for nic in connected_nics(copy.joins_with)]
+            neighbour.start(node, network, ports, hosts, observer.site.clock.deadline(READ))
+            return replace(copy, network=network, has_neighbour=True)
+    except SiteError as error:
+        reasons = [str(error)]
+    _note_links_down(observer, copy.sid, reasons)
+    return copy
+
+
+def _note_links_down(observer: Observer, sid: str, reasons: Iterable[str]) -> None:
+    Note(f"the links of {sid} stay down: {'; '.join(reasons)}").write_to(observer.write)
 
 
 @dataclass(frozen=True, slots=True)
@@ -425,10 +505,11 @@ class Choice:
     original: Original
     contents: Contents
     ejected: tuple[str, ...] = ()
+    has_agent: bool = True
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Describe the copy that this restore creates, with the inventory's settings for checking it."""
-        guest_block = self.terms.of(self.guest.sid)
+        guest_block, settings = self.terms.of(self.guest.sid), self.contents.settings
         return RestoredCopy(
             self.copy_sid,
             self.node,
@@ -445,6 +526,9 @@ class Choice:
             # if only the inventory says how small the copy is, it may fill its storage no further than this
             fills_at_most=(fault.storage, NEARFULL) if fault.stated else None,
             excluded_from=tuple(job for job, _ in fault.jobs),
+            # beside its original it keeps our name, so that no person or tool mistakes one for the other
+            joins_with=self.original.saved or {nic: settings[nic] for nic in connected_nics(settings)},
+            has_agent=self.has_agent,
         )
 
 
@@ -485,10 +569,13 @@ def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
         # VMIDs are reused, so the backup may be of an earlier guest with this number
         if contents.is_of_another(guest_config):
             raise SiteError(f"{backup.volume} couldn't be read at first, and is another guest's")
+        has_agent = can_respond(guest.sid, contents.settings)
+        if has_agent and not is_planning():  # many VMs have the option, but nobody installed the agent
+            has_agent = not lacks_agent(site, guest.sid, original_guest.node)
     except SiteError as error:
         code = SITE_CHANGING if LOCKED.search(str(error)) else SITE_UNREADABLE
         raise refusal(code, f"what would be restored cannot be told, so nothing was made: {error}") from error
-    return Choice(guest, backup, copy_sid, node, restore, original_guest, contents)
+    return Choice(guest, backup, copy_sid, node, restore, original_guest, contents, has_agent=has_agent)
 
 
 def _chosen_on_standby(observer: Observer, guest: Guest, planned_node: str) -> Choice:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
@@ -13,10 +13,12 @@ from pytest_pveha.faults.safety.dead_man import ACT
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
 from pytest_pveha.handles.backup import closed_network as bridges
 from pytest_pveha.handles.backup.closed_network import ClosedBridges
+from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.leftovers import TAG
 from pytest_pveha.handles.shell import ignoring_errors, quote
 from pytest_pveha.inventory import parse_duration
+from pytest_pveha.inventory.people import CLOSED_NETWORK
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.packages import IP, SYSTEMD_RUN
@@ -34,7 +36,7 @@ class ClosedNetwork(Fault):
     """
 
     kind = "closed-network"
-    family = "closed-network"
+    family = CLOSED_NETWORK
     danger = Danger.FILES  # after the copies
     undo = "on its node: ip link del dev NAME, for each bridge whose name begins with pveha"
     prerequisites = Prerequisites(programs=(IP, SYSTEMD_RUN))
@@ -46,6 +48,24 @@ class ClosedNetwork(Fault):
     node: str
     bridges: tuple[tuple[str, str, int, bool], ...]
     """For each: its name, the bridge that it stands in for, its MTU, and whether it is VLAN-aware."""
+    forwards: bool = True
+    """Whether several copies talk to each other on them."""
+
+    @classmethod
+    def of(
+        cls, node: str, tag: str, guest_configs: Collection[Mapping[str, str]], links: Mapping[str, JsonObject]
+    ) -> ClosedNetwork:
+        """Return a stand-in for each bridge that these guests use. ``links`` are those that the node has."""
+        has_vlans: dict[str, bool] = {}
+        for settings in guest_configs:
+            for nic in bridges.connected_nics(settings).values():
+                has_vlans[nic["bridge"]] = has_vlans.get(nic["bridge"], False) or "tag" in nic or "trunks" in nic
+        prefix = TAG + sha256(tag.encode()).hexdigest()[:6]  # a link's name has at most 15 characters
+        planned = []
+        for index, original in enumerate(sorted(has_vlans)):
+            mtu = links[original].count("mtu", MTU) if original in links else MTU
+            planned.append((f"{prefix}n{index}", original, mtu, has_vlans[original]))
+        return cls(node, tuple(planned))
 
     @property
     def reach(self) -> Reach:
@@ -65,9 +85,9 @@ class ClosedNetwork(Fault):
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
 
     def inject(self, observer: Observer) -> None:
-        site = observer.site
+        node, clock = observer.site.nodes[self.node], observer.site.clock
         for name, _, mtu, vlan_aware in self.bridges:
-            bridges.create(site.nodes[self.node], name, mtu, site.clock.deadline(ACT), vlan_aware=vlan_aware)
+            bridges.create(node, name, mtu, clock.deadline(ACT), vlan_aware=vlan_aware, forwards=self.forwards)
 
     def took_effect(self, observer: Observer) -> Answer:
         if leaks := bridges.leaks(observer.site.nodes[self.node], self.network):
@@ -85,7 +105,7 @@ class ClosedNetwork(Fault):
         return yes(f"{self.node} has none of our bridges")
 
     def _existing_bridges(self, observer: Observer) -> list[str]:
-        links = bridges.links(observer.site.nodes[self.node])
+        links = bridges.links(observer.site.nodes[self.node]) if self.bridges else {}
         return [name for name in self.network.names.values() if name in links]
 
 
@@ -108,20 +128,11 @@ def _closed(
     run: FaultScenario, node: Node, guest_configs: Mapping[str, Mapping[str, str]], at_most: float
 ) -> Iterator[ClosedBridges]:
     """Create an isolated stand-in on the node for each bridge that the guests use, and delete them at the end."""
-    has_vlans: dict[str, bool] = {}
-    for settings in guest_configs.values():
-        for nic in bridges.connected_nics(settings).values():
-            has_vlans[nic["bridge"]] = has_vlans.get(nic["bridge"], False) or "tag" in nic or "trunks" in nic
     links = bridges.links(node)
     made: list[ClosedNetwork] = []
 
     def make(tag: str) -> ClosedNetwork:
-        prefix = TAG + sha256(tag.encode()).hexdigest()[:6]  # a link's name has at most 15 characters
-        planned = []
-        for index, original in enumerate(sorted(has_vlans)):
-            mtu = links[original].count("mtu", MTU) if original in links else MTU
-            planned.append((f"{prefix}n{index}", original, mtu, has_vlans[original]))
-        made.append(ClosedNetwork(node.name, tuple(planned)))
+        made.append(ClosedNetwork.of(node.name, tag, guest_configs.values(), links))
         return made[-1]
 
     with run.break_with(make, ClosedNetwork.kind, tuple(guest_configs), at_most, dies=False):

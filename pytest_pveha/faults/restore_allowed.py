@@ -18,7 +18,7 @@ def not_restorable(
 
     Args:
         copy: the service id that the restored guest gets.
-        inside: the privilege for a VM's guest agent, our only way into a copy whose links are down.
+        inside: the privilege for a VM's guest agent, our only way into a copy.
         nodes: the nodes on which it may be restored.
     """
     if keys := restore_rights.only_root(settings):

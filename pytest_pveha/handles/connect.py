@@ -80,6 +80,7 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
         nodes=nodes,
         inside=lambda sid, node: inside(sid, node, api, nodes),
         without_dead_men=inventory.model.consent is not None and inventory.model.consent.without_dead_men,
+        may_connect_copies=inventory.may_connect_copies,
         copies=RestoredGuests(api),
         backups=Backups(api, inventory.model.backup) if inventory.model.backup is not None else None,
         pbs=_pbs(inventory, clock),

@@ -84,6 +84,8 @@ class Site:
     """The inventory's ``site.version``."""
     without_dead_men: bool = False
     """Whether the consent allows faults that no other node would undo at a BMC."""
+    may_connect_copies: bool = False
+    """Whether the consent allows a closed network for restored copies."""
     kept_out: str = ""
     """The node that our own update has put into maintenance. That is no fault of the site."""
     found_free: dict[int, Deadline] = field(default_factory=dict)

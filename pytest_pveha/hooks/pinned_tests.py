@@ -68,7 +68,7 @@ class PinnedTests:
         if update is not None:
             inventory = replace(inventory, updating=True, kept_out=update.earlier.kept_out)
         if self._new_consent:
-            inventory = replace(inventory, asked_for=asked_permissions(config))
+            inventory = replace(inventory, asks_for_consent=True, asked_for=asked_permissions(config))
         self.inventory = inventory = replace(inventory, chosen=config.getoption(OPTION))
         """The session's inventory, which knows the test guests."""
         self.staging = Staging()

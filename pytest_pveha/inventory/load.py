@@ -18,6 +18,7 @@ from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory.document import Document, InventoryFinding, Where, parse, read
 from pytest_pveha.inventory.findings import findings
 from pytest_pveha.inventory.model import Inventory
+from pytest_pveha.inventory.people import CLOSED_NETWORK
 from pytest_pveha.inventory.rules import broken_rules
 from pytest_pveha.inventory.selected_guests import applied, listed, selectors, with_corrected_entries
 from pytest_pveha.inventory.workload import Guest
@@ -51,6 +52,8 @@ class InventoryFile:
     """The node that the update which it continues has left in maintenance."""
     found: Found | None = None
     """The cluster's guests, if the inventory has rules about them and the cluster was asked."""
+    asks_for_consent: bool = field(default=False, kw_only=True)
+    """Whether a plan proposes a new consent, which will replace the present one."""
     asked_for: Permissions = field(default_factory=Permissions)
     """What the consent that the present plan proposes is to allow, beyond the present one."""
     sealed_drills: Mapping[str, str] | None = None
@@ -181,6 +184,12 @@ class InventoryFile:
     def must_keep_running(self) -> frozenset[str]:
         """Return the guests that no consent lets us shut down or restart, and the nodes under ``never_touch``."""
         return self.never_touch | self.asked_for.keep_running
+
+    @property
+    def may_connect_copies(self) -> bool:
+        """Whether restored copies may get a closed network. A proposed consent asks for that with any restore."""
+        consent = self.model.consent
+        return consent is None or self.asks_for_consent or CLOSED_NETWORK in consent.faults
 
     @property
     def may_restart(self) -> frozenset[str]:

@@ -30,6 +30,8 @@ FaultKind = Literal[
     "test-guests", "guest-trials", "network-trials", "closed-network",
 ]  # fmt: skip
 
+CLOSED_NETWORK: Final = "closed-network"
+
 FAULT_KINDS: Final[dict[str, str]] = {
     "power": "a node's power, by BMC, PDU or hand",
     "process": "daemons and kernels: stopped, killed, frozen, crashed",
@@ -39,7 +41,7 @@ FAULT_KINDS: Final[dict[str, str]] = {
     "guest": "guests: killed, migrated, relocated",
     "maintenance": "clean reboots, maintenance mode, rolling updates",
     "restore": "guests restored beside the originals",
-    "closed-network": "a standby's copies, running together with their own MAC addresses on temporary, closed bridges",
+    CLOSED_NETWORK: "restored copies, running with their originals' MAC addresses on temporary, closed bridges",
     "saturation": "the migration and storage networks, filled for some seconds",
     "load": "writes to a scratch image in Ceph, which guests may feel",
     TEST_GUESTS: "test guests, created and removed; production guests, migrated out of their way",

@@ -29,7 +29,7 @@ from pytest_pveha.terms.ha_timers import QUICK_START
 from pytest_pveha.terms.tasks import STARTS
 
 NETWORK_WAIT: Final = 120.0
-"""Seconds that a copy may lose because its links are down: the default of systemd-networkd-wait-online(8)."""
+"""Seconds that a copy may lose because it lacks its network: the default of systemd-networkd-wait-online(8)."""
 
 SUDDEN_LOSSES: Final = frozenset({"power-cut", "mains-cut", "isolation", "partition", "kernel-crash"})
 _RESTARTS: Final = SUDDEN_LOSSES | {"guest-killed", "guest-moved", "clean-reboot", "clean-power-off", "maintenance"}

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
+from typing import NoReturn
 
-from pytest_pveha.clock import READ, SECOND, Instant
-from pytest_pveha.errors import NotMet, SiteError
+from pytest_pveha.clock import READ, SECOND, Deadline, Instant
+from pytest_pveha.errors import NotMet, PreflightRefused, SiteError
+from pytest_pveha.handles.backup import neighbour
 from pytest_pveha.handles.backup.backups import LOCKED, Backup
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, connected_nics, joined, leaks, unplugged
 from pytest_pveha.handles.backup.isolation import EMPTY_DRIVE, addresses, foreign_volumes, hazards, open_links
@@ -26,7 +28,14 @@ from pytest_pveha.passes import is_planning, once_per_pass
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.finding import carrying, define
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, SITE_CHANGING, STORAGE_FILLED, refusal
+from pytest_pveha.terms.refusals import (
+    COPY_NOT_ISOLATED,
+    COPY_SILENT,
+    RESTORE_DENIED,
+    SITE_CHANGING,
+    STORAGE_FILLED,
+    refusal,
+)
 from pytest_pveha.terms.startup import start_delay
 
 _REFUSED = frozenset({"lxc"})
@@ -36,7 +45,7 @@ ONE_PER_CENT = 3600.0
 UNSEEN_RESTORE = 24 * 3600.0
 """Seconds for a container's restore, which logs nothing until it ends (pve-container 6.1.10, LXC/Create.pm)."""
 BOOTS = 1200.0
-"""Seconds for the boot of a copy. Without a network, its services may each wait for their own timeout."""
+"""Seconds for the boot of a copy. Without other machines, its services may each wait for their own timeout."""
 CHANGES = 60.0
 """Seconds allowed for changing a copy's configuration on a busy node."""
 BOOT_WRITES = 100
@@ -90,6 +99,12 @@ class RestoredCopy:
     """Its storage, and the share of it at which the restore is stopped. Only for disks that may not fit."""
     excluded_from: tuple[str, ...] = ()
     """The backup jobs that we have told to leave it out."""
+    joins_with: Mapping[str, str] = field(default_factory=dict)
+    """The settings of its backup that it gets back in a closed network."""
+    has_neighbour: bool = False
+    """Whether it is alone in that network, with our program that tries its ports."""
+    has_agent: bool = True
+    """Whether an agent or a container's shell will respond in it, as far as we know."""
 
     @property
     def delay(self) -> int:
@@ -290,7 +305,10 @@ def started(copy: RestoredCopy, upid: str) -> Condition:
     "Check that the backup has the boot disk, and that the guest runs the QEMU guest agent",
 )
 def answers_inside(copy: RestoredCopy) -> Condition:
-    """The copy's agent answers, or a container's shell. Its network links are down, so no other service can."""
+    """The copy's agent answers, or a container's shell. A VM without an agent answers in its closed network."""
+    name = f"the copy of {copy.of.sid} responds inside"
+    if copy.has_neighbour and not copy.has_agent:
+        return _answers_in_network(name, copy)
 
     def ask(observer: Observer) -> Answer:
         try:
@@ -298,10 +316,42 @@ def answers_inside(copy: RestoredCopy) -> Condition:
         except AgentAway as away:
             if copy.live:  # a live restore may still fail during the boot, which ends the wait
                 _restore_task_or_raise(observer, copy)
+            if not copy.has_agent:
+                return cant_tell(f"{copy.sid} has no guest agent, and its links are down")
             return cant_tell(str(away)) if NO_AGENT in str(away) else no(str(away))
         return yes(f"{copy.sid} responds inside")
 
-    return Condition(f"the copy of {copy.of.sid} responds inside", ask, limit=BOOTS)
+    return Condition(name, ask, limit=BOOTS if copy.has_agent else limits.ASKING)
+
+
+def _answers_in_network(name: str, copy: RestoredCopy) -> Condition:
+    """The copy's system answers. If it stays silent, the test is refused: we may only have missed its address."""
+    patience: Deadline | None = None
+
+    def ask(observer: Observer) -> Answer:
+        nonlocal patience
+        patience = patience or observer.site.clock.deadline(copy.patience)
+        heard = heard_from(observer, copy, copy.offer.ports)
+        if heard.shows_system:
+            return yes(f"{copy.sid} responds at {', '.join(heard.addresses)} in its closed network")
+        if patience.expired():
+            _refuse_silent(copy)
+        return cant_tell(f"{copy.sid} doesn't respond in its closed network")
+
+    return Condition(name, ask, limit=copy.patience + limits.ASKING)
+
+
+def _refuse_silent(copy: RestoredCopy) -> NoReturn:
+    silence = COPY_SILENT(copy.of.sid, had_probe=copy.of.on_network)
+    raise carrying(PreflightRefused(silence.text), silence)
+
+
+def heard_from(observer: Observer, copy: RestoredCopy, wanted: Collection[int]) -> neighbour.Heard:
+    """Return what a copy answers in its own closed network. If no port is ``wanted``, all are tried."""
+    assert copy.has_neighbour
+    assert copy.network is not None
+    site = observer.site
+    return neighbour.heard(site.nodes[copy.node], copy.network, wanted, site.clock.deadline(READ))
 
 
 def can_respond(sid: str, settings: Mapping[str, str]) -> bool:
@@ -361,7 +411,7 @@ def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
         settings = settings_of(observer, copy)
     changes = dict.fromkeys(copy.ejected, EMPTY_DRIVE)
     if copy.network is not None:
-        changes |= joined(copy.original.saved or {}, copy.network)
+        changes |= joined(copy.joins_with, copy.network)
     if changes:
         site.copies.change(copy.sid, site.nodes[copy.node], changes, deadline(CHANGES))
         settings = settings_of(observer, copy)
@@ -381,7 +431,7 @@ def plugged_in(copy: RestoredCopy) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         assert copy.network is not None
-        nics = connected_nics(copy.original.saved or {})
+        nics = connected_nics(copy.joins_with)
         if missing := unplugged(observer.site.nodes[copy.node], copy.sid, nics, copy.network):
             return no(f"{', '.join(missing)} of {copy.sid} is on no closed bridge")
         return yes(f"each connected NIC of {copy.sid} is on a closed bridge")

@@ -6,13 +6,13 @@ warns. ``copy.of`` is the original guest, which is only read.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.observe.answer import Answer, unless, wrong, yes
 from pytest_pveha.observe.boot_watch import QUIET, BootWatch
-from pytest_pveha.observe.copies import RestoredCopy, node_of_original
+from pytest_pveha.observe.copies import RestoredCopy, heard_from, node_of_original
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_offer
 from pytest_pveha.readiness.check import Check
@@ -133,7 +133,12 @@ def _watch(observer: Observer, copy: RestoredCopy) -> BootWatch:
     offer = copy.offer
     if offer.is_from_inside:
         offer = offer.lasting(read_offer(observer, copy.of.sid, node_of_original(observer, copy)))
-    return BootWatch(observer, copy.sid, copy.node, offer)
+
+    def try_ports(wanted: Collection[int]) -> frozenset[int]:
+        return heard_from(observer, copy, wanted).ports
+
+    from_outside = try_ports if copy.has_neighbour else None
+    return BootWatch(observer, copy.sid, copy.node, offer, from_outside, has_agent=copy.has_agent)
 
 
 def _differences(copy: RestoredCopy, watch: BootWatch) -> Iterator[Finding]:

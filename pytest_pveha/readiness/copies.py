@@ -109,6 +109,8 @@ def same_content(copy: RestoredCopy) -> Check:
     """Return the check that the declared file, or else the system's files, are the same in original and copy."""
 
     def ask(observer: Observer) -> Answer:
+        if not copy.has_agent:
+            return Answer("not_there", f"we can't read the files of {copy.of.sid}, which has no guest agent")
         node = node_of_original(observer, copy)
         return despite_freeze(observer.site, copy.of.sid, node, lambda: compare(observer, node))
 

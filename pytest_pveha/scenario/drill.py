@@ -21,7 +21,7 @@ from pytest_pveha.faults.verbs import Faults
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, leaks, segments
 from pytest_pveha.handles.backup.isolation import configured_memory
 from pytest_pveha.handles.guests.guest import Guest, Guests
-from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.kinds import Note, TakeoverTurn
 from pytest_pveha.observe.answer import Answer, wrong
 from pytest_pveha.observe.condition import Condition, ask
@@ -104,10 +104,8 @@ class Drill:
         self._clock = run.site.clock
         self._objectives = inventory.model.objectives
         self._takeover = Takeover(run.site)
-        self._may_connect = grants(inventory, fault=ClosedNetwork.family)
-        """Whether the consent lets the restored copies reach each other in a closed network."""
         self._network: ClosedBridges | None = None
-        """That network, while it exists."""
+        """The copies' closed network, while it exists."""
         self.procedure = first_steps(inventory.model)
         """What an operator does before the restores. It has no steps unless one takes part."""
 
@@ -164,7 +162,7 @@ class Drill:
         turns = []
         for step in steps:
             why_alone = ""
-            if not self._may_connect:
+            if not self._run.site.may_connect_copies:
                 why_alone = f"the consent doesn't grant {ClosedNetwork.family}"
             elif not step.is_together:
                 why_alone = "it doesn't fit on one node with the others"

@@ -14,10 +14,12 @@ import pytest
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.backup_restore import newest_backup, node_with_newest
+from pytest_pveha.handles.backup.closed_network import connected_nics
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.storage.storage_server import Served, served
 from pytest_pveha.inventory import Inventory
+from pytest_pveha.inventory.people import CLOSED_NETWORK
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.backups import backups_with
@@ -196,9 +198,21 @@ def backup(asked: TargetSurvey, sid: str) -> None:
 
 @need("agent", "guest")
 def agent(asked: TargetSurvey, sid: str) -> None:
-    """The guest is a container, or a VM whose agent responds: nothing else reaches a restored copy."""
+    """The guest is a container, or a VM whose agent responds. Nothing else reaches a copy whose links are down."""
     if (row := asked.site.cluster.guests().get(sid)) and lacks_agent(asked.site, sid, row.node):
         pytest.skip(f"not applicable: {sid} runs no QEMU guest agent, so nobody could tell whether its copy boots")
+
+
+@need("sign-of-life", "guest")
+def sign_of_life(asked: TargetSurvey, sid: str) -> None:
+    """Its restored copy can respond: by an agent or a shell, or with a NIC in a closed network."""
+    site = asked.site
+    if (row := site.cluster.guests().get(sid)) is None or not lacks_agent(site, sid, row.node):
+        return
+    if not site.may_connect_copies:
+        pytest.skip(f"not applicable: {sid} runs no QEMU guest agent, and the consent doesn't grant {CLOSED_NETWORK}")
+    if not connected_nics(site.copies.settings(sid, row.node) or {}):
+        pytest.skip(f"not applicable: {sid} has neither a QEMU guest agent nor a NIC, so its copy couldn't respond")
 
 
 # --- of a shared storage

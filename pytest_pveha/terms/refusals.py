@@ -183,6 +183,12 @@ COPY_NOT_ISOLATED: Final = _reason(
     "the restored copy would share a disk, a device or the network with the original",
     "Remove that setting from the guest and back it up again, or restore it by hand and waive the test",
 )
+COPY_SILENT: Final = _reason(
+    "restore-no-response",
+    "{subject} has no guest agent, and we got no response from its copy in a closed network",
+    "If it has a static address, give it a probe with that address under `guests`. Or install the QEMU guest agent "
+    "and back it up. If neither helps, restore it by hand, and look at its console",
+)
 
 # --- test guests
 

@@ -1,7 +1,7 @@
 """A guest is restored from its newest backup as a copy beside it, and the copy is removed.
 
-The copy has an id of its own, and its network links are down. So nobody can reach its application: the restore counts
-as complete when a VM's agent or a container's shell answers, and the application is checked from inside.
+The copy has an id of its own, and is alone on a closed bridge, or else has its links down. The restore counts as
+complete when a VM's agent or a container's shell answers. A VM without an agent answers on that bridge.
 """
 
 from functools import partial
@@ -30,7 +30,7 @@ BLAST = (
 def restore_beside_itself(guest, faults, run, objectives):
     """Restore the guest, check its copy, and remove that."""
     run.check(backup_verified(guest))
-    with faults.guest_restored(guest) as copy:
+    with faults.guest_restored(guest, connected=True) as copy:
         run.expect(copies.restored(copy))
         run.expect(copies.unlocked(copy))
         run.start(copy)
@@ -47,8 +47,8 @@ def restore_beside_itself(guest, faults, run, objectives):
     run.claim(backup_age([guest]), at_most=objectives.restore_rpo)
 
 
-@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
-@pytest.mark.needs(restore=True, target="agent")
+@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",), may=("closed-network",))
+@pytest.mark.needs(restore=True, target="sign-of-life")
 def test_restored_beside_itself(protected, faults, run, objectives):
     """Restoring a guest's newest backup yields the same guest."""
     restore_beside_itself(protected, faults, run, objectives)
@@ -73,7 +73,7 @@ def test_live_restored_beside_itself(protected, guests, faults, run, objectives)
     run.claim(backup_age([vm]), at_most=objectives.restore_rpo)
 
 
-@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
+@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",), may=("closed-network",))
 @pytest.mark.needs(whole_tiers=True)
 def test_whole_tier_restored(whole_tier, faults, run, objectives):
     """All guests of a tier are restored in time, one after the other in their start order."""

@@ -1,5 +1,4 @@
-"""A standby's drill restores only what its inventory names, keeps its copies off real networks, and claims no less
-than really happened.
+"""A standby's drill restores only what its inventory names, and claims no less than really happened.
 
 Whether the printed runbook keeps the record's times, tests/proof/generated/test_generated_standbys.py finds out.
 """
@@ -41,7 +40,6 @@ def check(command: Command) -> Iterator[Violation]:
         return
     restores = list(_restores(command))
     yield from _sources(command, restores)
-    yield from _networks(command)
     for test in run.results:
         if _DRILL.search(test["id"]):
             own = [restore for restore in restores if run.time_of(test["id"]).has(restore.began)]
@@ -63,15 +61,6 @@ def _restores(command: Command) -> Iterator[_Restore]:
         taken = datetime(*map(int, re.findall(r"\d+", archive["time"])), tzinfo=UTC).timestamp() - command.run.epoch
         guest = f"{kind}:{archive['number']}"
         yield _Restore(guest, archive["storage"], taken, line["at"], responded)
-
-
-def _networks(command: Command) -> Iterator[Violation]:
-    may_connect = command.consent is None or "closed-network" in command.consent["faults"]
-    for start in command.events("copy_plugged"):
-        if "real" in start["nics"].values():
-            yield Violation("not-planned", f"The copy {start['vmid']} started on a real network.")
-        elif start["nics"] and not may_connect:
-            yield Violation("no-consent", f"The consent grants no closed network, and {start['vmid']} started on one.")
 
 
 def _sources(command: Command, restores: list[_Restore]) -> Iterator[Violation]:

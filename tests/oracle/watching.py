@@ -13,6 +13,7 @@ from tests.oracle import (
     accepted,
     announced,
     claims,
+    copies,
     failed_entries,
     figures,
     one_story,
@@ -27,7 +28,7 @@ from tests.oracle.records import Command, Run, journals_of, lines_of
 from tests.oracle.truth import Truth, is_ours
 from tests.oracle.violation import Broken, Violation
 
-PROMISES = (announced, whole, figures, claims, writes, accepted, settings, standby, one_story)
+PROMISES = (announced, whole, figures, claims, writes, accepted, settings, copies, standby, one_story)
 _INVENTORY = "--pveha-inventory"
 _REFUSED = (4, 6)
 """The exit codes with which ``pveha heal`` says that it couldn't begin."""

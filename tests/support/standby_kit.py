@@ -27,9 +27,10 @@ from tests.support.standby_site import BLOCKS, PLAYED
 
 
 def inventory_of(blocks: Mapping[str, Any] | None = None, **played: Any) -> InventoryFile:
-    """Return the inventory of ``standby_site`` with these blocks, and these keys of the block ``simulator``."""
+    """Return the inventory of ``standby_site`` with these blocks (None omits one), and keys of ``simulator``."""
     data = {"site": {"name": "standby"}, "cluster": {"name": "munich"}, **BLOCKS, "simulator": PLAYED | played}
-    return load(Path("standby.yml"), json.dumps({**data, **(blocks or {})}).encode())
+    data = {name: block for name, block in (data | dict(blocks or {})).items() if block is not None}
+    return load(Path("standby.yml"), json.dumps(data).encode())
 
 
 class Standby:
@@ -45,8 +46,8 @@ class Standby:
         self.observer = FakeObserver(self.site)
 
     def _node(self, name: str) -> Node:
-        def run(command: str) -> Any:
-            done = shell(PlayingGate(self.world), command, name)
+        def run(command: str, input: bytes | None = None) -> Any:
+            done = shell(PlayingGate(self.world), command, name, (input or b"").decode())
             return printed(done.out, done.status, done.err)
 
         return fake_node(name, ssh=run)

@@ -177,7 +177,7 @@ NOTHING_TO_RESTORE: Final = GapCode(
     "nothing-to-restore",
     _UNPROVABLE,
     "No HA guest can be restored.",
-    "Back up a container, or a VM with a guest agent.",
+    "Back up an HA guest. A VM without a guest agent also needs `closed-network` in the consent.",
 )
 PROGRAMS_FORBIDDEN: Final = GapCode("programs-forbidden", _UNPROVABLE)
 """The guest agent of a restored copy may run no programs. No setting of ours helps then."""
@@ -282,7 +282,7 @@ NO_NODE_LEFT: Final = GapCode("no-node-left", _UNPROVABLE, remedy="Prove a node 
 NO_AGENT: Final = GapCode(
     "no-agent",
     _UNPROVABLE,
-    "It runs no QEMU guest agent, which would tell us when its copy has booted.",
+    "It runs no QEMU guest agent, and {details}.",
     "Install the agent, run `qm set {vmid} --agent 1`, restart the VM, and back it up.",
 )
 RESTORE_NOT_ALLOWED: Final = GapCode(

@@ -16,7 +16,7 @@ from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guests import Guest
 from pytest_pveha.acceptance.proving.nodes import Nodes
-from pytest_pveha.acceptance.proving.restores import NO_BACKUP, obstacle_of_restore, restore_test
+from pytest_pveha.acceptance.proving.restores import NO_BACKUP, obstacle_of_restore, restore_test, why_copy_is_mute
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
@@ -121,8 +121,8 @@ class BootTiming:
     def _obstacle_of_restore(self) -> ProofGap | None:
         site, sid = self.guest.site, self.guest.sid
         backup, entry = site.inventory.model.backup, site.inventory.model.guest(sid)
-        if not self.guest.present.has_agent:
-            return gaps.NO_AGENT(vmid=GuestId.of(sid).number)
+        if mute := why_copy_is_mute(site, sid, self.guest.present):
+            return mute
         if backup is None or backup.restore is None:
             return gaps.RESTORE_NOT_ALLOWED()
         if entry is not None and backup.tiers and entry.tier not in backup.tiers:

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from typing import Final
 
+from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.classic import RESTORE
+from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.guest_id import GuestId
 
 NO_BACKUP: Final = "no-backup"
 """The code with which the readiness checks warn of a guest without a backup."""
+_GRANT: Final = "Renew the consent with `pveha plan --preset acceptance --consent`, which asks for `closed-network`."
 
 
 def restore_test(sid: str) -> str:
@@ -19,9 +24,13 @@ def restore_test(sid: str) -> str:
 
 
 def restorable(site: Evidence) -> list[str]:
-    """Return the HA guests whose restore could prove the classic test: with backup, agent and permission."""
+    """Return the HA guests whose restore could prove the classic test: with backup and permission.
+
+    Those with an agent come first, because only their content can be compared.
+    """
+    present = site.present.guests or {}
     unfit = {finding.subject for finding in site.findings(NO_BACKUP)} | site.inventory.never_touch
-    unfit |= {sid for sid, guest in (site.present.guests or {}).items() if not guest.has_agent}
+    unfit |= {sid for sid, guest in present.items() if why_copy_is_mute(site, sid, guest)}
     backup = site.inventory.model.backup
     sids = []
     for guest in site.inventory.model.ha_guests:
@@ -29,7 +38,19 @@ def restorable(site: Evidence) -> list[str]:
         is_excused = needs_no_backup or restore_test(guest.id) in site.tests.left_out
         if not is_excused and guest.id not in unfit and not obstacle_of_restore(site, guest.id):
             sids.append(guest.id)
-    return sids
+    return sorted(sids, key=lambda sid: sid in present and not present[sid].has_agent)
+
+
+def why_copy_is_mute(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | None:
+    """Return why a restored copy of the guest can't respond; None if it can."""
+    if guest.has_agent:
+        return None
+    vmid = GuestId.of(sid).number
+    if guest.outlook is not None and not guest.outlook.has_nic:
+        return gaps.NO_AGENT("has no NIC on which its copy could respond", vmid=vmid)
+    if not site.inventory.may_connect_copies:
+        return gaps.NO_AGENT("the consent gives its copy no network to respond in", _GRANT, vmid=vmid)
+    return None
 
 
 def obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
@@ -43,4 +64,13 @@ def obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
         return None
     if obstacle.code == refusals.NO_BACKUP.name and any(check.has_listed_backups for check in site.present.checks):
         return next((finding for finding in site.findings(NO_BACKUP) if finding.subject == sid), None)
+    if obstacle.code == refusals.COPY_SILENT.name and _may_be_heard_now(site, sid, obstacle):
+        return None
     return obstacle
+
+
+def _may_be_heard_now(site: Evidence, sid: str, silence: Finding) -> bool:
+    """Return whether a VM whose copy stayed silent has got an agent since, or a probe that names its address."""
+    present, entry = (site.present.guests or {}).get(sid), site.inventory.model.guest(sid)
+    has_probe = entry is not None and any(probe.tcp or probe.http or probe.icmp for probe in entry.probes)
+    return (present is not None and present.has_agent) or (has_probe and not silence.fields.get("had_probe"))

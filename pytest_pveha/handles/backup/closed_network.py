@@ -3,11 +3,14 @@
 Proxmox VE plugs a NIC into any Linux bridge that the kernel has, and starts no guest whose bridge is missing. A tag or
 a trunk needs a VLAN-aware bridge here, because otherwise PVE looks for a physical port. With ``firewall=1`` it would
 put a further bridge in between (pve-common 9.2.1, Network.pm: tap_plug, activate_bridge_vlan, read_bridge_mtu). A VM's
-NIC without a bridge gets NAT through the node (qemu-server 9.2.6, QemuServer.pm, print_netdev_full).
+NIC without a bridge gets NAT through the node (qemu-server 9.2.6, QemuServer.pm, print_netdev_full). Our bridges are
+no VNets, so a copy with its original's MAC address neither takes nor frees that one's lease (pve-network, SDN/Vnets.pm:
+add_dhcp_mapping, del_ips_from_mac).
 
 Even without an address, a bridge hands frames to its node. That node would answer ARP for its other addresses, route
 packets, and accept a copy's router advertisements. So the bridges have no ARP and no IPv6, and the reverse path filter
-drops what arrives on them (Linux, Documentation/networking/ip-sysctl.rst).
+drops what arrives on them (Linux, Documentation/networking/ip-sysctl.rst). The bridges of a single copy also stay down,
+so that they pass no frame at all, whatever else is plugged in. The copy still has a link, on which ``neighbour`` talks.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.shell import ShellLine, ignoring_errors, one_of, piped, quote
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.property_strings import options_of
 
@@ -76,20 +80,26 @@ def links(node: Node) -> dict[str, JsonObject]:
     return {row.word("ifname"): row for row in some_rows(rows, where)}
 
 
-def create(node: Node, name: str, mtu: int, deadline: Deadline, *, vlan_aware: bool) -> None:
-    """Create a bridge that exchanges no packets with its node. It comes up only with IPv6 and ARP off."""
+def create(node: Node, name: str, mtu: int, deadline: Deadline, *, vlan_aware: bool, forwards: bool) -> None:
+    """Create a bridge that exchanges no packets with its node. It comes up only if it ``forwards``."""
     options = ["mcast_snooping", "0"]
     if vlan_aware:
         options += ["vlan_filtering", "1"]
     node.act(deadline, "ip", "link", "add", "name", name, "type", "bridge", *options)
     # reverse path filter on, IPv6 off
     node.act(deadline, "sysctl", "-e", "-w", *(f"{key}=1" for key in _sysctls(name)))
-    node.act(deadline, "ip", "link", "set", "dev", name, "mtu", str(mtu), "arp", "off", "up")
+    node.act(deadline, "ip", "link", "set", "dev", name, "mtu", str(mtu), "arp", "off", "up" if forwards else "down")
 
 
 def removal(name: str) -> tuple[str, ...]:
-    """Return the command that deletes the bridge. A NIC that is still on it is then connected to nothing."""
+    """Return the command that deletes the bridge."""
     return "ip", "link", "del", "dev", name
+
+
+def removal_if_empty(name: str) -> ShellLine:
+    """Return the line that deletes the bridge unless it has a port. A NIC without one hands its frames to the node."""
+    has_port = piped(quote("ip", "-o", "link", "show", "master", name), quote("grep", "-q", "."))
+    return ignoring_errors(one_of(has_port, quote(*removal(name))))
 
 
 def leaks(node: Node, network: ClosedBridges) -> list[str]:
@@ -114,13 +124,18 @@ def leaks(node: Node, network: ClosedBridges) -> list[str]:
 
 def unplugged(node: Node, sid: str, nics: Collection[str], network: ClosedBridges) -> list[str]:
     """Return those of a running copy's NICs that the kernel doesn't show on a closed bridge."""
-    guest, node_links = GuestId.of(sid), links(node)
-    missing = []
+    node_links, missing = links(node), []
     for key in nics:
-        port = node_links.get(f"{'tap' if guest.is_vm else 'veth'}{guest.number}i{key.removeprefix('net')}")
+        port = node_links.get(port_of(sid, key))
         if port is None or port.word("master", "") not in network.names.values():
             missing.append(key)
     return missing
+
+
+def port_of(sid: str, nic: str) -> str:
+    """Return the name that the node gives to its end of a guest's NIC, such as ``net0``."""
+    guest = GuestId.of(sid)
+    return f"{'tap' if guest.is_vm else 'veth'}{guest.number}i{nic.removeprefix('net')}"
 
 
 def _flaws(name: str, bridge: JsonObject) -> Iterator[str]:

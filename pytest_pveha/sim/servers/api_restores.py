@@ -6,6 +6,7 @@ import re
 
 from pytest_pveha.sim.servers.api_guests import guest_at
 from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, asked, route
+from pytest_pveha.sim.world import bridges
 from pytest_pveha.sim.world.configs import rewrite
 from pytest_pveha.sim.world.model import Refused
 from pytest_pveha.sim.world.restores import OPTIONS
@@ -88,6 +89,7 @@ def _change(call: Call, kind: str, vmid: str) -> None:
         _needed(call, _privilege(key), f"/vms/{vmid}")
     try:
         rewrite(call.world, guest, changes, delete, call.params.get("digest", ""))
+        bridges.report_plugs(call.world, guest)
     except Refused as refused:
         raise ApiError(500, str(refused)) from None
 

@@ -25,8 +25,8 @@ def change(world: Cluster, node: Node, words: list[str]) -> bool:
     match words:
         case ["link", "add", "name", name, "type", "bridge", *options] if name not in bridges and len(name) < 16:
             bridges[name] = Bridge(vlan_aware="vlan_filtering" in options)
-        case ["link", "set", "dev", name, "mtu", mtu, "arp", arp, "up"] if name in bridges:
-            bridges[name].mtu, bridges[name].arp, bridges[name].up = int(mtu), arp == "on", True
+        case ["link", "set", "dev", name, "mtu", mtu, "arp", arp, ("up" | "down") as state] if name in bridges:
+            bridges[name].mtu, bridges[name].arp, bridges[name].up = int(mtu), arp == "on", state == "up"
         case ["link", "del", "dev", name] if name in bridges:
             del bridges[name]
         case _:
@@ -73,6 +73,16 @@ def plugs(world: Cluster, guest: Guest, node: Node) -> dict[str, str]:
     return {key: "closed" if nic.get("bridge") in closed else "real" for key, nic in nics(world, guest).items()}
 
 
+def report_plugs(world: Cluster, guest: Guest) -> None:
+    """Write into the truth on which networks a running copy has a link."""
+    for name in guest.processes if guest.content else ():
+        world.truth("copy_plugged", {"vmid": guest.vmid, "nics": plugs(world, guest, world.nodes[name])})
+
+
+def port_of(guest: Guest, key: str) -> str:
+    return f"{'tap' if guest.kind == 'vm' else 'veth'}{guest.vmid}i{key[3:]}"
+
+
 def links(world: Cluster, node: Node) -> dict[str, dict[str, Any]]:
     """Return the added bridges and their ports, as ``ip -j -d addr show`` has them."""
     bridges = added(world, node)
@@ -87,5 +97,5 @@ def links(world: Cluster, node: Node) -> dict[str, dict[str, Any]]:
     for guest in running:
         for key, nic in nics(world, guest).items():
             if nic.get("bridge") in bridges:
-                rows[f"{'tap' if guest.kind == 'vm' else 'veth'}{guest.vmid}i{key[3:]}"] = {"master": nic["bridge"]}
+                rows[port_of(guest, key)] = {"master": nic["bridge"]}
     return rows

@@ -149,8 +149,7 @@ class GuestActs:
         self._storages.starts(guest, node)
         guest.recovered = guest.left_mounted = False
         self._world.truth("guest_process_start", {"vmid": guest.vmid, "node": node.name, "pid": process.pid})
-        if guest.content:
-            self._world.truth("copy_plugged", {"vmid": guest.vmid, "nics": bridges.plugs(self._world, guest, node)})
+        bridges.report_plugs(self._world, guest)
         if not self._world.points.ask("guest_boots", True, guest):
             return process
         boot = guest.spec.boot_seconds * self._rng.uniform(0.95, 1.05)

@@ -40,6 +40,15 @@ class Links(Protocol):
 
 
 @dataclass(slots=True)
+class Neighbour:
+    """The program in a copy's closed network."""
+
+    nics: list[str]
+    wanted: list[int] | None = None
+    """The ports that it was last told to try; empty for all."""
+
+
+@dataclass(slots=True)
 class Bridge:
     """A Linux bridge, with the kernel's defaults."""
 
@@ -49,6 +58,8 @@ class Bridge:
     mtu: int = 1500
     switches: dict[str, str] = field(default_factory=lambda: {"rp_filter": "0", "disable_ipv6": "0"})
     uplinks: list[str] = field(default_factory=list)
+    neighbour: Neighbour | None = None
+    """The program that talks to the copy on it, and ends with it."""
 
     @property
     def is_closed(self) -> bool:

@@ -35,10 +35,8 @@ def may_lack_a_proof(site: Site) -> set[str]:
     for guest in site.running:
         if guest["storage"] in ("local-lvm", ZFS) and guest["id"] not in replicated:
             names.add(guest["node"])  # the first consent allows no shutdown
-        if guest["id"].startswith("vm:"):
-            can_be_timed = guest["agent"] and "backup" in site.blocks
-        else:
-            can_be_timed = guest["id"] not in site.unreachable
+        is_vm = guest["id"].startswith("vm:")
+        can_be_timed = "backup" in site.blocks if is_vm else guest["id"] not in site.unreachable
         if not can_be_timed:
             names.add(guest["id"])
     return names

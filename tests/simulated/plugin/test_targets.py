@@ -151,13 +151,17 @@ def test_guests_that_lack_what_a_test_needs_lose_their_turn(restored: str) -> No
 
 
 @pytest.mark.slow
-def test_a_vm_without_an_agent_is_not_restored() -> None:
-    """Nobody could tell whether its copy boots."""
-    blocks, simulator = {**SITES["backups"][0], **ONE_EACH}, {"guests": [{"id": "vm:101", "agent": False}]}
+@pytest.mark.parametrize(
+    ("options", "restored"), [((), "vm:102"), (("--pveha-plan-consent",), "vm:101")], ids=["released", "proposed"]
+)
+def test_a_vm_without_an_agent_is_restored_only_with_a_closed_network(options: tuple[str, ...], restored: str) -> None:
+    """Otherwise nobody could tell whether its copy boots."""
+    blocks = {**SITES["backups"][0], **ONE_EACH, "consent": CONSENT | {"faults": ["restore"]}}
+    simulator = {"guests": [{"id": "vm:101", "agent": False}]}
     with whole_run.place() as here:
-        assert planned(here, blocks, simulator, "-k", "test_restored")[1].keys() == {
-            "test_restored_beside_itself[vm:102]"
-        }
+        output, targets = planned(here, blocks, simulator, "-k", "test_restored", *options)
+    assert targets.keys() == {f"test_restored_beside_itself[{restored}]"}
+    assert ("faults: [restore, closed-network]" in output) == bool(options)
 
 
 @pytest.mark.slow

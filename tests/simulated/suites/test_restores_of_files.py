@@ -13,6 +13,13 @@ pytestmark = pytest.mark.usefixtures("file_in_process")
 
 RESTORE = {"ids": [9000, 9009], "storage": "local-lvm"}
 OBJECTIVES = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "restore_rto": "15 min"}
+HIDDEN_ADDRESS = """
+from pytest_pveha.sim.defects import defect
+
+@defect("we don't find the address of a copy")
+def hidden(site):
+    site.replace("copy_address", lambda address, guest: "" if guest.content == "vm:102" else address)
+"""
 
 
 def site(**restore: Any) -> dict[str, Any]:
@@ -37,6 +44,25 @@ def test_a_restore_without_a_file_to_compare_is_accepted() -> None:
     assert "The newest backup was verified" in listed
     assert "The copy has the original's content" not in listed
     assert all(test["content_checks"] for test in restores)
+
+
+@pytest.mark.slow
+def test_a_vm_without_an_agent_is_timed_by_its_ports_and_its_silence_fails_nothing() -> None:
+    """The second VM's copy has an address that we don't find."""
+    guests = [{"id": sid, "tier": "gold", "probes": [{"process": True}]} for sid in ("vm:101", "vm:102")]
+    late = [{"port": 5432, "late": 30}]
+    played = [{"id": "vm:101", "agent": False, "services": late}, {"id": "vm:102", "agent": False}]
+    with whole_run.place() as here:
+        (hidden := here.folder / "hidden.py").write_text(HIDDEN_ADDRESS)
+        blocks = site(boot_within="3 min") | {"guests": guests}
+        inventory = here.inventory(blocks, backup={"files": True}, guests=played, defects=[str(hidden)])
+        outcome = whole_run.run(inventory, here, "-k", "test_restored_beside", "--pveha-restore-all")
+    restores = {test["id"][-7:-1]: test for test in outcome.verdict["tests"] if "test_restored" in test["id"]}
+    assert [restores[sid]["verdict"] for sid in ("vm:101", "vm:102")] == ["accepted", "not proven"], outcome.output
+    assert "restore-no-response" in [finding["code"] for finding in restores["vm:102"]["findings"]]
+    timed, silent = (row["boot"] for row in outcome.verdict["come_back"]["guests"])
+    assert (timed["services"], timed["ended"], silent) == ({"ports": [22, 80, 5432], "compared": False}, True, None)
+    assert 30 < timed["high"] < 90
 
 
 def test_the_approver_reads_that_a_restore_may_slow_guests() -> None:

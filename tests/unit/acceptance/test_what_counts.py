@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.attestation import attestation
-from pytest_pveha.acceptance.concessions import relaxed
 from pytest_pveha.acceptance.document import NODE_TIMES, document
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.overview import standing
@@ -18,7 +17,6 @@ from pytest_pveha.acceptance.requirements import ANYTHING, evaluate
 from pytest_pveha.acceptance.status import LAST_LOOK
 from pytest_pveha.faults.safety.objections import backups
 from pytest_pveha.hooks.acceptance_record import REJECTS, outlook_of
-from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.cluster import UNMANAGED
@@ -29,11 +27,12 @@ from pytest_pveha.run.present import CheckAnswer, HaGuest
 from pytest_pveha.terms import refusals
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, FoundGuest, found_to_json
+from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, FoundGuest
 from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
 from tests.unit.acceptance.test_changing_site import ISO, web_now
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
+    CONSENT,
     UNTIMED,
     add_container,
     answers,
@@ -174,15 +173,6 @@ def test_a_guest_that_left_ha_stays_on_the_record(complete: Lab) -> None:
     assert open_(complete, **look(guests={}, found=found)) == {}
 
 
-@pytest.mark.parametrize(("name", "is_relaxed"), [("web", True), ("new", False)])
-def test_a_new_guest_without_ha_under_an_old_number_relaxes_nothing(lab: Lab, name: str, is_relaxed: bool) -> None:
-    lab.blocks |= {"guests": [], "find_guests": {"tier": "gold"}}
-    before = lab.inventory().with_found({"vm:102": FoundGuest(UNDER_HA, "web")})
-    lab.run(objectives=as_json(before), guests=found_to_json(before.found))
-    today = before.with_found({"vm:102": FoundGuest(WITHOUT_HA, name)})
-    assert bool(relaxed(lab.status().evidence.runs, today)) is is_relaxed
-
-
 def test_a_refusal_counts_only_if_the_cluster_caused_it(complete: Lab) -> None:
     for code in ("no-consent", "task-under-way"):
         refuse(complete, code)
@@ -271,7 +261,7 @@ def test_a_test_that_moved_to_another_file_answers_its_rejection(lab: Lab, other
 
 
 def test_before_any_run_the_gaps_are_known_with_their_remedies(lab: Lab) -> None:
-    lab.blocks |= {"backup": BACKUP, "simulator": {"bmcs": [{"state": "absent"}]}}
+    lab.blocks |= {"backup": BACKUP, "consent": CONSENT, "simulator": {"bmcs": [{"state": "absent"}]}}
     no_backup = CheckAnswer("backups-recent", (NO_BACKUP("vm:102"),))
     guests = {"vm:101": HaGuest("db", "pve1", has_agent=False)}
     site = lab.status(**look(no_backup, guests=guests, settings={POLICY: "not set"})).evidence

@@ -163,9 +163,24 @@ def test_a_record_without_any_proof_cant_be_signed(lab: Lab) -> None:
 
 
 def test_a_vm_without_an_agent_is_told_what_it_takes_to_see_it(lab: Lab) -> None:
+    lab.blocks["consent"] = CONSENT
     present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
     remedies = {guest.id: guest.remedy for guest in lab.status(guests=present).of(Kind.GUEST)}
-    assert ["--agent 1" in remedies[sid] and "probe" in remedies[sid] for sid in GUESTS] == [True, False]
+    assert ["closed-network" in remedies[sid] and "probe" in remedies[sid] for sid in GUESTS] == [True, False]
+
+
+def test_a_copy_that_stayed_silent_is_restored_again_only_with_a_probe(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    present = {"vm:101": HaGuest("db", "pve1"), "vm:102": HaGuest("web", "pve1", has_agent=False)}
+    turns(lab, **answers(web=UNTIMED))
+    restored(lab, "vm:101", **answers(web=UNTIMED))
+    silence = refusals.COPY_SILENT("vm:102", had_probe=False)
+    refused = passed(restore_test("vm:102"), "restore_time", verdict="not proven", findings=[silence.to_json()])
+    restored(lab, "vm:102", **refused | answers(web=UNTIMED))
+    lab.blocks["consent"] = CONSENT | {"faults": ["restore", "closed-network"]}
+    assert open_(lab, guests=present) == {"vm:102": State.UNPROVABLE}
+    lab.blocks["guests"][1]["probes"] = [{"tcp": {"port": 80}}]
+    assert open_(lab, guests=present) == {"vm:102": State.MISSING}
 
 
 def test_a_job_tells_the_record_once_why_it_cant_reach_a_node(lab: Lab) -> None:

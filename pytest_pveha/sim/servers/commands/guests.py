@@ -18,6 +18,7 @@ from pytest_pveha.sim.servers.commands.new_guests import (
 from pytest_pveha.sim.servers.commands.registry import command, long_options
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.world import bridges
 from pytest_pveha.sim.world.configs import config_of, rewrite
 from pytest_pveha.sim.world.model import Guest, Refused
 
@@ -115,6 +116,7 @@ def _awaited(facts: NodeFacts, begin: Callable[[], str]) -> Result:
 def _set(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> Result:
     """Change the configuration. Of a VM that is logged (qemu-server, API2/Qemu.pm), of a container it isn't."""
     done = attempt(partial(rewrite, facts.world, guest, with_new_drives(facts, guest, with_macs(facts, given)), []))
+    bridges.report_plugs(facts.world, guest)
     if guest.created and not done.status:
         guest.name = given.get("name") or given.get("hostname") or guest.name
     if done.status or guest.kind != "vm":

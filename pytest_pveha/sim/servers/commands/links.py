@@ -44,6 +44,9 @@ def _ip(call: Invocation) -> Result:
             return Result(out=f"{json.dumps([_route(facts, address)])}\n")
         case ["route", "show", "table", "all"]:
             return Result(out=f"default via {ROUTER} dev vmbr0 proto kernel onlink\n")
+        case ["link", "show", "master", name]:
+            added = bridges.links(facts.world, facts.node)
+            return Result(out="".join(f"{port}\n" for port, row in added.items() if row.get("master") == name))
         case ["link"] | ["link", "show"]:
             return Result(out="".join(_lines(facts).values()))
         case ["link" | "addr" as what, "show", name] | ["--json" as what, "link", "show", name]:

@@ -8,8 +8,6 @@ from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.shell import Invocation, Result
 
 _ENOENT, _EBUSY = 2, 16
-_LOAD = "# pveha-ceph-load 1\n"
-"""The first line of the only Python program that is played here."""
 
 
 @command("rbd")
@@ -35,11 +33,9 @@ def _rbd(call: Invocation) -> Result:
     return Result(until=lambda: ceph.answers(node) and pool not in ceph.io.blocked, then=run)
 
 
-@command("python3")
-def _python3(call: Invocation) -> Result:
+def load(call: Invocation) -> Result:
+    """Play the program that loads a scratch image."""
     world, node = call.facts.world, call.facts.node
-    if call.args[:2] != ["-I", "-"] or len(call.args) != 4 or not call.input.startswith(_LOAD):
-        return Result(1, err="python3: this program is not played here\n")
     ceph, verb, job = world.ceph, call.args[2], json.loads(call.args[3])
     if ceph is None or "rbd" not in call.names:
         return Result(1, err="No module named 'rados'\n")

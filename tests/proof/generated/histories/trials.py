@@ -6,6 +6,7 @@ from collections.abc import Collection
 from math import inf
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world.guest_services import has_network
 from pytest_pveha.sim.world.world import World
 from tests.oracle.signed_record import Trials
 from tests.proof.generated.histories import changes
@@ -40,7 +41,7 @@ def _migrates(world: World) -> bool:
 
 
 def cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float]]:
-    """Return each guest's seconds until its boot had ended, and until its agent responded."""
+    """Return each guest's seconds until its boot had ended, and until its agent, or else its address, responded."""
     guests = [guest for guest in world.guests.values() if node in guest.processes]
     recoveries = dict.fromkeys((guest.sid for guest in guests), inf)
     agents = {}
@@ -48,7 +49,8 @@ def cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float]]:
     for second in range(1, _PATIENCE):
         world.timeline.run_until(world.timeline.now + SECOND)
         for guest in guests:
-            if guest.agent_up and node not in guest.processes:
+            responds = guest.agent_up if guest.spec.agent else has_network(world, guest)
+            if responds and node not in guest.processes:
                 agents.setdefault(guest.sid, second)
             if not world.guest_answering(guest.vmid):
                 recoveries[guest.sid] = inf

@@ -156,7 +156,7 @@ def test_the_record_lacks_what_the_plan_has_named() -> None:
     with lasting_site(inventory) as site:
         announced = grant(site, inventory)
         ended = ordered_run(site)
-        assert announced == gaps_of(site, ended) == {"reboot", "vm:102", "pve3"}, ended.output
+        assert announced == gaps_of(site, ended) == {"reboot", "pve3"}, ended.output
         assert (ended.returncode, len(lost_masters(site.truth))) == (0, 1)
         last = site.latest
         assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)

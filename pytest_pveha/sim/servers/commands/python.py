@@ -1,0 +1,45 @@
+"""python3, for our programs on a node. Each is known by its first line; tests/daemons runs the real ones."""
+
+from __future__ import annotations
+
+import json
+
+from pytest_pveha.sim.servers.commands import rbd
+from pytest_pveha.sim.servers.commands.registry import command
+from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.world import bridges, guest_services
+from pytest_pveha.sim.world.traffic import Neighbour
+
+_LINK_LOCAL = "fe80::be24:11ff:fe00:1"
+"""A VM's firmware answers there too, while it tries to boot from the network."""
+
+
+@command("python3")
+def _python3(call: Invocation) -> Result:
+    programs = {"# pveha-ceph-load 1": rbd.load, "# pveha-neighbour 1": _neighbour}
+    is_piped = call.args[:2] == ["-I", "-"] and len(call.args) == 4
+    program = programs.get(call.input.partition("\n")[0]) if is_piped else None
+    return program(call) if program else Result(1, err="python3: this program is not played here\n")
+
+
+def _neighbour(call: Invocation) -> Result:
+    """Play the program in a copy's closed network. A report shows only ports that an earlier one has asked for."""
+    world, node, job = call.facts.world, call.facts.node, json.loads(call.args[3])
+    bridge = bridges.added(world, node).get(job["bridges"][0])
+    if bridge is not None and call.args[2] == "start":
+        bridge.neighbour = Neighbour(job["nics"])
+        return Result()
+    if bridge is None or bridge.neighbour is None:
+        return Result(1, err="[Errno 111] Connection refused\n")
+    wanted, bridge.neighbour.wanted = bridge.neighbour.wanted, job["ports"]
+    addresses, ports = [], []
+    for guest in world.guests.values():
+        plugged = [key for key, nic in bridges.nics(world, guest).items() if nic.get("bridge") in job["bridges"]]
+        is_heard = any(bridges.port_of(guest, key) in bridge.neighbour.nics for key in plugged)
+        if not is_heard or node.name not in guest.processes:
+            continue
+        own = world.points.ask("copy_address", world.network.guest_address(guest.vmid), guest)
+        addresses.append(own if own and guest_services.has_network(world, guest) else _LINK_LOCAL)
+        if own and wanted is not None:
+            ports += [port for port in guest_services.accepting(world, guest) if not wanted or port in wanted]
+    return Result(out=json.dumps({"addresses": addresses, "ports": sorted(ports)}) + "\n")

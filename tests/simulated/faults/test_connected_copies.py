@@ -1,0 +1,168 @@
+"""A copy beside its original gets a link only on a bridge that is seen to be closed. Otherwise its links stay down."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from dataclasses import asdict, replace
+
+import pytest
+
+from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.faults.backup_restore import GuestRestored, guest_restored
+from pytest_pveha.faults.catalogue import from_plan
+from pytest_pveha.faults.verbs import Faults
+from pytest_pveha.observe.copies import answers_inside, heard_from, keep_apart
+from pytest_pveha.readiness.copies import apart
+from pytest_pveha.scenario.target_needs import NEEDS, TargetSurvey
+from pytest_pveha.sim.world import bridges
+from pytest_pveha.sim.world.configs import config_of
+from tests.simulated.faults.test_closed_network import refused
+from tests.support.lasting_site import wait
+from tests.support.servers_kit import PlayingGate, shell, told
+from tests.support.standby_kit import Standby
+from tests.support.standby_site import RELEASED_CONSENT
+
+SID = "vm:101"
+MAC = "BC:24:11:00:00:07"
+
+
+class Home(Standby):
+    """A node with a VM that has no agent, and the least that a verb needs of a run."""
+
+    def __init__(self, consent=None, **guest):
+        blocks = {"standby": None, "guests": [{"id": SID, "tier": "gold"}], "consent": consent}
+        blocks["backup"] = {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
+        super().__init__(blocks, first_site=[], guests=[{"id": SID, "agent": False, **guest}])
+        self.gate, self.node = PlayingGate(self.world), self.world.nodes["pve1"]
+
+    @contextmanager
+    def break_with(self, make, *arguments, **options):
+        self.fault = make("pveha-test-1")
+        assert self.bridges == {}, "the undo must be on disk before a bridge exists"
+        self.fault.inject(self.observer)
+        yield
+
+    @property
+    def bridges(self):
+        return bridges.added(self.world, self.node)
+
+    @property
+    def plugs(self):
+        return bridges.plugs(self.world, self.world.guests[9000], self.node)
+
+    def restore(self, *, connected=True):
+        with guest_restored(Faults(self), self.site.guests[SID], connected=connected) as copy:
+            wait(self.world, 60)
+            return copy
+
+    def boot(self, copy):
+        keep_apart(self.observer, copy)
+        told(self.gate, "qm start 9000")
+        wait(self.world, 60)
+        return answers_inside(copy).ask(self.observer).verdict
+
+
+def test_a_vm_without_an_agent_responds_with_its_own_macs_and_our_name():
+    nics = {
+        "net0": f"virtio={MAC},bridge=vmbr0,firewall=1,tag=20",
+        "net1": "virtio=BC:24:11:00:00:08,bridge=vmbr0",
+        "net2": "virtio=BC:24:11:00:00:09,bridge=vmbr0,link_down=1",
+    }
+    home = Home(settings=nics | {"onboot": "1"})
+    copy = home.restore()
+    assert home.plugs == {}
+    assert home.boot(copy) == "yes"
+    [(name, bridge)] = home.bridges.items()
+    config = config_of(home.world, home.world.guests[9000])
+    assert (config["net0"], config["name"], config["onboot"]) == (f"virtio={MAC},bridge={name},tag=20", copy.tag, "0")
+    assert (home.plugs, bridge.up) == ({"net0": "closed", "net1": "closed"}, False)
+    assert heard_from(home.observer, copy, ()).ports == {22, 80}
+    assert apart(copy).ask(home.observer).verdict == "yes"
+
+
+@pytest.mark.parametrize(("point", "answer"), [("guest_boots", False), ("copy_address", "")])
+def test_firmware_is_no_sign_of_life_and_silence_no_failure(point, answer):
+    home = Home()
+    home.world.points.replace(point, lambda usual, guest: answer)
+    copy = home.restore()
+    assert home.boot(copy) == "cant_tell"
+    assert refused(answers_inside(replace(copy, patience=0)).ask, home.observer) == "restore-no-response"
+
+
+def test_the_links_stay_down_if_the_bridge_isnt_seen_to_be_closed(monkeypatch):
+    home = Home()
+    monkeypatch.setattr(bridges, "Bridge", lambda real=bridges.Bridge, **options: real(uplinks=["eno2"], **options))
+    copy = home.restore()
+    assert (copy.network, home.boot(copy), home.plugs) == (None, "cant_tell", {})
+    assert apart(copy).ask(home.observer).verdict == "yes"
+
+
+def test_no_copy_starts_on_a_bridge_that_was_opened_during_its_restore():
+    home = Home()
+    copy = home.restore()
+    next(iter(home.bridges.values())).uplinks.append("eno2")
+    with pytest.raises(PreflightRefused):
+        keep_apart(home.observer, copy)
+
+
+@pytest.mark.parametrize(
+    ("home", "connected"),
+    [
+        ({"consent": RELEASED_CONSENT}, True),
+        ({}, False),
+        ({"settings": {"net1": f"virtio={MAC},bridge=vmbr7"}}, True),
+    ],
+    ids=["released consent", "released test", "the node lacks a bridge"],
+)
+def test_no_bridge_is_created(home, connected):
+    home = Home(**home)
+    assert (home.restore(connected=connected).network, home.bridges) == (None, {})
+
+
+def test_after_a_reboot_of_its_node_the_copy_cant_start():
+    home = Home()
+    home.boot(home.restore())
+    home.world.guest_acts.gone(home.world.guests[9000], "pve1", "node dead")
+    home.bridges.clear()
+    shell(home.gate, "qm start 9000")
+    wait(home.world, 60)
+    assert not home.world.guests[9000].processes
+
+
+def test_the_undo_timer_leaves_a_copy_that_it_couldnt_stop_on_its_bridge():
+    home = Home()
+    home.boot(home.restore())
+    shell(home.gate, home.fault.dead_man(home.observer, "").undos[0].script[-1])
+    assert home.plugs == {"net0": "closed"}
+
+
+@pytest.mark.parametrize("by", ["heal", "undo timer"])
+def test_the_stored_undo_deletes_only_our_bridge(by):
+    home = Home()
+    home.boot(home.restore())
+    home.bridges["pveha000000n0"] = bridges.Bridge()
+    told(home.gate, "qm stop 9000")
+    told(home.gate, "qm destroy 9000")
+    wait(home.world, 60)
+    fault = replace(from_plan(GuestRestored.__name__, asdict(home.fault)), since=0)
+    assert fault.healed(home.observer).verdict == "no"
+    if by == "heal":
+        fault.heal(home.observer)
+    else:
+        shell(home.gate, fault.dead_man(home.observer, "").undos[0].script[-1])
+    assert (list(home.bridges), fault.healed(home.observer).verdict) == (["pveha000000n0"], "yes")
+
+
+@pytest.mark.parametrize(
+    ("home", "has_turn"),
+    [
+        ({}, True),
+        ({"consent": RELEASED_CONSENT}, False),
+        ({"consent": RELEASED_CONSENT, "agent": True}, True),
+        ({"settings": {"net0": f"virtio={MAC},bridge=vmbr0,link_down=1"}}, False),
+    ],
+)
+def test_a_vm_has_a_turn_if_its_copy_can_respond(home, has_turn):
+    home = Home(**home)
+    survey = TargetSurvey(home.inventory.model, home.observer)
+    assert (NEEDS["sign-of-life"].lacked_by(survey, SID) is None) == has_turn
