@@ -33,7 +33,7 @@ production: spare
 
 ceph: {}
 
-# A restored copy gets a VMID from this range. Its network links stay down, and the run removes it afterwards.
+# A restored copy gets a VMID from this range. It boots on a closed bridge, and the run removes it afterwards.
 backup:
   storage: pbs1
   restore: {ids: [9000, 9009], storage: local-lvm, checksum_file: /srv/fixed.bin}
@@ -54,6 +54,8 @@ simulator:
   links: 2
   shutdown_policy: migrate # Proxmox's default, conditional, stops the guests for a reboot
   watchdog: iTCO_wdt
+  guests:
+    - {id: "vm:103", agent: false} # its copy is proven by its ports
   bonds:
     bond0: {members: [eno3, eno4], mode: active-backup, carries: [guest]}
   defects: [] # flaws to plant in the site; `pveha sim defects` lists them

@@ -86,6 +86,7 @@ def _running(cluster: Path, inventory: Path) -> Iterator[Embedded]:
 def _as_simulated(inventory: Path, cluster: Path) -> str:
     """Return the text of what ``pveha init`` wrote, with the simulator in place of addresses and secrets."""
     written = by_id(data_of(inventory))
-    simulator = data_of(record_of(inventory))["simulator"] | data_of(cluster)["simulator"]
+    settings = {key: value for key, value in data_of(cluster)["simulator"].items() if key != "guests"}
+    simulator = data_of(record_of(inventory))["simulator"] | settings  # only the record has all guests
     copy = rehearsal(written, simulator) | {"site": written["site"], "evidence": written["evidence"]}
     return YamlText(Draft(copy)).inventory(_HEAD)

@@ -13,6 +13,7 @@ from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster.ha_rules import avoids
+from pytest_pveha.handles.guests.guest_devices import has_agent
 from pytest_pveha.handles.network import bonds, ring_cards
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import watchdog
@@ -141,6 +142,8 @@ def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
         guest["pool"] = row.pool
     if row.memory >= _MIB:
         guest["memory"] = f"{row.memory // _MIB} MiB"
+    if GuestId.of(sid).is_vm and sid in source.hardware and not has_agent(source.hardware[sid].config):
+        guest["agent"] = False
     if resource is None:
         guest["ha"] = False
     else:
