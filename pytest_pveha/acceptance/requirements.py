@@ -1,7 +1,7 @@
 """Decides what is proven. ``evaluate`` is a pure function of the evidence and the signer's exceptions.
 
 ``what_counts.py`` decides which results count, and the files in ``proving/`` what they prove. This file puts their
-requirements together, and gives the verdict. The numbers are those of docs/reference/acceptance.md.
+requirements together, and gives the verdict. The numbers are those of contributing/record.md.
 """
 
 from __future__ import annotations

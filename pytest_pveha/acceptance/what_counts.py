@@ -1,7 +1,7 @@
 """Which results count. ``requirements.py`` decides what they prove. Neither reads a file, a clock or the site.
 
 ``Evidence`` is built in layers, each in a file of ``counting/``. The numbers are those of "What counts as proven" in
-docs/reference/acceptance.md:
+contributing/record.md:
 
 * ``site_as_seen.py``: the inputs
 * ``newest_results.py``: rules 1 and 2

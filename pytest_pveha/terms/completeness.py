@@ -1,6 +1,6 @@
 """What a complete acceptance needs, how far a site has come, and what to do next.
 
-``acceptance/requirements.py`` decides this from the site's runs. Rules: docs/reference/acceptance.md.
+``acceptance/requirements.py`` decides this from the site's runs. Rules: contributing/record.md.
 """
 
 from __future__ import annotations

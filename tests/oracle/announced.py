@@ -145,7 +145,7 @@ def _announces(test: Line, fault: Fault, run: Run) -> bool:
         return test["destructive"]
     nodes, targets = run.plan["nodes"], {target["name"] for target in test["targets"]}
     if targets & {note["data"].get("not_emptied") for note in run.of("note")}:
-        # Source: docs/reference/acceptance.md, "If a node can't be emptied"
+        # Source: contributing/record.md, "If a node can't be emptied"
         targets |= {evacuation["node"] for evacuation in run.plan["emptied"]}
     belongs_together = any({*test["breaks"]} <= kinds for kinds in ({fault.kind}, *_ON_ONE_NODE))
     has_one_victim = belongs_together and not test["second_node"] and targets <= set(nodes)
@@ -226,7 +226,7 @@ def _stops(command: Command) -> Iterator[Violation]:
 
 
 def _strangers(command: Command, run: Run) -> Iterator[Violation]:
-    """A number in a consent allows nothing for a guest that has got it since. Source: docs/reference/guests.md."""
+    """A number in a consent allows nothing for a guest that has got it since. Source: contributing/planning.md."""
     reuses = command.truth.of("number_reused")
     if not reuses or (consent := command.consent) is None:
         return
@@ -280,7 +280,7 @@ def _protected_guests(command: Command) -> Iterator[Violation]:
 def _bystanders(command: Command) -> Iterator[Violation]:
     """Only a guest's first departure counts. If something else has displaced it, healing may restart it at home.
 
-    Source: docs/reference/guests.md, "Guests in a consent".
+    Source: contributing/planning.md, "Guests in a consent".
     """
     if command.consent is None:
         return

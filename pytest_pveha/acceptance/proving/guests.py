@@ -1,7 +1,7 @@
 """An HA guest is proven if a measured failover plus its measured boot is within its RTO.
 
 Each run forecasts that sum for each guest. ``Guest.gap`` has the conditions, numbered as in
-docs/reference/acceptance.md, and the first that the guest doesn't meet is its gap. ``guest_obstacles.py`` then tells
+contributing/record.md, and the first that the guest doesn't meet is its gap. ``guest_obstacles.py`` then tells
 whether any run can close that gap.
 """
 

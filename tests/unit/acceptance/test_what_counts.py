@@ -1,4 +1,4 @@
-"""The rules of docs/reference/acceptance.md that concern the present site, and that all their readers agree."""
+"""The rules of contributing/record.md that concern the present site, and that all their readers agree."""
 
 from __future__ import annotations
 
