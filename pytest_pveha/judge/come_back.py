@@ -1,6 +1,6 @@
 """Answers for each production guest whether it would come back, and in time, if its node lost power.
 
-Method: docs/explanation/come-back.md.
+Method: contributing/judging.md.
 """
 
 from __future__ import annotations

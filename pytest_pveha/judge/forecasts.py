@@ -1,6 +1,6 @@
 """Compare the forecast that the run wrote before a node's loss with what it then saw.
 
-Method: docs/explanation/forecast.md.
+Method: contributing/judging.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The two parts of a recovery that a run measured: the cluster's failover, and each guest's own boot.
 
-Method: docs/explanation/come-back.md.
+Method: contributing/judging.md.
 
 A *stay* is the time for which one process of a guest ran, with bounds for its begin and end (mono ns). A *copy* is a
 guest that was restored from its backup.
