@@ -466,7 +466,7 @@ def _own_bridges(observer: Observer, choice: Choice, tag: str) -> tuple[tuple[st
 def _known_hosts(choice: Choice) -> set[str]:
     """Return where the copy may answer: the addresses in its configuration, and those of its original's probes."""
     guest = choice.guest
-    hosts = {probe.target for probe in (*guest.probes, *guest.slow_ports)}
+    hosts = {probe.target for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded}
     hosts.update(host.address for host in guest.hosts)
     return hosts | services.configured(choice.contents.settings)
 

@@ -71,5 +71,5 @@ def _probed_ports(site: Site, sid: str) -> frozenset[int]:
     ports: set[int] = set()
     for guest in (*site.guests, *site.without_ha):
         if guest.sid == sid:
-            ports.update(probe.port for probe in (*guest.probes, *guest.slow_ports))
+            ports.update(probe.port for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded)
     return frozenset(ports)

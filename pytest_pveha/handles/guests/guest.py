@@ -35,6 +35,11 @@ class TcpProbe:
         """The host to ask now."""
         return self.moved.get(self.host, self.host)
 
+    @property
+    def is_forwarded(self) -> bool:
+        """Whether it asks the test machine itself, as with an SSH tunnel. The guest's own port may be another."""
+        return self.host in ("localhost", "::1") or self.host.startswith("127.")
+
 
 @dataclass(frozen=True, slots=True)
 class Guest:

@@ -11,12 +11,15 @@ from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import GuestRestored, guest_restored
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.faults.verbs import Faults
+from pytest_pveha.handles.guests.guest import Guests, TcpProbe
 from pytest_pveha.observe.copies import answers_inside, heard_from, keep_apart
+from pytest_pveha.readiness.booted_copies import boot_ends
 from pytest_pveha.readiness.copies import apart
 from pytest_pveha.scenario.target_needs import NEEDS, TargetSurvey
 from pytest_pveha.sim.world import bridges
 from pytest_pveha.sim.world.configs import config_of
 from tests.simulated.faults.test_closed_network import refused
+from tests.support.fake_site import FakeObserver
 from tests.support.lasting_site import wait
 from tests.support.servers_kit import PlayingGate, shell, told
 from tests.support.standby_kit import Standby
@@ -78,6 +81,24 @@ def test_a_vm_without_an_agent_responds_with_its_own_macs_and_our_name():
     assert (home.plugs, bridge.up) == ({"net0": "closed", "net1": "closed"}, False)
     assert heard_from(home.observer, copy, ()).ports == {22, 80}
     assert apart(copy).ask(home.observer).verdict == "yes"
+
+
+@pytest.mark.parametrize(
+    ("host", "port", "tried", "warning"),
+    [("10.1.2.3", 80, {80}, []), ("10.1.2.3", 5432, {5432}, ["copy-ports-closed"]), ("127.0.0.1", 2280, set(), [])],
+    ids=["open", "shut", "forwarded"],
+)
+def test_the_ports_of_its_probes_are_tried_and_a_shut_one_only_warns(host, port, tried, warning):
+    home = Home()
+    probed = replace(home.site.guests[SID], probes=(TcpProbe(host, port),))
+    home.site = replace(home.site, guests=Guests([probed]))
+    home.observer = FakeObserver(home.site)
+    copy = home.restore()
+    assert (copy.offer.ports, home.boot(copy)) == (tried, "yes")
+    if tried:
+        findings = boot_ends(replace(copy, patience=3)).ask(home.observer).findings
+        assert [finding.code for finding in findings if finding.level == "warning"] == warning
+        assert len(findings) == len(warning)
 
 
 @pytest.mark.parametrize(("point", "answer"), [("guest_boots", False), ("copy_address", "")])
