@@ -37,7 +37,7 @@ def record_needs(status: Status) -> RecordNeeds:
     return RecordNeeds(
         master_turns=_master_turns(status),
         stands_for={node: _with_its_hardware(site, node, lasting_nodes) for node in site.nodes},
-        restores=frozenset(lacking_restores | expiring_boots),
+        restores=frozenset(lacking_restores | (expiring_boots - site.inventory.may_restart)),
         lasting_boots=frozenset(proven_guests - expiring_boots),
     )
 

@@ -29,7 +29,7 @@ from pytest_pveha.run.planning.permission_options import asked_permissions
 from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_spared, with_test_guests, without_network
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials, without_needless
-from pytest_pveha.run.planning.unseen_needs import left_out_by_trials, tried_without_loss
+from pytest_pveha.run.planning.unseen_needs import left_out_by_trials, tried_without_loss, untried_hardware
 from pytest_pveha.run.selection import acceptance, preset, rest
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest
@@ -66,7 +66,7 @@ class PinnedTests:
         self.turns = turns.Turns()
         """What an update does with each node, once its tests are arranged."""
         if update is not None:
-            inventory = replace(inventory, updating=True, kept_out=update.earlier.kept_out)
+            inventory = replace(inventory, updating=True, renewing=update.renews, kept_out=update.earlier.kept_out)
         if self._new_consent:
             inventory = replace(inventory, asks_for_consent=True, asked_for=asked_permissions(config))
         self.inventory = inventory = replace(inventory, chosen=config.getoption(OPTION))
@@ -167,7 +167,7 @@ class PinnedTests:
 
     def _pinned(self, tests: list[SuiteTest], site: Site, known: DecisionFacts, *, one_run: bool) -> Pins:
         """Give each test its node. The tests of one run must also fit the price that the consent allows."""
-        pins = self._pins(site, known)
+        pins = self._pins(site, known, self._to_restart(known.history.agenda))
         pins.give(tests)
         return self._affordable(pins, tests, site) if one_run else pins
 
@@ -236,11 +236,13 @@ class PinnedTests:
                 self.turns = turns.decide(facts, software, update, needs.master_turns, new_consent=self._new_consent)
                 if update.renews:
                     possible = [test for test in tests if test not in left_out]
-                    chosen = renewal.arrange(possible, self.turns, update, needs)
+                    restores = needs.restores | untried_hardware(self.staging)
+                    chosen = renewal.arrange(possible, self.turns, update, replace(needs, restores=restores))
                 else:
                     nodes = self.turns.nodes
                     chosen = Renewal(turns.with_nodes(tests, nodes, facts, update, new_consent=self._new_consent))
-                pins = replace(self._pins(site, facts), chosen=chosen.on_nodes)
+                restarts = self._restarts_without(needs.lasting_boots)
+                pins = replace(self._pins(site, facts, restarts), chosen=chosen.on_nodes)
                 pins.give(list(chosen.on_nodes))
         except PvehaError as error:
             self._trouble = error
@@ -258,9 +260,11 @@ class PinnedTests:
             taken_over=update.earlier.left,
             awaits_repair=update.earlier.awaits_repair,
             wait=turns.wait_after_first(self.turns, update),
+            any_order=needs.is_worst_case,
+            later_faults=chosen.later_faults,
         )
         self._note_uses_of_test_guests(kept)
-        return kept, left_out
+        return kept, left_out | pins.left_out
 
     def _beyond_an_update(self, tests: Sequence[SuiteTest]) -> dict[SuiteTest, Finding]:
         """Return the acceptance's tests that can't spare production, or that the consent lacks, each with why."""
@@ -287,7 +291,7 @@ class PinnedTests:
             return False
         return any(why.code in NOT_GRANTED for why in test.pin.refused) or not granted(test, self.inventory)
 
-    def _pins(self, site: Site, known: DecisionFacts) -> Pins:
+    def _pins(self, site: Site, known: DecisionFacts, restarts: frozenset[str]) -> Pins:
         """Return the ``Pins`` that will give the tests their nodes, set up by the options and the consent.
 
         On a simulated site without a consent, guests may be shut down, unless the plan proposes a consent that doesn't
@@ -302,7 +306,7 @@ class PinnedTests:
             site,
             test_guests,
             assume_shutdowns=asks_for_shutdowns or not self._new_consent,
-            allowed=Allowance(self.inventory.may_stop_for_memory, self._to_restart(known.history.agenda)),
+            allowed=Allowance(self.inventory.may_stop_for_memory, restarts),
             failed_shutdowns=known.history.agenda.failed_shutdowns if follows_the_record else None,
         )
         consent_is_unwritten = self._new_consent or self.inventory.model.consent is None
@@ -321,6 +325,18 @@ class PinnedTests:
             return self.inventory.may_restart
         needed_anyway = left_out_by_trials(self.staging, agenda.timed_boots - agenda.proven_guests)
         return self.inventory.may_restart - (agenda.timed_boots - needed_anyway)
+
+    def _restarts_without(self, lasting_boots: frozenset[str]) -> frozenset[str]:
+        """Return the VMs that restart in an update. It reopens what a restart has shown on a recovery node."""
+        return self.may_restart - (lasting_boots - left_out_by_trials(self.staging, lasting_boots))
+
+    @property
+    def may_restart(self) -> frozenset[str]:
+        """The VMs whose restart may replace their restore.
+
+        In an update, one whose hardware no test guest can have may not: its boot on the old software would count.
+        """
+        return self.inventory.may_restart - (untried_hardware(self.staging) if self._update else frozenset())
 
     @property
     def trouble(self) -> str:

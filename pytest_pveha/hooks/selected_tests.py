@@ -31,6 +31,7 @@ from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.site_facts.guest_systems import identities
 from pytest_pveha.results.history import History, history, plain
+from pytest_pveha.run import approval
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning import watchdogs
@@ -82,6 +83,7 @@ from pytest_pveha.terms.purposes import (
     ACCEPTANCE,
     NIGHT,
     OF_ACCEPTANCES,
+    OF_UPDATES,
     QUICK,
     SCOPES,
     UPDATE,
@@ -201,7 +203,7 @@ class SelectedTests:
 
     @property
     def _renews_in_update(self) -> bool:
-        return self._inventory is not None and self._inventory.updating and acceptance.is_chosen(self._config)
+        return self._inventory is not None and self._inventory.renewing
 
     @property
     def _only_lists(self) -> bool:
@@ -280,11 +282,11 @@ class SelectedTests:
         The quick preset takes one. Otherwise the restore budget decides; without one, an acceptance takes every guest,
         and another run one of each tier. ``typed`` is the command line's words, which may name further guests.
         """
-        inventory = self._inventory
-        assert inventory is not None
+        assert self._pinned is not None
+        inventory = self._pinned.inventory
         is_acceptance, has_typed = acceptance.is_chosen(self._config), bool(typed.strip())
         # an acceptance times each guest's boot, by its restart if that is permitted, and otherwise by its restore
-        restarting = inventory.may_restart if is_acceptance and not has_typed else frozenset()
+        restarting = self._pinned.may_restart if is_acceptance and not has_typed else frozenset()
         # so these need no restore, unless the record lacks it, as after a rejection
         needless = {sid for sid in restarting if not is_due(sid, test, history.agenda)}
         # leave them out, as long as another guest remains to be restored
@@ -725,8 +727,7 @@ class SelectedTests:
         earlier_runs = self._history
         with self._progress.busy("choosing the nodes, and planning the moves of production"):
             if self._pinned.inventory.updating:
-                needs = record_needs(self.status) if self._renews_in_update else RecordNeeds()
-                kept, left_out_tests = self._pinned.arrange_update(tests, earlier_runs, needs)
+                kept, left_out_tests = self._pinned.arrange_update(tests, earlier_runs, self._record_needs())
             else:
                 kept, left_out_tests = self._pinned.arrange(
                     tests, earlier_runs, reorder=self.campaign is None, one_run=one_run
@@ -735,6 +736,19 @@ class SelectedTests:
             applies = reason.verdict != why.NOT_APPLICABLE.verdict
             self._left_out["not granted" if applies else "not applicable"].append(test.row(reason))
         return kept
+
+    def _record_needs(self) -> RecordNeeds:
+        """Return what the record needs of this update. A standing consent and its signature cover any later one too."""
+        inventory = self._inventory
+        if inventory is None or not inventory.renewing:
+            return RecordNeeds()
+        needs, consent = record_needs(self.status), inventory.model.consent
+        stays_standing = consent is not None and consent.purpose in OF_UPDATES and consent.window is not None
+        is_standing = stays_standing or self._config.getoption("--pveha-plan-standing")
+        is_for_approval = self._asks_for_consent or (only_plans(self._config) and approval.needed(inventory))
+        if is_standing and is_for_approval:
+            return needs.at_worst(guest.id for guest in inventory.model.ha_guests)
+        return needs
 
     @property
     def unstaged(self) -> str:

@@ -48,6 +48,8 @@ class InventoryFile:
     """The test guests on nodes that the consent doesn't name. They measure Ceph, and no test is aimed at them."""
     updating: bool = False
     """Whether the present plan or run is that of ``pveha update``."""
+    renewing: bool = False
+    """Whether that update renews the acceptance record."""
     kept_out: str = ""
     """The node that the update which it continues has left in maintenance."""
     found: Found | None = None
@@ -194,7 +196,7 @@ class InventoryFile:
     @property
     def may_restart(self) -> frozenset[str]:
         """Return the VMs that restart in place of a live migration. Only tests that spare production need that."""
-        if self.updating or not never_crashes(self.production):
+        if (self.updating and not self.renewing) or not never_crashes(self.production):
             return frozenset()
         consent = self.model.consent
         return self.asked_for.restart.union(consent.restart_once if consent else ()) - self.must_keep_running

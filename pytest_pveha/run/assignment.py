@@ -57,6 +57,10 @@ class Staging:
     """Whether that update has a bad node. Trials on all nodes would fail, although the command may repair it."""
     wait: float = 0.0
     """Seconds for which the update watches production on its first node."""
+    any_order: bool = False
+    """Whether the plan is also for later updates, in which another node comes last and gets the classic tests."""
+    later_faults: frozenset[str] = frozenset()
+    """The families of the faults that the update leaves to the run which finishes it."""
     later_turns: tuple[Evacuation, ...] = ()
     """How later runs will empty the other nodes, if a consent is being asked for."""
     without_turn: tuple[Finding, ...] = ()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -60,7 +60,13 @@ class RecordNeeds:
     restores: frozenset[str] = frozenset()
     """The guests that need a restore."""
     lasting_boots: frozenset[str] = frozenset()
-    """The VMs that may restart, and needn't."""
+    """The guests whose boot needn't be timed again."""
+    is_worst_case: bool = False
+    """Whether these are the needs of any later update, for which a standing consent must suffice too."""
+
+    def at_worst(self, guests: Iterable[str]) -> RecordNeeds:
+        """Return the needs if every node must be lost, and each of these guests' boots must be timed."""
+        return RecordNeeds(self.master_turns, restores=frozenset(guests), is_worst_case=True)
 
 
 def has_another_kernel(before: Mapping[str, str], after: Mapping[str, str]) -> bool:

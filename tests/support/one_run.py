@@ -11,7 +11,22 @@ from ruamel.yaml import YAML
 from tests import oracle
 from tests.proof.generated.first_nights import LIMIT, access, signed
 from tests.support.lasting_site import SITE, LastingSite
+from tests.support.spared_site import SPARE
 from tests.support.warm_start import Ended, run_pytest
+
+GUESTS = [{"id": "vm:101", "node": "pve1"}, {"id": "vm:102", "node": "pve2"}, {"id": "ct:103", "node": "pve3"}]
+
+
+def small_site(**simulator: object) -> dict[str, Any]:
+    return SPARE | {
+        "site": {"name": "small", "probes_per_second": 3},
+        "cluster": {"name": "small"},
+        "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
+        "find_guests": {"tier": "gold"},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
+        "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min"},
+        "simulator": {"links": 2, "boot_seconds": 40, "shutdown_policy": "migrate", "guests": GUESTS, **simulator},
+    }
 
 
 def init(site: LastingSite) -> dict[str, Any]:
@@ -55,3 +70,14 @@ def gaps_of(site: LastingSite, ended: Ended) -> set[str]:
     assert pdf.read_bytes().startswith(b"%PDF")
     requirements = json.loads(pdf.with_suffix(".json").read_text())["completeness"]["requirements"]
     return {requirement["id"] for requirement in requirements if requirement["state"] != "proven"}
+
+
+def lost_masters(truth: list[dict[str, Any]]) -> list[str]:
+    """Return the nodes that were without power when another one became CRM master."""
+    off, lost = "", []
+    for event in truth:
+        if event["kind"] in ("power_off", "power_on"):
+            off = event["node"] if event["kind"] == "power_off" else ""
+        elif event["kind"] == "master" and off:
+            lost.append(off)
+    return lost

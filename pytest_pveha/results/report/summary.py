@@ -189,9 +189,9 @@ def _words_of_tests(verdict: StoredVerdict) -> list[str]:
 
 
 def _answer(run: StoredRun, names: GuestNames) -> Answer | None:
-    """Return what the run means for the site's owner. An update has no such answer, and neither has a dirty site."""
+    """Return what the run means for the site's owner. A dirty site has no answer, nor has an update without record."""
     verdict = run.verdict
-    if verdict.is_watched or verdict.is_steered or verdict.verdict == "dirty":
+    if verdict.is_watched or (verdict.is_steered and not run.environment.record) or verdict.verdict == "dirty":
         return None
     if run.completeness is None and not any(test.phases for test in verdict.tests):  # it has broken nothing
         return None

@@ -96,7 +96,7 @@ class Planner:
         if empties_nodes(self._inventory.production) and not known.scene.connected:
             return document
         # the run will choose its nodes anew, unless they are an update's
-        nodes_may_change = only_plans(self._config) and not staging.update
+        nodes_may_change = only_plans(self._config) and (staging.any_order or not staging.update)
         its_price = self.price(tests, known, pace, decisions, staging, nodes_may_change=nodes_may_change)
         priced = replace(document, price=its_price)
         if not self._proposes_consent or not staging.later_turns:

@@ -285,6 +285,7 @@ class Preview:
             only=self._config.getoption(NODE_OPTION),
             hands_over=findings.hands_over,
             standing=self._standing_window,
+            later_faults=self._asked.staging.later_faults,
             own_tests={acceptance.own_name(test) for test in acceptance.with_own_faults(self._tests)},
         )
         return proposed_consent(self._inventory, findings.document, findings.scene, request)

@@ -54,6 +54,8 @@ class ConsentRequest:
     """The recurring window, if the consent is also for the runs of the coming year."""
     own_tests: Collection[str] = ()
     """The names of the site's own tests that add a fault."""
+    later_faults: Collection[str] = ()
+    """The families of faults that only the run which finishes an update injects."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +213,7 @@ def _possible_targets(inventory: InventoryFile, plan: RunPlan, request: ConsentR
     if request.standing or has_unbound_roles:  # nodes get their roles anew
         hit.update(model.nodes)
     ha_guests = {guest.id for guest in model.ha_guests}
-    if hit & ha_guests:  # the next run takes other guests
+    if hit & ha_guests or GuestRestored.family in request.later_faults:  # the next run takes other guests
         hit |= ha_guests
     # the consent names a test guest's node in its place
     return (hit - inventory.own_ids) | {guest.node for guest in plan.test_guests}
@@ -245,7 +247,7 @@ def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest, al
     if _restores_without_room(plan):
         families.add(GuestRestored.family)
     families.update(trial.consent for trial in plan.trials)
-    families.update(also)
+    families.update(also, request.later_faults)
     return tuple(family for family in FAULT_KINDS if family in families)
 
 

@@ -91,6 +91,11 @@ def left_out_by_trials(staging: Staging, sids: frozenset[str]) -> frozenset[str]
     return sids.intersection(sid for trial in _untried(staging) for sid in trial.guests)
 
 
+def untried_hardware(staging: Staging) -> frozenset[str]:
+    """Return the VMs with hardware that no test guest can have. Only their own boot shows it, or their copy's."""
+    return frozenset(sid for trial in _untried(staging) if trial.what == "hardware" for sid in trial.guests)
+
+
 def _untried(staging: Staging) -> Iterator[Trial]:
     for trial in staging.trials:
         if isinstance(trial, NetworkTrial | HardwareTrial):

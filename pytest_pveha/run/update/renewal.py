@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import count
 from typing import Final
 
 from pytest_pveha.run.selection import acceptance
@@ -31,6 +32,8 @@ class Renewal:
     """The tests of the emptied nodes in their order, each with its node."""
     afterwards: Sequence[SuiteTest] = ()
     """The tests that follow when production is back on the last node."""
+    later_faults: frozenset[str] = frozenset()
+    """The families of the faults that are left to the run which finishes the update."""
 
 
 def is_reset(test: SuiteTest) -> bool:
@@ -54,7 +57,7 @@ def arrange(tests: Sequence[SuiteTest], turns: Turns, request: UpdateRequest, ne
     last = None if turns.later else turns.nodes[-1]
     updates = {test.params["node"]: test for test in tests if is_update(test)}
     # skip the roles of the nodes that are done, because the record keeps only one result for each role
-    resets = [test for test in tests if is_reset(test)][len(request.earlier.in_state(DONE)) :]
+    places = count(1 + len(request.earlier.in_state(DONE)))
     on_nodes: dict[SuiteTest, str] = {}
     for node in turns.nodes:
         if node not in updates:
@@ -62,12 +65,21 @@ def arrange(tests: Sequence[SuiteTest], turns: Turns, request: UpdateRequest, ne
         on_nodes[updates[node]] = node
         if node == last:
             on_nodes |= dict.fromkeys(_of_last_node(tests, node), node)
-        elif resets and _needs_reset(node, turns, request, needs):
-            on_nodes[resets.pop(0)] = node
-    return Renewal(on_nodes, _afterwards(tests, needs) if last else ())
+        elif _needs_own_loss(node, turns, request, needs):
+            on_nodes |= dict.fromkeys(_sudden_loss(tests, node, next(places)), node)
+    if last is None:
+        return Renewal(on_nodes, later_faults=frozenset().union(*(test.footprint.families for test in tests)))
+    return Renewal(on_nodes, _afterwards(tests, needs))
 
 
-def _needs_reset(node: str, turns: Turns, request: UpdateRequest, needs: RecordNeeds) -> bool:
+def _sudden_loss(tests: Sequence[SuiteTest], node: str, place: int) -> list[SuiteTest]:
+    """Return the node's reset in the role ``other-PLACE``, or else the tests of its power loss."""
+    possible = [test for test in tests if place_of(test.role) == place and not test.barred_from(node)]
+    resets = [test for test in possible if is_reset(test)]
+    return resets or [test for test in possible if EVENT in test.fixtures]
+
+
+def _needs_own_loss(node: str, turns: Turns, request: UpdateRequest, needs: RecordNeeds) -> bool:
     """Return whether the node needs a sudden loss: as the update's first, or because the last can't stand for it."""
     is_first = node == turns.nodes[0] and not request.earlier.has_done_a_node
     if is_first or request.fence == EVERY or turns.later:  # the last node isn't known yet
@@ -96,7 +108,10 @@ def _afterwards(tests: Sequence[SuiteTest], needs: RecordNeeds) -> list[SuiteTes
 def announcement(on_nodes: Mapping[SuiteTest, str], turns: Turns) -> Iterator[str]:
     """Yield what the plan and the run say about the renewal."""
     if reset_nodes := [node for test, node in on_nodes.items() if is_reset(test)]:
-        yield f"Its watchdog resets {listed(reset_nodes)} while empty."
+        yield f"A watchdog resets {listed(reset_nodes)} while empty."
+    cut_nodes = {node: None for test, node in on_nodes.items() if EVENT in test.fixtures and place_of(test.role)}
+    if cut_nodes:
+        yield f"It has HA fence {listed(list(cut_nodes))} while empty, because the watchdog's test can't run there."
     if turns.later:
         yield "The run that updates the last node renews the acceptance record."
     elif turns.nodes:

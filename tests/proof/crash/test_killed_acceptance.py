@@ -14,10 +14,9 @@ import pytest
 
 from tests.proof.crash import killed_acceptance
 from tests.proof.crash.killed_acceptance import HANGS, LINES, POINTS
-from tests.simulated.cli.commands.test_one_run import small_site
 from tests.support import time_budget
 from tests.support.lasting_site import lasting_site
-from tests.support.one_run import grant
+from tests.support.one_run import grant, small_site
 
 
 @pytest.mark.proof

@@ -6,8 +6,8 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.proof.generated.first_nights import LIMIT
-from tests.simulated.cli.commands.test_one_run import small_site
 from tests.support.lasting_site import SITE, lasting_site
+from tests.support.one_run import small_site
 
 OWN = """import pytest
 @pytest.mark.destructive(breaks="link-loss")

@@ -10,9 +10,8 @@ import pytest
 from ruamel.yaml import YAML
 
 from tests.proof.generated.first_nights import LIMIT, signed
-from tests.simulated.cli.commands.test_one_run import small_site
 from tests.support.lasting_site import SITE, lasting_site
-from tests.support.one_run import gaps_of, ordered_run
+from tests.support.one_run import gaps_of, ordered_run, small_site
 from tests.support.spared_site import crashes, moves
 
 pytestmark = pytest.mark.slow

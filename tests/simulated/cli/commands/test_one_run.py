@@ -5,17 +5,15 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from typing import Any
 
 import pytest
 
 from tests.support.lasting_site import SITE, LastingSite, lasting_site
-from tests.support.one_run import add_to_consent, gaps_of, grant, init, ordered_run
-from tests.support.spared_site import SPARE, crashes, moves
+from tests.support.one_run import GUESTS, add_to_consent, gaps_of, grant, init, lost_masters, ordered_run, small_site
+from tests.support.spared_site import crashes, moves
 
 pytestmark = pytest.mark.slow
 
-GUESTS = [{"id": "vm:101", "node": "pve1"}, {"id": "vm:102", "node": "pve2"}, {"id": "ct:103", "node": "pve3"}]
 OWN_TEST = """
 import pytest
 
@@ -63,18 +61,6 @@ def failing(site):
 """
 
 
-def small_site(**simulator: object) -> dict[str, Any]:
-    return SPARE | {
-        "site": {"name": "small", "probes_per_second": 3},
-        "cluster": {"name": "small"},
-        "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
-        "find_guests": {"tier": "gold"},
-        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
-        "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min"},
-        "simulator": {"links": 2, "boot_seconds": 40, "shutdown_policy": "migrate", "guests": GUESTS, **simulator},
-    }
-
-
 def window_ends(site: LastingSite, plugin: str, after: str) -> tuple[str, ...]:
     """Return pytest's options for a window that ends after that test. A simulated site has none of its own."""
     (site.folder / f"{plugin}.py").write_text(SHORT_WINDOW.format(after=after))
@@ -88,17 +74,6 @@ def verdicts(site: LastingSite) -> dict[str, str]:
 
 def trials_of_all_nodes(site: LastingSite) -> list[str]:
     return [name.removesuffix("_trial[all]") for name in verdicts(site) if name.endswith("_trial[all]")]
-
-
-def lost_masters(truth: list[dict[str, Any]]) -> list[str]:
-    """Return the nodes that were without power when another one became CRM master."""
-    off, lost = "", []
-    for event in truth:
-        if event["kind"] in ("power_off", "power_on"):
-            off = event["node"] if event["kind"] == "power_off" else ""
-        elif event["kind"] == "master" and off:
-            lost.append(off)
-    return lost
 
 
 def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
