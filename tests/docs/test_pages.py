@@ -104,7 +104,8 @@ def ours(program: str) -> Iterator[tuple[str, list[str]]]:
     """Where the pages tell the reader to type this program, with which words."""
     for page in PAGES:
         for command in commands(page.read_text(encoding="utf-8")):
-            words = command.split("     ")[0].removeprefix(".venv/bin/").split()  # a remark may stand to the right
+            typed = command.split("     ")[0].removeprefix(".venv/bin/")  # a remark may stand to the right
+            words = re.findall(r'"[^"]*"|\S+', typed)
             if words and words[0] == program:
                 yield name(page), [word for word in words[1:] if word != "…"]
 
