@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.acceptance.rows import Lowered, Relaxed, stamp
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
+from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json, tier_of_test_guest
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import ChangedLevel, StoredVerdict
 from pytest_pveha.results.report.values import Claim, Outcome
+from pytest_pveha.terms.found_guests import WITHOUT_HA, found_from_json
 from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.replaced_guests import is_replaced
 
 _FLOORS: Final = ("fence_margin", "migrate_before_reboot")
 """The objectives that ask less when their value falls."""
@@ -48,14 +51,34 @@ def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed
     rows = []
     # the present inventory's objectives come last, and have no run
     objectives = [*map(_objectives, runs), as_json(inventory)]
-    for run, (older, newer) in zip([*runs[1:], None], pairwise(objectives), strict=True):
-        for change in _changes(older, newer):
+    for last_run, run, (older, newer) in zip(runs, [*runs[1:], None], pairwise(objectives), strict=True):
+        for change in _changes(_without(older, _replaced_guests(last_run, run, inventory)), newer):
             if change.relaxes:
                 rows.append(Relaxed(change.name, change.old, change.new, _UNITS.get(change.key, "s"), **stamp(run)))
     # a claim with the same two limits would repeat one of these rows
     old_values, new_values = {row.old for row in rows}, {row.new for row in rows}
     of_claims = [row for row in _relaxed_claims(runs) if row.old not in old_values or row.new not in new_values]
     return rows + of_claims
+
+
+def _replaced_guests(older: SourceRun, newer: SourceRun | None, inventory: InventoryFile) -> set[str]:
+    """Return the guests whose numbers belong to others in the newer run, or else today. They have left no promise."""
+    then = found_from_json(older.entry.guests) or {}
+    now = (found_from_json(newer.entry.guests) if newer else inventory.found) or {}
+    replaced = set()
+    for sid in then.keys() & now.keys():
+        identities = older.entry.identities.get(sid, ""), newer.entry.identities.get(sid, "") if newer else ""
+        # between runs, we know only the name of a guest without HA
+        is_other_by_name = not all(identities) and now[sid].state == WITHOUT_HA and then[sid].name != now[sid].name
+        if is_replaced(*identities) or is_other_by_name:
+            replaced.add(sid)
+    return replaced
+
+
+def conceded(relaxed_rows: Iterable[Json], lowered_rows: Iterable[Json]) -> tuple[str, ...]:
+    """Return a text for each of a record's rows. It stays the same when a first run has had that concession."""
+    objectives = [f"{row['objective']}: {row['new']}" for row in relaxed_rows]
+    return (*objectives, *(row["code"] for row in lowered_rows if row["in_force"]))
 
 
 def tightened(result: Result, objectives: Mapping[str, Any]) -> list[str]:
@@ -130,9 +153,12 @@ def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Lowered
 
 def _objectives(run: SourceRun) -> Mapping[str, Any]:
     """Return the objectives that the run recorded, without the tiers of its test guests."""
-    recorded = run.objectives
-    guests = {guest: tier for guest, tier in mapping(recorded.get("guests")).items() if guest not in run.test_guests}
-    return {**recorded, "guests": guests} if "guests" in recorded else recorded
+    return _without(run.objectives, run.test_guests)
+
+
+def _without(objectives: Mapping[str, Any], guests: Collection[str]) -> Mapping[str, Any]:
+    tiers = {guest: tier for guest, tier in mapping(objectives.get("guests")).items() if guest not in guests}
+    return {**objectives, "guests": tiers} if "guests" in objectives else objectives
 
 
 def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
+from dataclasses import asdict
 
 from pytest_pveha.acceptance.changes import differences
-from pytest_pveha.acceptance.concessions import lowered, relaxed
+from pytest_pveha.acceptance.concessions import conceded, lowered, relaxed
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.rows import Continuation, EarlierRecord
 from pytest_pveha.results.comparison.changes import updates
@@ -34,14 +36,13 @@ def _was_complete(earlier: EarlierRecord) -> bool:
 
 
 def _concedes_more(status: Status, earlier: EarlierRecord) -> bool:
-    """Return whether an exception, a waiver, a relaxed objective or a lowered level may be new since that record."""
+    """Return whether an exception, a waiver, a relaxed objective or a lowered level is new since that record."""
     site = status.evidence
     for needed in status.having(State.EXCEPTED):
         if earlier.states.get(needed.id) != State.EXCEPTED or needed.exception not in (None, *earlier.exceptions):
             return True
-    known_runs = {run.id for run in site.runs if run.folder <= earlier.last_run}
-    concessions = [*relaxed(site.runs, site.inventory), *lowered(site.runs, site.inventory)]
-    return any(row.run not in known_runs for row in concessions)
+    now = conceded(map(asdict, relaxed(site.runs, site.inventory)), map(asdict, lowered(site.runs, site.inventory)))
+    return bool(Counter(now) - Counter(earlier.concessions))
 
 
 def _other_requirements(status: Status, earlier: EarlierRecord) -> Iterator[str]:

@@ -10,6 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
+from pytest_pveha.acceptance.concessions import conceded
 from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.errors import EvidenceError
@@ -83,6 +84,7 @@ def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
             exceptions=exceptions,
             software=content["software"],
             states={row["id"]: row["state"] for row in content["completeness"]["requirements"]},
+            concessions=conceded(content.get("relaxed", ()), content.get("lowered", ())),
         )
     return None
 

@@ -185,10 +185,13 @@ class EarlierRecord:
     software: Mapping[str, str] = field(default_factory=dict)
     states: Mapping[str, str] = field(default_factory=dict)
     """The id of each requirement → its state."""
+    concessions: tuple[str, ...] = ()
+    """Its relaxed objectives and lowered levels; see ``conceded``."""
 
     @classmethod
     def from_json(cls, row: Json) -> EarlierRecord:
-        return cls(**{**row, "exceptions": tuple(map(AcceptedGap.from_json, row["exceptions"]))})
+        exceptions = tuple(map(AcceptedGap.from_json, row["exceptions"]))
+        return cls(**{**row, "exceptions": exceptions, "concessions": tuple(row.get("concessions", ()))})
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,8 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.logbook.evidence.manifest import RECORD, digest
 from pytest_pveha.results.history.present_site import CheckAnswer, PresentSite
 from tests.unit.acceptance.conftest import NOW, Lab
-from tests.unit.acceptance.test_completeness import spared, turn
-from tests.unit.acceptance.test_exceptions import Owner, content_of, owner
+from tests.unit.acceptance.test_completeness import answers, spared, turn
+from tests.unit.acceptance.test_exceptions import MAYBE_LATE, Owner, content_of, owner
 from tests.unit.acceptance.test_files import pages, pveha
 from tests.unit.acceptance.test_gaps import FAILURE
 from tests.unit.acceptance.test_recompute import is_confirmed
@@ -59,7 +59,9 @@ def test_only_a_new_concession_needs_another_signature(lab: Lab, owner: Owner) -
     owner.write(0)
     assert [asks_for_a_signature(1, "web"), asks_for_a_signature(2)] == [True, False]
     lab.blocks["objectives"]["tiers"]["silver"]["rto"] = "9 min"
-    assert asks_for_a_signature(3)
+    assert [asks_for_a_signature(3), asks_for_a_signature(4)] == [True, False]
+    turn(lab, "pve1", **answers(web=MAYBE_LATE))
+    assert not content_of(owner.write(5))["continues"]["needs_signature"]
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.attestation import attestation
+from pytest_pveha.acceptance.concessions import relaxed
 from pytest_pveha.acceptance.document import NODE_TIMES, document
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.overview import standing
@@ -17,6 +18,7 @@ from pytest_pveha.acceptance.requirements import ANYTHING, evaluate
 from pytest_pveha.acceptance.status import LAST_LOOK
 from pytest_pveha.faults.safety.objections import backups
 from pytest_pveha.hooks.acceptance_record import REJECTS, outlook_of
+from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.cluster import UNMANAGED
@@ -27,7 +29,7 @@ from pytest_pveha.run.present import CheckAnswer, HaGuest
 from pytest_pveha.terms import refusals
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, FoundGuest
+from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, FoundGuest, found_to_json
 from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
 from tests.unit.acceptance.test_changing_site import ISO, web_now
 from tests.unit.acceptance.test_completeness import (
@@ -171,6 +173,15 @@ def test_a_guest_that_left_ha_stays_on_the_record(complete: Lab) -> None:
     assert open_(complete, "web", **look(guests={}, found=found)) == {"vm:102": State.MISSING}
     complete.blocks["guests"] = [{"id": "vm:102", "tier": "gold", "ha": False}]
     assert open_(complete, **look(guests={}, found=found)) == {}
+
+
+@pytest.mark.parametrize(("name", "is_relaxed"), [("web", True), ("new", False)])
+def test_a_new_guest_without_ha_under_an_old_number_relaxes_nothing(lab: Lab, name: str, is_relaxed: bool) -> None:
+    lab.blocks |= {"guests": [], "find_guests": {"tier": "gold"}}
+    before = lab.inventory().with_found({"vm:102": FoundGuest(UNDER_HA, "web")})
+    lab.run(objectives=as_json(before), guests=found_to_json(before.found))
+    today = before.with_found({"vm:102": FoundGuest(WITHOUT_HA, name)})
+    assert bool(relaxed(lab.status().evidence.runs, today)) is is_relaxed
 
 
 def test_a_refusal_counts_only_if_the_cluster_caused_it(complete: Lab) -> None:
