@@ -178,7 +178,7 @@ class Consent(Block):
     """HA VMs that restart cleanly on another node in place of their live migration, once in each run that empties their
     node. That times their boot without a restore. The plan offers that."""
     max_downtime: PositiveDuration | None = None
-    """Longest total downtime of one guest in one run. A node with a higher price isn't tested."""
+    """Longest total downtime of one guest in one run. A node whose tests would exceed it isn't tested."""
     never_touch: NeverTouch = Field(default_factory=NeverTouch)
     """Targets that no fault may reach, whatever else is allowed."""
     approval: Approval | None = None
