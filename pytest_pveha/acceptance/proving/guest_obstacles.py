@@ -37,6 +37,8 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
     gap, timing = requirement.gap, BootTiming(guest, nodes.testable)
     if gap.code in (gaps.NEW_NEEDS, gaps.NEW_HARDWARE, gaps.LONGER_WAIT) and timing.is_by_restore:
         gap = replace(gap, lacks=Lack.BOOT)  # its copy tries what has changed, and no node goes down
+    elif gap.code is gaps.COPY_LACKS_SERVICES and timing.may_restart_now:
+        gap = timing.of_untimed(gaps.BOOT_UNTIMED())
     elif gap.lacks is Lack.BOOT or (gap.lacks is Lack.FORECAST and not timing.has_boot_time):
         gap = timing.of_untimed(gap)
     elif gap.lacks is Lack.NODE_TEST and not (nodes.has_one_left_to_test or guest.awaits_its_node(nodes.testable)):
@@ -83,6 +85,12 @@ class BootTiming:
         if migrates_live or self._node_test_timed_no_boot:
             return False
         return home in self.testable_nodes or home not in site.nodes
+
+    @property
+    def may_restart_now(self) -> bool:
+        """Whether it may have got the permission to restart since its boot was timed."""
+        timed_in = self.guest.boot_timed_in
+        return self._may_restart and timed_in is not None and self._may_be_timed_now(timed_in)
 
     def of_untimed(self, gap: ProofGap) -> ProofGap:
         """Return the gap of a guest whose boot must be timed, or the obstacle if no run can do that."""

@@ -13,7 +13,16 @@ from pytest_pveha.judge.forecasts import ForecastCheck, GuestCheck
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.logbook.kinds import ExpectLine, GuestOutlook, OutlookLine, RecoveryTimes, Timed, Trial
+from pytest_pveha.logbook.kinds import (
+    BootLine,
+    ExpectLine,
+    GuestOutlook,
+    OutlookLine,
+    RecoveryTimes,
+    Services,
+    Timed,
+    Trial,
+)
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.stored_run import StoredRun
@@ -215,6 +224,69 @@ def test_a_restarted_vm_is_timed_until_its_system_has_started(state: str, ended:
     ]
     assert (boot.low, boot.high > until_agent.high + 200, boot.ended) == (until_agent.low, True, ended)
     assert boot.unfinished is not ended
+
+
+ALL = Services([22, 443, 5432], compared=True)
+LACKING = Services([22, 443], compared=True, closed=[5432])
+REDUCED = Services([22, 443], compared=True)
+
+
+def offering(services: Services | None, by: str = Timed.RESTART, high: float = 41) -> RecoveryTimes:
+    return RecoveryTimes(boots={DB: Timed(20, high, "r0", by, ["pve3"], ended=True, services=services)})
+
+
+@pytest.mark.parametrize("services", [ALL, LACKING])
+def test_a_restart_lasts_until_its_last_service_although_its_probe_responds(services: Services) -> None:
+    first, *rest = accepted_run()
+    by_probe = measured(gather(chained([first, *rest]))).boots["vm:101"]
+    line = Entry("boot", BootLine("vm:101", False, ns(500), True, services).to_json(), TEST)
+    boot = measured(gather(chained([first, *rest[:-3], line, *rest[-3:]]))).boots["vm:101"]
+    assert (boot.low, boot.high > by_probe.high + 200, boot.services) == (by_probe.low, True, services)
+
+
+@pytest.mark.parametrize("by", [Timed.RESTART, Timed.COPY])
+def test_a_missing_service_leaves_the_guest_unproven_and_rejects_nothing(by: str) -> None:
+    entries = journal(offering(LACKING, by), *SHOWN)
+    assert outcome(entries) == ("accepted", "not shown", [])
+    assert "without port 5432" in come_back.rows(forecasts_of(verdict(entries)), [], {})[0].result
+
+
+@pytest.mark.parametrize(
+    ("services", "said"),
+    [
+        (ALL, "Ports 22, 443 and 5432 accepted after 41 s."),
+        (Services([22]), "Port 22 accepted after 41 s. We couldn't compare that with the original."),
+        (Services([22], True, declared=True), "Port 22 accepted after 41 s. We know only the ports of its probes."),
+        (None, "We didn't compare its ports."),
+    ],
+)
+def test_the_row_names_the_ports_or_says_that_we_saw_less(services: Services | None, said: str) -> None:
+    (row,) = come_back.rows(forecasts_of(verdict(journal(offering(services), *SHOWN))), [], {})
+    assert row.seen.splitlines()[-1] == said
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "stays"),
+    [
+        pytest.param(offering(LACKING), offering(None), LACKING, id="a probe doesn't show the lost service"),
+        pytest.param(offering(LACKING), offering(REDUCED, Timed.COPY), LACKING, id="nobody has repaired it"),
+        pytest.param(offering(LACKING), offering(ALL, Timed.COPY), ALL, id="a copy shows the repair"),
+        pytest.param(offering(LACKING, Timed.COPY), offering(ALL), ALL, id="it needed another machine"),
+        pytest.param(offering(ALL), offering(LACKING, Timed.COPY), ALL, id="a copy doesn't undo a restart"),
+        pytest.param(offering(ALL), offering(LACKING), LACKING, id="a later restart does"),
+    ],
+)
+def test_which_boot_tells_of_the_services(old: RecoveryTimes, new: RecoveryTimes, stays: Services) -> None:
+    assert updated(old, new).boots[DB].services == stays
+
+
+def test_a_probe_that_responds_early_does_not_shorten_the_boot_of_all_services() -> None:
+    for old, new in (
+        (offering(ALL, Timed.COPY, 200), offering(None)),
+        (offering(None), offering(ALL, Timed.COPY, 200)),
+    ):
+        boot = updated(old, new).boots[DB]
+        assert (boot.high, boot.shows_services) == (200, True)
 
 
 def test_a_vm_that_boots_between_two_answers_is_timed_by_the_second() -> None:

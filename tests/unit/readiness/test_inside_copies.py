@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.errors import ProtocolError, ReplyLost
 from pytest_pveha.faults.backup_restore import node_with_newest
 from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.guests import guest_system
@@ -169,6 +169,25 @@ def test_the_end_of_a_boot_is_awaited_only_if_it_can_be_seen(programs, verdict, 
     answer = boot_ends(replace(COPY, patience=600)).ask(observer)
     assert (answer.verdict, levels(answer)) == (verdict, [(warning, "warning")] if warning else [])
     assert (observer.site.clock.now().mono - began) / 1e9 == pytest.approx(waited, abs=2)
+
+
+def test_a_timers_job_that_fails_in_the_copy_is_no_lost_service() -> None:
+    original = {**LINUX, "systemctl list": (0, "certbot.service loaded inactive dead Certbot\n")}
+    failed = "certbot.service loaded failed failed Certbot\n"
+    (answer,) = answers(original, {**LINUX, "systemctl is": (1, "degraded"), "systemctl list": (0, failed)})
+    assert answer.verdict == "yes"
+
+
+def test_the_ports_show_the_boot_of_a_guest_without_systemd() -> None:
+    (answer,) = answers({"grep": LINUX["grep"]}, {"grep": [(0, HEADER + SSH), LINUX["grep"]]})
+    assert answer.verdict == "yes"
+
+
+@pytest.mark.parametrize(("ping", "error"), [(None, CannotRun), (ReplyLost("node n1 is unreachable"), ReplyLost)])
+def test_a_vm_without_env_is_no_dead_node(ping: Exception | None, error: type[Exception]) -> None:
+    agent = fake(Agent, sid="vm:101", node="n1", is_windows=False, run=ReplyLost("596"), ping=ping)
+    with pytest.raises(error):
+        guest_system.system_state(agent, SOON)
 
 
 def test_ports_are_read_from_this_kernel() -> None:
