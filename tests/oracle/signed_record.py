@@ -36,6 +36,11 @@ class Trials:
     migrates: bool = True
     agents: Mapping[str, float] = field(default_factory=dict)
     """The same seconds until its agent responded, if it did."""
+    services: Mapping[str, float] = field(default_factory=dict)
+    """The same seconds until its last service had opened its port; infinite if one never did."""
+
+    def until_last_service(self, guest: str) -> float:
+        return max(self.recoveries[guest], self.services.get(guest, 0))
 
 
 @dataclass(frozen=True)
@@ -142,6 +147,13 @@ class Record:
         """Return whether the guest's row says that its proof ends with the agent's response."""
         return any(row["id"] == guest and "agent" in row.get("why", "") for row in self.requirements)
 
+    def claims_all_services(self, guest: str) -> bool:
+        """Return whether the guest's row names its ports, and doesn't say that we saw less."""
+        for row in (self.stored.get("come_back") or {}).get("guests", ()):
+            if row["guest"] == guest and (services := (row["boot"] or {}).get("services")):
+                return services["compared"] and not services.get("declared")
+        return False
+
     def classic(self, name: str) -> Line:
         return next(row for row in self.stored["classic"] if row["id"] == name)
 
@@ -164,10 +176,12 @@ def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
     for guest, seconds in reality.trials.recoveries.items():
         if record.is_limited(guest) and seconds < inf:
             seconds = min(seconds, reality.trials.agents.get(guest, inf))
+        elif record.claims_all_services(guest):
+            seconds = reality.trials.until_last_service(guest)
         if guest in promised and seconds > reality.rto(guest):
             outcome = "stays down" if seconds == inf else f"needs {seconds:.0f} s"
             yield Violation("would-not-return", f"The record promises the RTO of {guest}, which {outcome} in a fork.")
-        if guest in excepted and seconds == inf and record.is_complete:
+        if guest in excepted and reality.trials.recoveries[guest] == inf and record.is_complete:
             yield Violation("failure-accepted", f"{guest} is accepted without proof, and stays down in a fork.")
 
 

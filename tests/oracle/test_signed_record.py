@@ -53,6 +53,22 @@ def test_a_guest_is_back_at_the_end_of_its_boot_unless_its_row_names_the_agent(p
     assert broken(written, reality(past, trials=trials)) == (set() if is_true else {"would-not-return"})
 
 
+@pytest.mark.parametrize(
+    ("services", "is_true"),
+    [
+        ({"compared": True}, False),
+        ({"compared": False}, True),
+        ({"compared": True, "declared": True}, True),
+        (None, True),
+    ],
+)
+def test_a_guest_is_back_with_its_last_service_unless_its_row_says_that_we_saw_less(past, services, is_true):
+    written = record()
+    written.stored["come_back"] = {"guests": [{"guest": "vm:101", "boot": {"services": services}}]}
+    late = reality(past, trials=replace(TRIALS, services={"vm:101": 375}))
+    assert broken(written, late) == (set() if is_true else {"would-not-return"})
+
+
 def test_a_true_record_breaks_no_promise(past):
     assert broken(record(), reality(past)) == set()
 

@@ -42,6 +42,8 @@ class FirstAcceptance:
     """The reason of each gap in the run's record."""
     slow: set[str] = field(default_factory=set)
     """The guests that may miss their RTO by the run's measurements, and that really need most of it."""
+    lacking: set[str] = field(default_factory=set)
+    """The guests that came up without a port, whose service really doesn't start at boot or needs another guest."""
     is_told_of_rejection: bool = False
     is_told_of_no_guest: bool = False
     """Whether the plan has named every HA guest as a gap."""
@@ -89,6 +91,7 @@ class FirstAcceptance:
         reality = self._reality(run)
         self.untrue = [violation.text for violation in signed_record.check(record, reality)]
         self.slow = self._measured_as_slow(reality)
+        self.lacking = self._seen_to_lack_a_service()
         failed = {*record.ids("guest", "failed")}
         all_return = all(reality.trials.recoveries[sid] <= reality.rto(sid) for sid in reality.listed)
         if failed and all_return and not self.overflows:
@@ -99,7 +102,7 @@ class FirstAcceptance:
     def faults(self) -> Iterator[str]:
         """Yield what the product has done wrong. A site may be unsignable if its plan has said so."""
         yield from self.untrue
-        for name in self.recorded.keys() - self.announced.keys() - self.slow:
+        for name in self.recorded.keys() - self.announced.keys() - self.slow - self.lacking:
             yield f"The plan didn't announce {name}: {self.recorded[name]}"
         for name in self.announced.keys() - self.recorded.keys():
             yield f"{name} is proven, although the plan said: {self.announced[name]}"
@@ -111,9 +114,21 @@ class FirstAcceptance:
         slow = set()
         for guest in (self._record().get("come_back") or {}).get("guests", ()):
             sid, may_be_late = guest["guest"], guest.get("boot") and guest.get("in_time") == "maybe"
-            if may_be_late and reality.trials.recoveries[sid] > _SLOW * reality.rto(sid):
+            if may_be_late and reality.trials.until_last_service(sid) > _SLOW * reality.rto(sid):
                 slow.add(sid)
         return slow
+
+    def _seen_to_lack_a_service(self) -> set[str]:
+        """Nor can a plan know which services start. The simulator must bear out each port that the record misses."""
+        in_restart, in_copy = self.site.call(ports_that_stay_closed)
+        lacking = set()
+        for guest in (self._record().get("come_back") or {}).get("guests", ()):
+            boot = guest.get("boot") or {}
+            closed = set(boot.get("services", {}).get("closed", ()))
+            truly_closed = in_restart if boot.get("by") == "restart" else in_copy
+            if closed and closed == truly_closed[guest["guest"]]:
+                lacking.add(guest["guest"])
+        return lacking
 
     def _reality(self, run: signed_record.TypedRun) -> signed_record.Reality:
         inventory = YAML(typ="safe").load(self.site.folder / SITE) | {"guests": self.site.call(promised_guests)}
@@ -140,6 +155,16 @@ class FirstAcceptance:
 
 def seconds_played(world: World) -> float:
     return world.timeline.now / SECOND
+
+
+def ports_that_stay_closed(world: World) -> tuple[dict[str, set[int]], dict[str, set[int]]]:
+    """Return each guest's ports that don't open after its restart, and those that don't open in a copy on its own."""
+    in_restart, in_copy = {}, {}
+    for guest in world.guests.values():
+        services = guest.spec.services
+        in_restart[guest.sid] = {service.port for service in services if service.starts != "yes"}
+        in_copy[guest.sid] = in_restart[guest.sid] | {service.port for service in services if service.needs}
+    return in_restart, in_copy
 
 
 def promised_guests(world: World) -> list[dict[str, str]]:

@@ -6,7 +6,8 @@ networks, rules and backups are those of ``healthy_site``. HA guests use no loca
 The share of memory is drawn first. Then guests are drawn until HA has room for a failover at that share, except in the
 one cluster of twenty that has outgrown its nodes. ``healthy_site`` draws the size of a rule that keeps guests apart
 whatever the number of nodes. If it spans all nodes, its guests have no failover, and three of four owners have noticed
-that and shortened it. Nothing else is arranged.
+that and shortened it. Guests have services that start late, don't survive a restart or need the database, and some
+have a firewall that hides every port. Nothing else is arranged.
 """
 
 from __future__ import annotations
@@ -68,6 +69,8 @@ def draw(seed: int) -> LivedInSite:
             guest["settings"] |= chance.choice(_DEVICES)
     _mount_points(site, Random(f"mount points {seed}"))
     _image_on_a_node(site, Random(f"image on a node {seed}"))
+    _services(site, Random(f"services {seed}"))
+    _firewalls(site, Random(f"firewalls {seed}"))
     disks = {}
     for guest in site.guests:
         sizes = (250, 500, 1000, 2000) if guest["name"] == DATABASE else (8, 16, 16, 32, 32, 64, 100)
@@ -204,6 +207,32 @@ def _image_on_a_node(site: Site, chance: Random) -> None:
     if vms and chance.random() < 0.05:
         site.simulator["storages"]["node-share"] = {"type": "nfs", "server": "10.99.0.11"}
         chance.choice(vms)["settings"]["sata5"] = "node-share:iso/installer.iso,media=cdrom"
+
+
+def _services(site: Site, chance: Random) -> None:
+    """The database opens its port late, and so do some applications. A few need it, and a few don't start at boot."""
+    (database,) = (guest for guest in site.guests if guest["name"] == DATABASE)
+    database["services"] = [{"port": 5432, "late": chance.choice((5, 15, 40))}]
+    applications: dict[str, Block] = {
+        "prompt": {},
+        "late": {"late": chance.choice((10, 30, 60, 150))},
+        "needs the database": {"late": 5, "needs": database["id"]},
+        "fails": {"starts": "fails"},
+        "by hand": {"starts": "by hand"},
+    }
+    for guest in site.running:
+        kind = weighted(
+            chance, {"none": 40, "prompt": 30, "late": 20, "needs the database": 6, "fails": 2, "by hand": 2}
+        )
+        if guest is not database and kind in applications:
+            guest["services"] = [{"port": chance.choice((443, 3000, 8080)), **applications[kind]}]
+
+
+def _firewalls(site: Site, chance: Random) -> None:
+    """Windows takes a strange network for a public one, and hides its ports there."""
+    for guest in site.running:
+        is_windows = guest.get("settings", {}).get("ostype", "").startswith("win")
+        guest["firewall"] = chance.random() < (0.5 if is_windows else 0.1)
 
 
 def _windows(guest: Block, chance: Random) -> None:

@@ -1,7 +1,8 @@
 """A lived-in site gets a signable record from ``init``, the plan's offers, one run and at most one ``--accept``.
 
 If it can't, its plan says so. Either way the record's gaps are the announced ones, and the guests whose boot was
-measured as slow. SEEDS=N or SEEDS=FIRST-LAST names the sites. With PROOF_TABLES=FOLDER, each site adds a row to
+measured as slow or lacked a service.
+SEEDS=N or SEEDS=FIRST-LAST names the sites. With PROOF_TABLES=FOLDER, each site adds a row to
 FOLDER/lived-in.jsonl. KEEP_SITES=FOLDER keeps the files of every site.
 """
 
@@ -73,6 +74,7 @@ def _row(drawn: LivedInSite, acceptance: FirstAcceptance, faults: list[str]) -> 
         "announced": sorted(acceptance.announced),
         "exceptions": acceptance.recorded,
         "slow": sorted(acceptance.slow),
+        "lacking": sorted(acceptance.lacking),
         "hours": round(acceptance.hours, 1),
         "faults": [fault[:300] for fault in faults],
     }

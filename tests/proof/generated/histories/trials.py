@@ -6,7 +6,8 @@ from collections.abc import Collection
 from math import inf
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world.guest_services import has_network
+from pytest_pveha.sim.world.guest_services import has_network, listening
+from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.world import World
 from tests.oracle.signed_record import Trials
 from tests.proof.generated.histories import changes
@@ -21,15 +22,16 @@ def try_failures(world: World, exempt: Collection[str]) -> Trials:
     """Cut and reboot each node, after removing the defects that nobody can know of yet. Call it in a fork."""
     for name in exempt:
         changes.end(world, name)
-    recoveries, agents, stopped = {}, {}, []
+    recoveries, agents, services, stopped = {}, {}, {}, []
     for node in world.nodes:
         if any(node in guest.processes for guest in world.guests.values()):
-            booted, responded = in_fork(world, cut, node)
+            booted, responded, served = in_fork(world, cut, node)
             recoveries |= booted
             agents |= responded
+            services |= served
             stopped += in_fork(world, _reboot, node)
     can_restore = not any(world.points.ask("restore_error", "", guest) for guest in world.guests.values())
-    return Trials(recoveries, stopped, world.pbs.answering and can_restore, _migrates(world), agents)
+    return Trials(recoveries, stopped, world.pbs.answering and can_restore, _migrates(world), agents, services)
 
 
 def _migrates(world: World) -> bool:
@@ -40,11 +42,11 @@ def _migrates(world: World) -> bool:
     return True
 
 
-def cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float]]:
-    """Return each guest's seconds until its boot had ended, and until its agent, or else its address, responded."""
+def cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float], dict[str, float]]:
+    """Return each guest's seconds until its boot's end, its agent's or address's response, and its last service."""
     guests = [guest for guest in world.guests.values() if node in guest.processes]
     recoveries = dict.fromkeys((guest.sid for guest in guests), inf)
-    agents = {}
+    agents, services = {}, dict(recoveries)
     world.mains(node, False)
     for second in range(1, _PATIENCE):
         world.timeline.run_until(world.timeline.now + SECOND)
@@ -56,7 +58,13 @@ def cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float]]:
                 recoveries[guest.sid] = inf
             elif recoveries[guest.sid] == inf:
                 recoveries[guest.sid] = second
-    return recoveries, agents
+            if services[guest.sid] == inf and recoveries[guest.sid] < inf and _has_all_services(world, guest):
+                services[guest.sid] = second
+    return recoveries, agents, services
+
+
+def _has_all_services(world: World, guest: Guest) -> bool:
+    return {service.port for service in guest.spec.services} <= set(listening(world, guest))
 
 
 def _reboot(world: World, node: str) -> list[str]:
