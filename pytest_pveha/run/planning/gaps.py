@@ -12,6 +12,7 @@ from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS, named_like
 from pytest_pveha.observe.failover.placement import may_fail_back
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offers import read_offer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import in_parallel
@@ -53,7 +54,8 @@ BACKUP_OUTDATED = define(
 )
 BOOT_UNSEEN = define(
     "boot-not-observable",
-    "this run doesn't restore this container, and nothing reaches it over the network, so its boot can't be timed",
+    "this run doesn't restore this container, nothing reaches it over the network, and it runs none of our programs, "
+    "so its boot can't be timed",
     "Give it a probe that reaches it, under `guests` in the inventory",
     "unknown",
 )
@@ -296,14 +298,14 @@ def _containers(
 ) -> Iterator[tuple[str, Finding]]:
     """Yield the containers whose boot neither a restore nor a restart of this run will time."""
     unrestored = _unrestored_containers(inventory, tests, obstacles)
-    # a container that an evacuation stops gets its boot timed, if a network probe reaches it
+    # a container that an evacuation stops gets its boot timed, if a network probe reaches it or we can look into it
     routes = {}  # container → (its node, its target); the target is empty if it doesn't move
     for evacuation in staging.emptied:
         for sid in evacuation.stops:
             if sid in unrestored and sid in observer.site.guests.sids:
                 routes[sid] = evacuation.node, evacuation.moves.get(sid, "")
     for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
-        if not probes.by_network:
+        if not probes.by_network and not read_offer(observer, sid, routes[sid][0]).is_from_inside:
             yield sid, BOOT_UNSEEN(sid)
     # otherwise a failover may still time their boot
     if never_crashes(inventory.production):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import CantTell, NotMet
+from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.logbook.kinds import AuditLine
 from pytest_pveha.observe.answer import Answer, no, yes
@@ -75,7 +75,9 @@ class Restarts:
             elif boot.next_look.expired():
                 boot.watch.node, boot.next_look = rows[sid].node, self._clock.deadline(AGAIN)
                 boot.watch.look()
-                if boot.watch.is_over or boot.given_up.expired():
+                if boot.watch.answer.verdict == "cant_tell" and self._is_stopped(rows[sid]):
+                    self.forget(sid)  # the later watch tells a crash from a colleague's stop
+                elif boot.watch.is_over or boot.given_up.expired():
                     self._conclude(sid)
 
     def await_boots(self) -> None:
@@ -91,6 +93,11 @@ class Restarts:
                 wait_until(Condition("the restarted guests have booted", have_booted), PATIENCE, self._observer)
         for sid in list(self._boots):
             self._conclude(sid)
+
+    def _is_stopped(self, row: GuestRow) -> bool:
+        with self._observer.tolerating(f"we go on waiting for the boot of {row.sid}", SiteError):
+            return self._observer.site.cluster.guest_status(row.sid, row.node) == "stopped"
+        return False
 
     def _conclude(self, sid: str) -> None:
         """Record the guest's boot, and name what it has lost."""

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError, ReplyLost
 from pytest_pveha.faults.backup_restore import node_with_newest
 from pytest_pveha.handles.backup.backups import Backup
@@ -23,7 +24,7 @@ from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.copies import Original, RestoredCopy
 from pytest_pveha.observe.offers import read_offer
-from pytest_pveha.readiness.booted_copies import boot_ends
+from pytest_pveha.readiness.booted_copies import await_boot, boot_ends
 from pytest_pveha.readiness.copies import LINUX_FILES, same_content
 from pytest_pveha.readiness.inside_copies import application
 from pytest_pveha.scenario.restores import Budget
@@ -220,6 +221,15 @@ NETSTAT = (
 def test_windows_has_ports_in_any_language_and_no_units() -> None:
     (answer,) = answers({"netstat": (0, NETSTAT)}, {"netstat": (0, NETSTAT)}, windows=True)
     assert (answer.verdict, answer.saw.endswith("it listens on ports 445 and 1433")) == ("yes", True)
+
+
+def test_windows_on_a_standby_has_booted_with_its_last_port_and_not_when_we_stop_waiting() -> None:
+    programs: Programs = {"netstat": [(0, NETSTAT.replace("1433", "445"))] * 30 + [(0, NETSTAT)]}
+    observer = fake_observer(inside=lambda sid, node: system(sid, programs, windows=True))
+    observer.keep_looking = lambda: None  # type: ignore[method-assign]
+    began = observer.site.clock.now().mono
+    boot = await_boot(observer, replace(COPY, patience=600))
+    assert (boot.finding, boot.checked, boot.at) == (None, "it listens on ports 445 and 1433", began + 30 * SECOND)
 
 
 @pytest.mark.parametrize(("byte", "verdict"), [("AB ", "yes"), ("cd", "no")])

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.slow
 
 LOST = "services-lost-by-restart"
 RESTART = {"consent": CONSENT | {"restart_once": ["vm:110"]}}
+CLEAN_STOP = {"consent": CONSENT | {"clean_stops": ["ct:110"]}}
 
 
 def boots(night: Night) -> list[BootLine]:
@@ -26,10 +27,10 @@ def since_its_start(night: Night, mono: int) -> float:
     return (night.world.timeline.now - process.booted_at - (night.site.clock.now().mono - mono)) / SECOND
 
 
-@pytest.mark.parametrize("kind", ["vm", "ct"])
-def test_a_boot_ends_when_its_late_port_opens_even_behind_a_firewall(kind: str) -> None:
+@pytest.mark.parametrize(("kind", "blocks"), [("vm", RESTART), ("ct", CLEAN_STOP)])
+def test_a_boot_ends_when_its_late_port_opens_even_behind_a_firewall(kind: str, blocks: dict) -> None:
     late = guest(110, kind=kind, ha=True, boot_seconds=20, firewall=True, services=[{"port": 5432, "late": 90}])
-    night = Night(late, blocks=RESTART)
+    night = Night(late, blocks=blocks)
     night.empty()
     (boot,) = boots(night)
     assert (boot.ended, boot.services) == (True, Services([22, 80, 5432], compared=True))
