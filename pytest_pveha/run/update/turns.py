@@ -82,7 +82,7 @@ def decide(
 ) -> Turns:
     """Return which nodes this run updates, the least important first. Raises UnsafeTarget if that can't work.
 
-    The first due node of ``master_turns`` comes last, unless its software is older or it needs a repair.
+    The first due node of ``master_turns`` that needs no repair comes last, unless its software is older.
     """
     inventory = known.inventory
     allowed = [node for node in inventory.model.nodes if node not in inventory.never_touch]
@@ -95,7 +95,8 @@ def decide(
             current.append(node)
         else:
             due.append(node)
-    to_be_cut = next((node for node in master_turns if node in due), None)
+    may_come_last = [node for node in due if not _was_stopped_at(node, request)]
+    to_be_cut = next((node for node in master_turns if node in may_come_last), None)
     due.sort(key=lambda node: _turn(node, known, present, request, is_to_be_cut=node == to_be_cut))
     _require_targets(due, known, present)
     return Turns(tuple(due), tuple(current), later=tuple(node for node in unfinished if node not in asked))
@@ -115,9 +116,14 @@ def _asked_nodes(request: UpdateRequest, unfinished: Sequence[str], granted_node
 
 
 def _needs_turn(node: str, present: Mapping[str, NodeSoftware], request: UpdateRequest) -> bool:
+    return _was_stopped_at(node, request) or is_due(node, present)
+
+
+def _was_stopped_at(node: str, request: UpdateRequest) -> bool:
+    """Return whether the continued update has left the node empty, or in need of a repair."""
     earlier = request.earlier
     is_emptied = earlier.left is not None and earlier.left.node == node
-    return is_emptied or earlier.state(node) in TO_REPAIR or is_due(node, present)
+    return is_emptied or earlier.state(node) in TO_REPAIR
 
 
 def _turn(

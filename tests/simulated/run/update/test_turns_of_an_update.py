@@ -54,6 +54,12 @@ def test_a_continuation_begins_with_the_failed_node_even_if_nothing_is_pending()
     assert decide(OLD, OLD, OLD, earlier=earlier, if_due=True).nodes == ("pve3",)
 
 
+@pytest.mark.parametrize(("earlier", "last"), [(record(), "pve1"), (record(pve1="unproven"), "pve2")])
+def test_the_sound_node_whose_loss_as_master_is_oldest_comes_last(earlier, last):
+    present = dict.fromkeys(NODES, OLD)
+    assert turns.decide(KNOWN, present, UpdateRequest(earlier), NODES, new_consent=True).nodes[-1] == last
+
+
 def test_each_run_of_an_update_watches_a_node_until_one_with_guests_has_passed_that():
     alone = decide(OLD, OLD, OLD, nodes=("pve2",))
     assert turns.wait_after_first(alone, UpdateRequest()) == 600
