@@ -56,7 +56,7 @@ def _what_is_proven(status: Status) -> Iterator[str]:
         yield "That includes the CRM master." if status.master_loss else "The loss of the CRM master isn't proven."
         yield from who_stood_for_whom({node.id: node.software_by for node in nodes})
         if unbooted := [node.label for node in nodes if node.software_by and node.why]:
-            yield f"A fault that shows only when {' or '.join(unbooted)} boots may have gone unnoticed."
+            yield f"A fault that shows only when {' or '.join(unbooted)} shuts down or boots may have gone unnoticed."
     else:
         yield "It isn't proven to survive the loss of a node."
     if any(result.on_test_guests for result in status.evidence.fresh):

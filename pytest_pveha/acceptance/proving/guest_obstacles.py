@@ -39,6 +39,8 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
         gap = replace(gap, lacks=Lack.BOOT)  # its copy tries what has changed, and no node goes down
     elif gap.code is gaps.COPY_LACKS_SERVICES and timing.may_restart_now:
         gap = timing.of_untimed(gaps.BOOT_UNTIMED())
+    elif gap.code is gaps.NEEDS_UNSEEN and "hardware" in gap.fields["needs"] and timing.needs_copy_after_update:
+        gap = replace(gap, lacks=Lack.BOOT)  # no trial covers its hardware, so its copy has shown that before
     elif gap.lacks is Lack.BOOT or (gap.lacks is Lack.FORECAST and not timing.has_boot_time):
         gap = timing.of_untimed(gap)
     elif gap.lacks is Lack.NODE_TEST and not (nodes.has_one_left_to_test or guest.awaits_its_node(nodes.testable)):
@@ -76,6 +78,12 @@ class BootTiming:
     @property
     def is_by_restore(self) -> bool:
         return self._needs_a_copy and self._obstacle_of_restore is None
+
+    @property
+    def needs_copy_after_update(self) -> bool:
+        """Whether a copy can boot, and none has on the present software."""
+        timed_in = self.guest.boot_timed_in
+        return self.is_by_restore and timed_in is not None and bool(self.guest.site.stale_runs[timed_in])
 
     @property
     def is_by_node_test(self) -> bool:
@@ -116,7 +124,11 @@ class BootTiming:
             return gaps.BOOT_UNSEEN()
         if (failed := guest.site.failed_shutdowns.get(home)) and guest.sid in failed.fields["guests"]:
             return gaps.NOT_SHUT_DOWN.because_of(failed)
-        return gaps.HOME_RULED_OUT(node=home, kind="VM" if self._may_restart else "container")
+        gap = gaps.HOME_RULED_OUT(node=home, kind="VM" if self._may_restart else "container")
+        refusal = guest.site.why_untestable(home)
+        if refusal and refusal.remedy and guest.sid in refusal.fields.get("guests", ()):  # it would block any node
+            return replace(gap, remedy=gaps.as_sentence(refusal.remedy))
+        return gap
 
     # --- by a restore
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.proving_runs import ProvingRun, with_proving_runs
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.whose_turn import agenda
 from pytest_pveha.hooks.pinned_tests import PinnedTests
@@ -14,8 +15,9 @@ from pytest_pveha.logbook.kinds import RecoveryTimes, Timed, Trial
 from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.staging.trials.hardware import HardwareTrial
+from pytest_pveha.terms.completeness import Kind
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
-from tests.unit.acceptance.test_completeness import CONSENT, answers, spared, turn, turns
+from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, SEEN, answers, spared, turn, turns
 from tests.unit.acceptance.test_updated_packages import software
 
 __all__ = ["spared"]
@@ -70,3 +72,15 @@ def test_a_timed_vm_restarts_in_a_due_run_only_to_show_hardware_that_no_trial_ha
     pinned.staging = Staging(trials=(HardwareTrial((), (Trial(what="hardware", guests=["vm:102"]),)),))
     record = Agenda(timed_boots=frozenset({"vm:102"}), proven_guests=frozenset(proven))
     assert pinned._to_restart(record) == restarts
+
+
+@pytest.mark.parametrize(("package", "is_due"), [("", False), ("pve-qemu-kvm", True)])
+def test_after_an_update_a_copy_shows_the_hardware_that_no_trial_has(
+    restarted: Lab, package: str, is_due: bool
+) -> None:
+    restarted.blocks |= {"consent": CONSENT, "backup": BACKUP}
+    unseen = answers(web={"shown": SEEN | {"hardware": "unknown"}, "result": "in part", "nodes": ["pve2", "pve3"]})
+    for node in NODES:
+        turn(restarted, node, judged=unseen, software=software(package))
+    (web,) = (guest for guest in with_proving_runs(restarted.status()).of(Kind.GUEST) if guest.id == "vm:102")
+    assert web.proving_run == (ProvingRun(restore="vm:102") if is_due else None)

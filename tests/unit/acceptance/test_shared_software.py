@@ -75,7 +75,7 @@ def test_one_loss_as_master_renews_the_record_until_the_oldest_own_proof_expires
     assert (status.is_complete, status.until) == (True, date(2026, 4, 1))  # pve2 was lost on 2 January
     assert [row["software_by"] for row in lab.record()["tested_nodes"]] == [[], ["pve1"], ["pve1"]]
     assert "the loss of pve1 stands for that of pve2 and pve3." in attestation(status)
-    assert "only when pve2 or pve3 boots may have gone unnoticed." in attestation(status)
+    assert "only when pve2 or pve3 shuts down or boots may have gone unnoticed." in attestation(status)
     assert unproven(lab, days=60) == ["pve2"]
 
 
