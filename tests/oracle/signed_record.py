@@ -20,7 +20,7 @@ _LONGEST_QUARTER = 92 * DAY
 _RENEWAL = 0.2
 """The last part of the interval, in which a job may renew proofs that still hold."""
 _CLEAN = ("reboot", "shutdown")
-_UPDATED, _REBUILT = "version_is", "firmware_is"
+_NEEDLESS_FOR_A_FAILOVER = ("openssh-server",)
 
 
 @dataclass(frozen=True)
@@ -80,30 +80,49 @@ class Reality:
     def moment(self, utc: str) -> float:
         return datetime.fromisoformat(utc).timestamp() - self.truth.beginning["epoch_utc"]
 
-    def last(self, kind: str, node: str) -> float:
-        """Return when that last happened to the node; 0 if never."""
-        return max((line["at"] for line in self.truth.of(kind) if line["node"] == node), default=0)
+    def _parts(self, kind: str, node: str, before: float) -> dict[str, str]:
+        lines = [line for line in self.truth.of(kind) if line["node"] == node and line["number"] < before]
+        return {line["part"]: line["version"] for line in lines}
 
-    def tested_losses(self, node: str, since: str) -> list[Line]:
-        """Return the node's deaths without warning in a run, since its last line of that kind."""
-        deaths = [line for line in self.truth.of("dead") if line["node"] == node and line["why"] not in _CLEAN]
-        return [death for death in deaths if death["at"] > self.last(since, node) and self.run_at(death["at"])]
+    def hardware(self, node: str, before: float = inf) -> dict[str, str]:
+        """Return the node's model and firmware before the line of that number, if they weren't the usual ones."""
+        return self._parts("hardware_is", node, before)
 
-    def has_lost_a_master_like(self, node: str) -> bool:
-        """Return whether a run has lost a CRM master that had the version which this node has now."""
-        for other in self.truth.versions:
-            for death in self.tested_losses(other, _UPDATED):
-                masters = [line["node"] for line in self.truth.of("master") if line["number"] < death["number"]]
-                if masters[-1:] == [other] and self.truth.versions[other] == self.truth.versions[node]:
-                    return True
-        return False
+    def software(self, node: str, before: float = inf) -> dict[str, str]:
+        """Return the same of the kernel and the packages that a failover needs."""
+        parts = self._parts("software_is", node, before) | {"pve-manager": self.truth.versions_before(before)[node]}
+        return {part: version for part, version in parts.items() if part not in _NEEDLESS_FOR_A_FAILOVER}
+
+    def had_software_of(self, node: str, event: Line) -> bool:
+        """Return whether the event's node then had the software that this node has now."""
+        return self.software(event["node"], event["number"]) == self.software(node)
+
+    def had_kernel_and_model_of(self, node: str, event: Line) -> bool:
+        then = self.software(event["node"], event["number"]) | self.hardware(event["node"], event["number"])
+        now = self.software(node) | self.hardware(node)
+        return all(then.get(part) == now.get(part) for part in ("kernel", "model"))
+
+    @property
+    def tested_losses(self) -> list[Line]:
+        """The deaths without warning in recent runs."""
+        deaths = [line for line in self.truth.of("dead") if line["why"] not in _CLEAN and self.run_at(line["at"])]
+        return [death for death in deaths if self.now - death["at"] <= self.interval + DAY]
+
+    def own_losses(self, node: str) -> list[Line]:
+        """Return the node's tested losses with its present model and firmware."""
+        losses = [loss for loss in self.tested_losses if loss["node"] == node]
+        return [loss for loss in losses if self.hardware(node, loss["number"]) == self.hardware(node)]
+
+    def was_master(self, death: Line) -> bool:
+        masters = [line["node"] for line in self.truth.of("master") if line["number"] < death["number"]]
+        return masters[-1:] == [death["node"]]
 
     def has_run_a_test_guest(self, node: str) -> bool:
-        """Return whether a guest of a run has started on the node since its last update."""
+        """Return whether a guest of a run has started on the node with its present software."""
         theirs = {*self.truth.production, *self.truth.created_by_others}
         for start in self.truth.of("guest_process_start"):
             is_ours = start.get("guest") not in theirs and self.run_at(start["at"])
-            if is_ours and start["node"] == node and start["at"] > self.last(_UPDATED, node):
+            if is_ours and start["node"] == node and self.had_software_of(node, start):
                 return True
         return False
 
@@ -142,6 +161,10 @@ class Record:
 
     def ids(self, kind: str, state: str = "proven") -> list[str]:
         return [row["id"] for row in self.requirements if (row["kind"], row["state"]) == (kind, state)]
+
+    def software_by(self, node: str) -> list[str]:
+        """Return the other nodes whose loss is said to stand for that of this one."""
+        return next((row["software_by"] for row in self.stored["tested_nodes"] if row["node"] == node), [])
 
     def is_limited(self, guest: str) -> bool:
         """Return whether the guest's row says that its proof ends with the agent's response."""
@@ -187,17 +210,24 @@ def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
 
 def _nodes(record: Record, reality: Reality) -> Iterator[Violation]:
     for node in record.ids("node"):
-        losses = reality.tested_losses(node, _REBUILT)
-        if not any(reality.now - loss["at"] <= reality.interval + DAY for loss in losses):
-            yield Violation("never-happened", f"{node} is proven, and no recent run has lost it with its firmware.")
-        if reality.tested_losses(node, _UPDATED):
-            continue
-        if not reality.has_lost_a_master_like(node):
-            yield Violation("never-happened", f"{node} is proven, and neither it nor a master was lost on its version.")
-        if not reality.has_run_a_test_guest(node):
-            yield Violation("never-happened", f"{node} is proven, and no test guest has run on it since its update.")
-        if not any(row["node"] == node and row["software_by"] for row in record.stored["tested_nodes"]):
-            yield Violation("never-happened", f"{node} wasn't lost on its version, and the record doesn't say so.")
+        own_losses = reality.own_losses(node)
+        if not own_losses:
+            yield Violation("never-happened", f"{node} is proven, and no recent run has lost it with its hardware.")
+        elif not any(reality.had_software_of(node, loss) for loss in own_losses):
+            for lack in _lacks_of_shared_software(node, record, reality):
+                yield Violation("never-happened", f"{node} is proven without a loss on its software, and {lack}.")
+
+
+def _lacks_of_shared_software(node: str, record: Record, reality: Reality) -> Iterator[str]:
+    """Only its own losses, and those of the nodes that the record names for it, may stand for its software."""
+    named = record.software_by(node)
+    losses = [loss for loss in reality.tested_losses if loss["node"] in (node, *named)]
+    if not any(reality.was_master(loss) and reality.had_software_of(node, loss) for loss in losses):
+        yield f"none of {named} was lost as master on that software"
+    if not any(reality.had_kernel_and_model_of(node, loss) for loss in losses):
+        yield f"none of {named} was lost with its kernel and hardware"
+    if not reality.has_run_a_test_guest(node):
+        yield "no test guest has run on it since its update"
 
 
 def _power_cut(record: Record, reality: Reality) -> Iterator[Violation]:
@@ -231,16 +261,17 @@ def _end_date(record: Record, reality: Reality) -> Iterator[Violation]:
         yield Violation("end-date", f"The record is complete, and its last day is {record.until}.")
         return
     for node in record.ids("node"):
-        tested = max((loss["at"] for loss in reality.tested_losses(node, _REBUILT)), default=inf)
+        tested = max((loss["at"] for loss in reality.own_losses(node)), default=inf)
         if reality.moment(f"{record.until}T00:00:00Z") > tested + reality.interval:
             yield Violation("end-date", f"The record holds until {record.until}, when the test of {node} is too old.")
 
 
 def _worst_time(record: Record, reality: Reality) -> Iterator[Violation]:
-    """The power cut's figure covers the last cut of each node on its present version."""
+    """The power cut's figure covers the last cut of each node on its present software."""
     claim = record.classic("power-cut")["claim"]
     for node in record.ids("node") if claim else ():
-        cuts = [loss for loss in reality.tested_losses(node, _UPDATED) if loss["why"] == "power off"]
+        losses = [loss for loss in reality.own_losses(node) if reality.had_software_of(node, loss)]
+        cuts = [loss for loss in losses if loss["why"] == "power off"]
         if not cuts or reality.now - cuts[-1]["at"] > reality.interval or reality.run_at(cuts[-1]["at"]).exit_code:
             continue
         seconds = _until_restarts(reality.truth, cuts[-1])

@@ -127,7 +127,7 @@ def test_a_node_is_proven_only_with_its_present_software(past):
 
 
 def test_a_node_is_proven_only_with_its_present_firmware(past):
-    past.event(900, "firmware_is", node="pve2")
+    past.event(900, "hardware_is", node="pve2", part="firmware", version="2.20")
     assert broken(record(), reality(past)) == {"never-happened"}
 
 
@@ -143,9 +143,39 @@ def test_a_master_that_was_lost_on_its_version_stands_for_a_node_that_ran_a_test
     for name, (at, kind, facts) in happenings.items():
         if name != missing:
             past.event(at, kind, **facts)
+    named = [] if missing == "statement" else ["pve1"]
+    assert broken_by_renewal(past, named) == ({"never-happened"} if missing else set())
+
+
+@pytest.mark.parametrize(
+    ("part", "updated", "model", "named", "is_true"),
+    [
+        ("kernel", ("pve1", "pve2"), None, "pve1", True),
+        ("kernel", ("pve1", "pve2"), "DL360", "pve1", False),
+        ("corosync", ("pve1", "pve2"), "DL360", "pve1", True),
+        ("corosync", ("pve1", "pve2"), None, "pve3", False),
+        ("corosync", ("pve2",), None, "pve1", False),
+        ("openssh-server", ("pve2",), None, "pve3", True),
+    ],
+)
+def test_a_named_node_stands_for_its_packages_and_for_its_kernel_on_its_model(
+    past, part, updated, model, named, is_true
+):
+    if model:
+        past.event(800, "hardware_is", node="pve1", part="model", version=model)
+    for node in updated:
+        past.event(900, "software_is", node=node, part=part, version="2")
+    past.event(1010, "guest_process_start", node="pve2", vmid=9100)
+    past.event(1020, "master", node="pve1")
+    past.event(1030, "dead", node="pve1", why="power off")
+    assert broken_by_renewal(past, [named]) == (set() if is_true else {"never-happened"})
+
+
+def broken_by_renewal(past, software_by):
+    """Judge a record in which these nodes stand for pve2, after a second run."""
     written, runs = record(), [TypedRun(Spell(0, 500), 0), TypedRun(Spell(1000, 1500), 0)]
-    written.stored["tested_nodes"] = [{"node": "pve2", "software_by": [] if missing == "statement" else ["pve1"]}]
-    assert broken(written, reality(past, runs=runs)) == ({"never-happened"} if missing else set())
+    written.stored["tested_nodes"] = [{"node": "pve2", "software_by": software_by}]
+    return broken(written, reality(past, runs=runs))
 
 
 @pytest.mark.parametrize(("state", "days", "right"), [("proven", 0, 0), ("proven", 95, 1), ("failed", 0, 1)])

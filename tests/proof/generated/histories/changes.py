@@ -95,6 +95,11 @@ def prepare(world: World) -> None:
     world.points.replace("may_be_fenced", _fencing_after(world, 150, ["pve2"]))
 
 
+def _tell_update(world: World, part: str) -> None:
+    for node in world.nodes:
+        world.witness.write("software_is", {"node": node, "part": part, "version": str(world.timeline.now)})
+
+
 def upgrade(world: World) -> None:
     """Update all nodes without this tool."""
     for node in world.nodes.values():
@@ -198,6 +203,7 @@ def _updated(world: World, package: str) -> Iterator[None]:
 
     def update() -> None:
         world.points.replace("package_versions", lambda old, node: old | {package: f"{old[package]}+1"})
+        _tell_update(world, package)
 
     update()
     yield
