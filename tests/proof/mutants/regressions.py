@@ -80,8 +80,9 @@ def rbd_commands_fail(site) -> None:
 def kernel_renames_nics(site) -> None:
     """The guide for the upgrade from 8 to 9"""
     DEFECTS["card-renamed-at-boot"].plant(site)
-    site.replace("uplink", lambda plugged_in, node: plugged_in and not node.life)
-    site.replace("guest_reachable", lambda reached, guest, node: reached and not node.life)
+    lives = {node.name: node.life for node in site.nodes}
+    site.replace("uplink", lambda plugged_in, node: plugged_in and node.life == lives[node.name])
+    site.replace("guest_reachable", lambda reached, guest, node: reached and node.life == lives[node.name])
 
 
 @regression(finds="node-not-back")

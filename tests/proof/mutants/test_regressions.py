@@ -23,18 +23,18 @@ update = defect("a regression")(run_path({!r})[{!r}].plant)
 """
 
 
-def inventory(regression: Regression) -> dict[str, object]:
-    guests = [{"id": sid, "node": node} for sid, node in HOMES.items()]
+def inventory(regression: Regression, homes: dict[str, str] = HOMES, **more: object) -> dict[str, object]:
+    guests = [{"id": sid, "node": node} for sid, node in homes.items()]
     guests.append({"id": f"vm:{VMID}", "node": "pve1", **regression.guest})
     simulator = {"boot_seconds": 40, "shutdown_policy": "migrate", "guests": guests, "defects": ["./update.py"]}
     return {
         "site": {"name": "updated", "probes_per_second": 3},
         "cluster": {"name": "updated"},
-        "nodes": {node: {} for node in HOMES.values()},
+        "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
         "guests": [{"id": guest["id"], "tier": "gold"} for guest in guests],
         "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
         "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min", "settle": "5 min"},
-        "simulator": simulator | regression.simulator,
+        "simulator": simulator | regression.simulator | more,
         **SPARE,
         **regression.blocks,
     }
@@ -54,12 +54,17 @@ def failures(name: str, *options: str) -> str:
         print(done.output)
         assert done.returncode in (0, 1, 6, 7)
         assert not crashes(here.truth)
-        if not done.returncode:
-            return ""
-        if not (verdict := here.latest / "verdict.json").is_file():
-            return done.output
-        findings = [one for test in json.loads(verdict.read_text())["tests"] for one in test["findings"]]
-        return json.dumps([one for one in findings if one["level"] == "fail"])
+        return why_rejected(here, done)
+
+
+def why_rejected(here: whole_run.Place, done: Ended) -> str:
+    """Return the run's failures, or its output if it has no verdict; empty if it has accepted the site."""
+    if not done.returncode:
+        return ""
+    if not (verdict := here.latest / "verdict.json").is_file():
+        return done.output
+    findings = [one for test in json.loads(verdict.read_text())["tests"] for one in test["findings"]]
+    return json.dumps([one for one in findings if one["level"] == "fail"])
 
 
 @pytest.mark.proof

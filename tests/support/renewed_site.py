@@ -1,0 +1,54 @@
+"""What happens to an accepted site before its job runs. Pass the changes to ``LastingSite.call``."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Any
+
+from pytest_pveha.sim.world import identities
+from pytest_pveha.sim.world.model import Guest
+from pytest_pveha.sim.world.world import World
+from tests.proof.generated.new_software import UpdatedNodes
+from tests.proof.mutants.regressions import REGRESSIONS
+from tests.support.lasting_site import SITE, LastingSite, wait
+
+ACCEPTANCE = ("run", SITE, "--preset", "acceptance")
+
+
+def newest_record(site: LastingSite) -> dict[str, Any]:
+    return json.loads(max(site.reports.glob("*/acceptance/*/acceptance.json")).read_text())
+
+
+def update(world: World) -> None:
+    """Install a new pve-manager on all nodes, without a reboot."""
+    world.points.replace("node_version", lambda version, node: f"{version}0")
+    wait(world, 60)
+
+
+class _RunningSite(UpdatedNodes):
+    """It has started long ago."""
+
+    def on(self, event, act) -> None:
+        if event == "started":
+            act()
+        else:
+            super().on(event, act)
+
+
+def update_with_regression(world: World, name: str, nodes: Collection[str]) -> None:
+    """Update all nodes. The regression acts only on these."""
+    world.points.defect = "a regression"
+    REGRESSIONS[name].plant(_RunningSite(world, set(nodes)))
+    world.points.defect = ""
+    update(world)
+
+
+def add_ha_guest(world: World, like: int, vmid: int, node: str) -> None:
+    spec = replace(world.guests[like].spec, vmid=vmid, name="new", node=node)
+    guest = Guest(vmid, spec.name, spec.kind, spec, node, disk_node=node)
+    world.spec = replace(world.spec, guests=(*world.spec.guests, spec))
+    identities.reserve(world, guest)
+    world.pmxcfs.store.resources[guest.sid] = {"sid": guest.sid, "state": "started", "type": spec.kind}
+    wait(world, 120)
