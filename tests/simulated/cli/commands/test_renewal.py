@@ -1,0 +1,77 @@
+"""After an update, the job renews the record with one evacuation and one power cut."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from ruamel.yaml import YAML
+
+from tests.proof.generated.first_nights import LIMIT, signed
+from tests.simulated.cli.commands.test_one_run import lost_masters, small_site
+from tests.support.lasting_site import LastingSite, lasting_site
+from tests.support.one_run import gaps_of, init
+from tests.support.renewed_site import ACCEPTANCE, add_ha_guest, newest_record, update
+from tests.support.spared_site import crashes, moves
+
+pytestmark = pytest.mark.slow
+
+NODES = {"pve1", "pve2", "pve3"}
+
+
+@pytest.fixture(scope="module")
+def accepted() -> Iterator[LastingSite]:
+    with lasting_site(small_site()) as site:
+        inventory = init(site)
+        inventory["site"]["probes_per_second"] = 3
+        site.write_inventory(inventory)
+        plan = site.type("plan", *ACCEPTANCE[1:], "--consent", "--standing", "fri 07:00-23:00 UTC", limit=LIMIT)
+        site.write_inventory(inventory | YAML(typ="safe").load(signed(plan.output)))
+        ended = site.type(*ACCEPTANCE, limit=LIMIT)
+        assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
+        yield site
+
+
+@pytest.fixture
+def site(accepted: LastingSite) -> Iterator[LastingSite]:
+    with accepted.branch():
+        accepted.call(update)
+        yield accepted
+
+
+def stood_for(site: LastingSite) -> dict[str, list[str]]:
+    return {row["node"]: row["software_by"] for row in newest_record(site)["tested_nodes"]}
+
+
+def deaths(truth: list[dict[str, Any]]) -> list[tuple[str, str]]:
+    return [(line["node"], line["why"]) for line in truth if line["kind"] == "dead"]
+
+
+def test_one_evacuation_serves_the_reboot_the_network_loss_and_the_cut_of_the_master(site: LastingSite) -> None:
+    before = len(site.truth)
+    ended = site.type(*ACCEPTANCE, "--if-due", limit=LIMIT)
+    truth = site.truth[before:]
+    assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
+    assert deaths(truth) == [("pve1", "reboot"), ("pve1", "watchdog"), ("pve1", "power off")]
+    assert (lost_masters(truth), moves(truth), crashes(truth)) == (["pve1"], {101: 2}, [])
+    assert stood_for(site) == {"pve1": [], "pve2": ["pve1"], "pve3": ["pve1"]}
+
+
+def test_a_whole_acceptance_can_still_be_ordered(site: LastingSite) -> None:
+    site.type("plan", *ACCEPTANCE[1:], "--json", "plan.json", limit=LIMIT)
+    plan = json.loads((site.folder / "plan.json").read_text())
+    assert {evacuation["node"] for evacuation in plan["emptied"]} == NODES
+
+
+def test_a_new_container_is_named_with_its_command_and_another_node_takes_the_turn(site: LastingSite) -> None:
+    site.call(add_ha_guest, 103, 104, "pve1")
+    before = len(site.truth)
+    ended = site.type(*ACCEPTANCE, "--if-due", limit=LIMIT)
+    truth = site.truth[before:]
+    for part in ended.output.split("= acceptance record ="):
+        assert "pct set 104 --tags pveha-restart" in " ".join(part.split()), ended.output
+    assert ({node for node, _ in deaths(truth)}, set(moves(truth))) == ({"pve2"}, {102})
+    assert (ended.returncode, gaps_of(site, ended)) == (0, {"ct:104"}), ended.output
+    assert stood_for(site) == {"pve1": ["pve2"], "pve2": [], "pve3": ["pve2"]}
