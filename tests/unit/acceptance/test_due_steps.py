@@ -12,6 +12,7 @@ from pytest_pveha.hooks import session
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.selected_tests import SelectedTests
 from pytest_pveha.run.assignment import Staging
+from pytest_pveha.run.planning.preview import ToldPlan
 from pytest_pveha.terms.left_out import NODE_NOT_GRANTED
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, commands, spared, turn, turns
@@ -66,7 +67,7 @@ def test_a_plan_keeps_what_its_run_will_find_due(lab: Lab, monkeypatch, new_cons
     turn(lab, "pve1", "no")  # the job has given up, until a new consent changes the inventory
     config, selected = MagicMock(), MagicMock(status=lab.status(), nodes_to_lose=lambda tests: set(NODES))
     config.option.pveha_plan_consent = new_consent
-    preview = MagicMock(tell=lambda width, gaps: ([], True))
+    preview = MagicMock(tell=lambda width, gaps: ToldPlan([], can_run=True, handover=None))
     monkeypatch.setattr(session, "Preview", lambda *arguments: preview)
     monkeypatch.setattr(session.acceptance, "is_whole", lambda config: True)
     plan = session.RunSession(config, None, MagicMock(), selected, *[MagicMock()] * 5)
