@@ -96,7 +96,9 @@ def restores(tmp_path: Path) -> Any:
             consent = CONSENT | {"restart_once": restarting}
             lab.blocks |= {"test_guests": {"ids": [9100, 9139]}, "production": "spare", "consent": consent}
         config = SimpleNamespace(getoption={"--pveha-preset": preset}.get, option=SimpleNamespace(pveha_preset=preset))
-        selected = SelectedTests(config, SimpleNamespace(inventory=lab.inventory()), MagicMock())
+        inventory = lab.inventory()
+        pinned = SimpleNamespace(inventory=inventory, may_restart=inventory.may_restart)
+        selected = SelectedTests(config, pinned, MagicMock())
         selected._pace = Pace(restores={large: 3600})
         return selected._to_restore(GUESTS, TEST, history, "", lambda sid: sid != unsuited)
 
