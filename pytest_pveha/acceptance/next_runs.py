@@ -286,9 +286,9 @@ def _is_in_acceptance(site: Evidence, proving_run: ProvingRun) -> bool:
     """Return whether the preset ``acceptance`` has that run's tests. A single test must have been in a preset's run."""
     if proving_run.production or proving_run.scope:
         return False
-    return not proving_run.test or any(
-        run.is_preset and proving_run.test in map(without_file, run.selected) for run in site.runs
-    )
+    # an update adds the watchdog's test to the preset
+    preset_runs = [run for run in site.runs if run.is_preset and not run.updated_nodes]
+    return not proving_run.test or any(proving_run.test in map(without_file, run.selected) for run in preset_runs)
 
 
 def _is_given_up(site: Evidence, proving_run: ProvingRun) -> bool:
