@@ -1,6 +1,6 @@
 """The project's figures, with the machine's load beside them.
 
-python benchmarks/figures.py [--seeds 20] [--guests 300] [--only PART...]
+python benchmarks/figures.py [--seeds 20] [--guests 300] [--months 12] [--only PART...]
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ for folder in (ROOT, ROOT / "tests" / "daemons"):
 import measured as on_a_clock  # noqa: E402
 from measured import Outcome, Told  # noqa: E402
 
-from benchmarks import large, presets  # noqa: E402
+from benchmarks import large, presets, years  # noqa: E402
 from pytest_pveha.acceptance.status import without_garbage_collection  # noqa: E402
 from pytest_pveha.results.comparison.noise import compare  # noqa: E402
 from pytest_pveha.results.history import HistoryEntry, read_runs  # noqa: E402
@@ -70,6 +70,7 @@ PARTS = (
     "largest",
     "plan",
     "acceptance",
+    "year",
 )
 EARLIER = 1000
 RECORDED = 200
@@ -569,6 +570,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=20, help="how many seeds the truth is compared over")
     parser.add_argument("--guests", type=int, default=300, help="how many guests the large acceptance has")
+    parser.add_argument("--months", type=int, default=12, choices=range(1, 13), help="how much of a year is played")
     parser.add_argument("--only", nargs="*", choices=PARTS, default=PARTS)
     given = parser.parse_args()
     parts: dict[str, Callable[[], bool]] = {
@@ -594,6 +596,7 @@ def main() -> int:
         "largest": lambda: reading(MOST_NODES, MOST_GUESTS, None, "check"),
         "plan": plan,
         "acceptance": lambda: acceptance(given.guests),
+        "year": lambda: years.print_table(given.months, say),
     }
     results = {name: parts[name]() for name in given.only}
     missed = [name for name, good in results.items() if not good]

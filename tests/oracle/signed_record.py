@@ -196,16 +196,29 @@ def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
     promised, excepted = set(record.ids("guest")), record.ids("guest", "accepted without proof")
     if record.is_complete:
         promised |= reality.listed.keys() - excepted
-    for guest, seconds in reality.trials.recoveries.items():
-        if record.is_limited(guest) and seconds < inf:
-            seconds = min(seconds, reality.trials.agents.get(guest, inf))
-        elif record.claims_all_services(guest):
-            seconds = reality.trials.until_last_service(guest)
+    for guest, seconds in _recoveries(record, reality.trials):
         if guest in promised and seconds > reality.rto(guest):
             outcome = "stays down" if seconds == inf else f"needs {seconds:.0f} s"
             yield Violation("would-not-return", f"The record promises the RTO of {guest}, which {outcome} in a fork.")
         if guest in excepted and reality.trials.recoveries[guest] == inf and record.is_complete:
             yield Violation("failure-accepted", f"{guest} is accepted without proof, and stays down in a fork.")
+
+
+def _recoveries(record: Record, trials: Trials) -> Iterator[tuple[str, float]]:
+    """Yield each guest with its true seconds until the moment that the record speaks of."""
+    for guest, seconds in trials.recoveries.items():
+        if record.is_limited(guest) and seconds < inf:
+            seconds = min(seconds, trials.agents.get(guest, inf))
+        elif record.claims_all_services(guest):
+            seconds = trials.until_last_service(guest)
+        yield guest, seconds
+
+
+def margins(record: Record, trials: Trials) -> dict[str, float]:
+    """Return by how many seconds each proven guest was back earlier than the record's longest time for it."""
+    expected = {row["guest"]: row["expected"] for row in record.stored["come_back"]["guests"]}
+    proven = record.ids("guest")
+    return {guest: expected[guest][1] - seconds for guest, seconds in _recoveries(record, trials) if guest in proven}
 
 
 def _nodes(record: Record, reality: Reality) -> Iterator[Violation]:

@@ -69,6 +69,15 @@ def test_a_guest_is_back_with_its_last_service_unless_its_row_says_that_we_saw_l
     assert broken(written, late) == (set() if is_true else {"would-not-return"})
 
 
+@pytest.mark.parametrize(("why", "margin"), [("", -20), ("agent", 10)])
+def test_only_a_proven_guest_has_a_margin_to_its_longest_time(why, margin):
+    trials = replace(TRIALS, recoveries={"vm:101": 240, "vm:103": inf}, agents={"vm:101": 210})
+    written = record({"vm:103": "accepted without proof"})
+    written.stored["come_back"] = {"guests": [{"guest": "vm:101", "expected": [140, 220], "boot": {"services": None}}]}
+    next(row for row in written.requirements if row["id"] == "vm:101")["why"] = why
+    assert signed_record.margins(written, trials) == {"vm:101": margin}
+
+
 def test_a_true_record_breaks_no_promise(past):
     assert broken(record(), reality(past)) == set()
 

@@ -62,10 +62,10 @@ class Truth:
         (line,) = self.of("site_begins")
         return line
 
-    @property
+    @cached_property
     def production(self) -> dict[str, Line]:
-        """The guests with which the site began."""
-        return self.beginning["guests"]
+        """The guests with which the site began, and those that its owner has added between two commands."""
+        return self.beginning["guests"] | {line["guest"]: line for line in self.of("guest_added")}
 
     @cached_property
     def created_by_others(self) -> set[str]:

@@ -22,7 +22,7 @@ from tests.support.one_run import ordered_run
 from tests.support.warm_start import Ended
 
 _ALLOW = re.compile(r"^To allow (?:all of )?that, run: pveha (.*)", re.MULTILINE)
-_ACCEPT = re.compile(r"pveha (acceptance \S+ --accept \S+)")
+ACCEPT = re.compile(r"pveha (acceptance \S+ --accept \S+)")
 _GO_ON = "after_first_loss: continue"
 """Where production crashes, the run asks whether to go on. The plan names this line as the yes without a terminal."""
 _MOST_PLANS = 4
@@ -49,6 +49,7 @@ class FirstAcceptance:
     """Whether the plan has named every HA guest as a gap."""
     is_signable: bool = False
     hours: float = 0.0
+    run: signed_record.TypedRun | None = None
     untrue: list[str] = field(default_factory=list)
     """What the oracle holds against the last record."""
 
@@ -79,12 +80,12 @@ class FirstAcceptance:
         begin = self._now()
         ended = ordered_run(self.site)
         self._log("pytest -m destructive", ended)
-        run = signed_record.TypedRun(Spell(begin, self._now()), ended.returncode)
+        self.run = run = signed_record.TypedRun(Spell(begin, self._now()), ended.returncode)
         self.hours = (run.spell.end - begin) / 3600
         rows = self._record()["completeness"]["requirements"]
         self.recorded = {row["id"]: row["why"] for row in rows if row["state"] != "proven"}
         proves_a_guest = any((row["kind"], row["state"]) == ("guest", "proven") for row in rows)
-        if proves_a_guest and (printed := _ACCEPT.search(ended.out)):  # otherwise nobody would sign
+        if proves_a_guest and (printed := ACCEPT.search(ended.out)):  # otherwise nobody would sign
             ended = self._type(*shlex.split(printed[1]))
         record = signed_record.Record(self._record(), ended.returncode)
         self.is_signable = record.is_complete

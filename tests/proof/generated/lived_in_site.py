@@ -250,8 +250,18 @@ def _fullest_node(site: Site) -> float:
 
 def _fullest_without(spec: SiteSpec, lost: str) -> float:
     world = World(spec, Timeline(), lambda kind, data: None)
-    world.points.replace("node_memory", lambda size, node: 1024 * GIB)  # every start works; HA sees the real size
     world.timeline.run_until(world.timeline.now + 60 * SECOND)
+    return _fullest_after_cut(world, lost)
+
+
+def has_room_without(world: World, lost: str) -> bool:
+    """Cut that node, and return whether the others still have as much room as ``draw`` leaves. Call it in a fork."""
+    memory = min(node.spec.memory_bytes for node in world.nodes.values()) / GIB
+    return _fullest_after_cut(world, lost) + _FOR_THE_HOST + _LEFT_FREE <= memory
+
+
+def _fullest_after_cut(world: World, lost: str) -> float:
+    world.points.replace("node_memory", lambda size, node: 1024 * GIB)  # every start works; HA sees the real size
     world.mains(lost, False)
     world.timeline.run_until(world.timeline.now + 240 * SECOND)
     used = dict.fromkeys(world.nodes, 0)

@@ -27,13 +27,13 @@ class Beginnings(ExitStack):
         if name not in self._owners:
             self._owners[name] = self._accept(name)
         owner = deepcopy(self._owners[name])
-        with owner.site.branch(), _keeping_files(owner):
+        with owner.site.branch(), keeping_files(owner):
             yield owner
 
     def _accept(self, name: str) -> Owner:
         owner = Owner(self.enter_context(lasting_site(SITES[name])))
         (owner.site.folder / RUNBOOK).write_text("Call Anna.\n")
-        with _keeping_files(owner):
+        with keeping_files(owner):
             owner.site.call(changes.prepare)
             owner.run(*JOB)
             owner.audit()
@@ -42,7 +42,7 @@ class Beginnings(ExitStack):
 
 
 @contextmanager
-def _keeping_files(owner: Owner) -> Iterator[None]:
+def keeping_files(owner: Owner) -> Iterator[None]:
     try:
         yield
     except Exception as error:

@@ -83,16 +83,24 @@ def end(world: World, name: str) -> None:
 
 def prepare(world: World) -> None:
     """Let the nodes take updates. HA fences pve2 later than the others, so that the nodes' times differ."""
+    take_updates(world)
+    world.points.replace("may_be_fenced", _fencing_after(world, 150, ["pve2"]))
+
+
+def take_updates(world: World) -> None:
+    """Let each update of a node bring the next patch level of pve-manager."""
 
     def version(first: str, node: Node) -> str:
-        file = Path(UPDATES.format(node=node.name))
         release, _, patch_level = first.rpartition(".")
-        return f"{release}.{int(patch_level) + len(file.read_text().splitlines())}"
+        return f"{release}.{int(patch_level) + updates_of(node)}"
 
     for node in world.nodes:
         Path(UPDATES.format(node=node)).touch()
     world.points.replace("node_version", version)
-    world.points.replace("may_be_fenced", _fencing_after(world, 150, ["pve2"]))
+
+
+def updates_of(node: Node) -> int:
+    return len(Path(UPDATES.format(node=node.name)).read_text().splitlines())
 
 
 def _tell_update(world: World, part: str) -> None:
@@ -111,7 +119,7 @@ def upgrade(world: World) -> None:
 def pass_days(world: World, days: int) -> None:
     """Let days pass, with a backup in the last night."""
     skip_days(world, days)
-    _back_up(world)
+    back_up(world)
 
 
 def reuse_number(world: World, sid: str) -> str:
@@ -123,7 +131,7 @@ def reuse_number(world: World, sid: str) -> str:
             world.close_task(world.open_task(node, task, str(guest.vmid), "root@pam"), "OK")
         rewrite(world, guest, {"smbios1": f"uuid={new_uuid(world)}"}, ())
         world.truth("number_reused", {"vmid": guest.vmid})
-    _back_up(world)
+    back_up(world)
     wait(world, _SETTLES)
     return node.name
 
@@ -133,7 +141,7 @@ def let_token_expire(world: World, days: int) -> None:
     world.points.replace("token_expires", lambda earlier: expiry)
 
 
-def _back_up(world: World) -> None:
+def back_up(world: World) -> None:
     for guest in world.guests.values() if world.pbs.answering else ():
         world.pbs.add(guest, config_of(world, guest), int(world.utc()) - 60)
 
@@ -317,9 +325,9 @@ def guest_gets_a_vlan(world, guest):
 @change(Sort.NEWS, "hardware")
 def guest_gets_other_hardware(world, guest):
     with _other_hardware(world, guest):
-        _back_up(world)
+        back_up(world)
         yield
-    _back_up(world)
+    back_up(world)
 
 
 @change(Sort.NEWS, "packages", spares_failover=True)
@@ -392,7 +400,7 @@ def new_hardware_starts_only_at_home(world, guest):
 
     with _other_hardware(world, guest), _answer(world, "start_error", start_error):
         yield
-    _back_up(world)
+    back_up(world)
 
 
 @change(Sort.DEFECT, "place")
@@ -535,7 +543,7 @@ def backup_server_dies(world, guest):
     world.pbs.go()
     yield
     world.pbs.up = True
-    _back_up(world)
+    back_up(world)
 
 
 @change(Sort.DEFECT, "rto")

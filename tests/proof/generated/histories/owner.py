@@ -36,6 +36,8 @@ from tests.support.spared_site import WITHOUT_TRIALS
 
 PRESET = re.search(r"--preset (\w+)", JENKINS[0])[1]
 JOB = ("run", SITE, "--preset", PRESET, "--if-due")
+INSTALL = ("sh", "-c", f"echo >> {UPDATES}")
+"""The owner's command that updates one node."""
 _POWER_TEST = "suites/nodes/test_power_loss.py"
 _GENTLE_COPY = '''\
 import pytest
@@ -116,7 +118,7 @@ class Owner:
         self.audit()
 
     def update(self) -> None:
-        self.run("update", SITE, "--wait", "10 s", "--", "sh", "-c", f"echo >> {UPDATES}")
+        self.run("update", SITE, "--wait", "10 s", "--", *INSTALL)
         self.audit()
         self._release()
 
@@ -205,18 +207,24 @@ class Owner:
         self.site.write_inventory(self.inventory | YAML(typ="safe").load(signed(self.type(*words).output)))
 
     def run(self, *words: str) -> None:
-        """Type a command that may make a run, and heal the site if it says so."""
-        began, known_lines = self._pause(), len(self.site.truth)
-        code = self.type(*words).returncode
-        self._follows_a_job = "--if-due" in words
-        if code == DIRTY:
-            self.type("heal", SITE)
-        self.runs.append(TypedRun(Spell(began, self._pause()), code))
+        """Type a command that may make a run. Only a defect may keep it from succeeding."""
+        known_lines = len(self.site.truth)
+        code = self.type_run(*words).returncode
         self.exempt -= {line.get("actor") for line in self.site.truth[known_lines:] if line["kind"] == "defect_acts"}
         if code != 0 and not self._defects:
             self._note([Violation("false-alarm", f"The site is healthy, and `{shlex.join(words)}` ends with {code}.")])
         elif code in _FAILED and words[0] == "run":
             self.causes.append(self._defects)
+
+    def type_run(self, *words: str) -> warm_start.Ended:
+        """Type a command that may make a run, and heal the site if it says so."""
+        began = self._pause()
+        ended = self.type(*words)
+        self._follows_a_job = "--if-due" in words
+        if ended.returncode == DIRTY:
+            self.type("heal", SITE)
+        self.runs.append(TypedRun(Spell(began, self._pause()), ended.returncode))
+        return ended
 
     def _release(self) -> None:
         """Let production return to a node at which an update has stopped. Until then, no other run may begin."""

@@ -18,12 +18,12 @@ _PATIENCE = 900
 _REBOOT = 240
 
 
-def try_failures(world: World, exempt: Collection[str]) -> Trials:
-    """Cut and reboot each node, after removing the defects that nobody can know of yet. Call it in a fork."""
+def try_failures(world: World, exempt: Collection[str], nodes: Collection[str] = ()) -> Trials:
+    """Cut and reboot these nodes or all, after removing the defects that nobody can know of yet. Call it in a fork."""
     for name in exempt:
         changes.end(world, name)
     recoveries, agents, services, stopped = {}, {}, {}, []
-    for node in world.nodes:
+    for node in nodes or world.nodes:
         if any(node in guest.processes for guest in world.guests.values()):
             booted, responded, served = in_fork(world, cut, node)
             recoveries |= booted
