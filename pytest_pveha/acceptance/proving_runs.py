@@ -202,9 +202,19 @@ class _Runs:
             return self._timing(guest) if boot_expires_first else QUICK_RUN
         if gap.lacks is Lack.BOOT:
             return self._timing(guest) or ProvingRun(restore=guest.sid)
+        if gap.code is gaps.FORECAST_STALE and (renewal := self._renewal_of_boot(guest)):
+            return renewal
         if gap.code is gaps.NEEDS_UNSEEN and guest.awaits_its_node(self.status.testable_nodes):
             return ProvingRun(node=guest.present.node)
         return QUICK_RUN if gap.lacks else self._of_finding(guest, gap)
+
+    def _renewal_of_boot(self, guest: Guest) -> ProvingRun | None:
+        """Return the run that times a boot again which expires soon. The loss of any one node would not."""
+        timed, home = guest.boot_timed_in, guest.present.node
+        if timed is None or not self.site.expires_soon(timed) or self.site.why_old(timed):
+            return None
+        timing = self._timing(guest)
+        return ProvingRun(node=home) if timing == QUICK_RUN and home in self._nodes else timing
 
     def _of_finding(self, guest: Guest, gap: ProofGap) -> ProvingRun | None:
         """Return the run that would show that a guest's failure or obstacle is gone; None if a look shows that."""

@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.acceptance.proving_runs import ProvingRun, with_proving_runs
 from pytest_pveha.acceptance.repetition import due_steps
+from pytest_pveha.acceptance.requirements import by_name
 from pytest_pveha.acceptance.whose_turn import agenda
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.logbook.kinds import RecoveryTimes, Timed, Trial
@@ -56,6 +57,21 @@ def test_the_record_names_a_guest_that_has_not_booted_since_an_update(
 def test_a_run_that_reused_a_boot_does_not_prevent_its_renewal(restarted: Lab) -> None:
     turns(restarted)
     assert due_steps(restarted.status(days=50), [POWER], [POWER], NODES).nodes == ["pve1"]
+
+
+@pytest.mark.parametrize(
+    ("days", "may_restart", "run"),
+    [(40, True, ProvingRun()), (52, True, ProvingRun(node="pve1")), (52, False, ProvingRun(restore="vm:102"))],
+)
+def test_an_update_does_not_hide_that_a_boot_expires_soon(
+    restarted: Lab, days: int, may_restart: bool, run: ProvingRun
+) -> None:
+    if not may_restart:
+        restarted.blocks |= {"consent": CONSENT, "backup": BACKUP}
+    for node in NODES:
+        turn(restarted, node, software=software())
+    updated = restarted.status(days=days, software=software("corosync"))
+    assert by_name("vm:102", updated.requirements).proving_run == run
 
 
 @pytest.mark.parametrize(

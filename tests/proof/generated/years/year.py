@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import date
 from string import Template
 
 from ruamel.yaml import YAML
@@ -103,6 +104,8 @@ class Year(Owner):
         self._month, self.step = event.moment.month, f"{event.step} on {event.moment:%Y-%m-%d}"
         self._log(f"##### {self.step}")
         self.site.call(pass_until, event.moment)
+        if self.record.is_complete and event.moment.date() > date.fromisoformat(self.record.until):
+            self._note([Violation("end-date", f"No job has renewed the record that ended on {self.record.until}.")])
         getattr(self, event.step)()
 
     def close_month(self, number: int) -> Month:
