@@ -54,7 +54,7 @@ MEMBERS = {
     "node": (api.Node, ("host", "running_guests", "votes", "boot_id", "clock_offset", "own_addresses")),
     "bmc": (api.NodeBmc, ("power_state", "identity", "sel", "after_outage", "boot_override")),
     "ceph": (api.SiteCeph, ("health", "is_clean", "status", "pools", "flags", "osds_of")),
-    "guests": (api.SiteGuests, ("on", "off", "other_node_for")),
+    "guests": (api.SiteGuests, ("on", "off", "other_node_for", "backup_age")),
 }
 CONDITIONS = (
     "ha.fenced",

@@ -338,6 +338,7 @@ def guest_of(inventory: InventoryFile, entry: GuestBlock, cluster: Cluster | Non
     return replace(
         probed(entry.id, entry.probes, inventory.base),
         cluster=cluster,
+        known_as=entry.name,
         tier=entry.tier,
         preferred_node=entry.preferred_node,
         canary=entry.canary,

@@ -92,6 +92,9 @@ class ClockOffset:
     offset: float
     error: float
 
+    def __abs__(self) -> float:
+        return abs(self.offset)
+
 
 @dataclass(frozen=True, slots=True)
 class SshAddresses:

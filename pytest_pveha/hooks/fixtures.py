@@ -128,7 +128,7 @@ def bmc(site: Site, node: Node) -> NodeBmc:
 @pytest.fixture
 def guest(guests: Guests, request: pytest.FixtureRequest) -> Guest:
     """One HA guest."""
-    return next(guest for guest in guests if guest.sid == request.param)
+    return guests[str(request.param)]
 
 
 @pytest.fixture

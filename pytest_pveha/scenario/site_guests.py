@@ -5,12 +5,14 @@ Ask before a fault. Where nothing could be proven, the answer skips the test and
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import cached_property
 
 import pytest
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.cluster.cluster import HaService
 from pytest_pveha.handles.cluster.ha_homes import company, keepable
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes, Stranded
@@ -20,6 +22,7 @@ from pytest_pveha.handles.storage.replicas import JobReport, Replicas
 from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.observe.failover.mobility import against_migration, against_relocation, neighbours
 from pytest_pveha.observe.failover.model import suitable
+from pytest_pveha.observe.site_facts.backups import newest_backups
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.handle_arguments import methods_take_handles
@@ -79,6 +82,16 @@ class SiteGuests(Guests):
         if guest.sid not in services:
             pytest.skip(f"not proven: {guest.sid} is no HA service")
         return self._site.nodes[services[guest.sid].node]
+
+    def backup_age(self, guest: Guest) -> float:
+        """Return the seconds since the guest's newest backup, on any storage; infinite if it has none."""
+        listed = newest_backups(self._site, [guest.sid])
+        if guest.sid not in listed.newest:
+            if why := listed.hiding([guest.sid]):
+                pytest.skip(f"not proven: {why}")
+            return math.inf
+        now_on_its_node = self._site.clock.now().utc / SECOND + guest.node.clock_offset().offset
+        return now_on_its_node - listed.newest[guest.sid].taken
 
     def other_node_for(self, guest: Guest) -> Node:
         """Return a node to which this guest can move and where HA leaves it, in another room if there is one.

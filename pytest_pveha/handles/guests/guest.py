@@ -51,6 +51,8 @@ class Guest:
     probes: tuple[TcpProbe, ...]
     """Ports that the run connects to, including those of the guest's pages."""
     _: KW_ONLY
+    known_as: str | None = field(default=None, compare=False)
+    """Its name when the run began. Unlike ``name``, it asks nobody."""
     slow_ports: tuple[TcpProbe, ...] = ()
     """Ports with a timeout of their own. They aren't among ``probes``."""
     pages: tuple[Page, ...] = ()
@@ -140,7 +142,7 @@ class Guest:
 class Guests(tuple[Guest, ...]):
     """Guests in the order of the inventory; ``guests["vm:100"]`` is one of them.
 
-    So is ``guests[100]``, unless there are so many guests that the number is a position.
+    So are ``guests["web"]``, and ``guests[100]`` unless there are so many guests that the number is a position.
     """
 
     def __new__(cls, members: Iterable[Guest]) -> Guests:
@@ -153,19 +155,27 @@ class Guests(tuple[Guest, ...]):
     def __getitem__(self, key: slice) -> tuple[Guest, ...]: ...
 
     def __getitem__(self, key: str | SupportsIndex | slice) -> Guest | tuple[Guest, ...]:
-        """Return a guest by its service id, VMID or position, or a slice of them. UsageError for an unknown id."""
+        """Return a guest by its service id, name, VMID or position, or a slice. UsageError for an unknown one."""
         if isinstance(key, int) and key >= max(len(self), _LOWEST_VMID):  # it is a VMID, not a position
             key = next((guest.sid for guest in self if guest.vmid == key), str(key))
         if not isinstance(key, str):
             return super().__getitem__(key)
-        if key not in self._by_sid:
+        matches = self._called(key)
+        if len(matches) > 1:
+            raise UsageError(f"{', '.join(guest.sid for guest in matches)} have the same name {key}. Write the id")
+        if not matches:
             raise UsageError(f"{key} is not among these guests: {', '.join(self.sids) or 'none'}")
-        return self._by_sid[key]
+        return matches[0]
 
     def __contains__(self, guest: object) -> bool:
         if isinstance(guest, str):
-            return guest in self._by_sid
+            return bool(self._called(guest))
         return super().__contains__(guest)
+
+    def _called(self, id_or_name: str) -> list[Guest]:
+        if id_or_name in self._by_sid:
+            return [self._by_sid[id_or_name]]
+        return [guest for guest in self._by_sid.values() if guest.known_as == id_or_name]
 
     @cached_property
     def sids(self) -> tuple[str, ...]:

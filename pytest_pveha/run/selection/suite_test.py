@@ -80,13 +80,23 @@ class Pin:
     """Whether production returns to the emptied node before this test, which hits no node."""
 
 
+def _parameters(item: pytest.Item, inventory: InventoryFile) -> dict[str, Any]:
+    """Return the test's parameters. A guest's name becomes its id, for the fixture ``guest`` too."""
+    params: dict[str, Any] = getattr(getattr(item, "callspec", None), "params", {})
+    if isinstance(name := params.get("guest"), str):
+        sids = [guest.id for guest in inventory.model.guests if guest.name == name]
+        if len(sids) == 1:
+            params["guest"] = sids[0]
+    return params
+
+
 class SuiteTest:
     """What one suite test breaks, whom it hits, and whether it applies and counts on this site."""
 
     def __init__(self, item: pytest.Item, inventory: InventoryFile) -> None:
         self.item = item
         self._inventory = inventory
-        self.params: Mapping[str, Any] = getattr(getattr(item, "callspec", None), "params", {})
+        self.params: Mapping[str, Any] = _parameters(item, inventory)
         """The values that the test is parametrised with, by fixture."""
         self.fixtures = frozenset[str](getattr(item, "fixturenames", ()))
         self.is_unmarked = not (item.get_closest_marker("readiness") or item.get_closest_marker("destructive"))

@@ -199,12 +199,12 @@ class _Proofreader:
         if issubclass(handles.cls, Nodes) and key not in inventory.model.nodes:
             yield not_in_inventory(str(key), "node", list(inventory.model.nodes))
         if issubclass(handles.cls, Guests) and not inventory.lacks_guests:  # else only the site knows its guests
-            sids = [guest.id for guest in inventory.tested]
+            guests = Guests(Guest(guest.id, "", None, (), known_as=guest.name) for guest in inventory.tested)
             try:
                 with suppress(IndexError):  # the key is a position, and we don't know the length
-                    Guests(Guest(sid, "", None, ()) for sid in sids)[key]
-            except UsageError:
-                yield not_in_inventory(str(key), "HA guest with the id", sids)
+                    guests[key]
+            except UsageError as error:
+                yield str(error) if key in guests else not_in_inventory(str(key), "HA guest", guests.sids)
 
     def _of_call(self, call: ast.Call) -> Iterator[str]:
         """Yield the mistakes of a call: it calls no function, or passes wrong arguments to one of ours."""
