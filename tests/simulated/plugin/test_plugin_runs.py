@@ -393,7 +393,9 @@ def test_tracebacks_are_for_bugs_alone(mixed: tuple[Bench, Result]) -> None:
     """A bug of a test keeps its traceback; what we say ourselves is one line, an assertion shows its values."""
     _, result = mixed
     assert '>       {}["no such key"]' in result.out
-    assert f"failed: {result.test('test_expects_in_vain')['reason']}" in result.out
+    cause = result.test("test_expects_in_vain")["findings"][0]
+    assert f"failed: {cause['headline']}\n" in result.out
+    assert result.out.count(cause["details"]) == 1
     assert "3 == 4" in result.out
     assert "run.expect(" not in result.out
     assert "pytest_pveha/" not in result.out.replace("-p pytest_pveha", "")
