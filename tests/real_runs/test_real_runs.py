@@ -184,3 +184,8 @@ def test_what_the_heal_did_counts_in_the_run_that_it_sealed() -> None:
     (outage,) = (row for row in run.downtime if row["test"] == "heal")
     assert (outage["guest"], outage["cause"]) == ("ct:103", "healing")
     assert 74 < outage["low"] <= 77.5 <= outage["high"] < 80
+
+
+def test_a_vm_without_an_agent_is_timed_by_the_port_that_its_copy_opens() -> None:
+    (guest,) = (row for row in judge(journal("908d1137")).to_json()["come_back"]["guests"] if row["guest"] == "vm:102")
+    assert (guest["in_time"], guest["boot"]["services"]) == ("yes", {"compared": False, "ports": [80]})

@@ -204,7 +204,8 @@ class _Proofreader:
                 with suppress(IndexError):  # the key is a position, and we don't know the length
                     guests[key]
             except UsageError as error:
-                yield str(error) if key in guests else not_in_inventory(str(key), "HA guest", guests.sids)
+                is_ambiguous = any(guest.known_as == key for guest in guests)
+                yield str(error) if is_ambiguous else not_in_inventory(str(key), "HA guest", guests.sids)
 
     def _of_call(self, call: ast.Call) -> Iterator[str]:
         """Yield the mistakes of a call: it calls no function, or passes wrong arguments to one of ours."""
