@@ -122,12 +122,14 @@ def conclude_with_record(
     """Print one screen for run and record. It ends with the verdict, and the PDF or a failed run's report."""
     report = Styled(f"report:  {progress.path(run.folder) / 'report.html'}", is_command=True)
     pdf = Styled(f"print:  {progress.path(record.pdf)}", is_command=True)
-    other_file, main_file = (report, pdf) if stored.verdict.is_accepted else (pdf, report)
+    other_file, main_file = Part(Need.NOTES, [report]), pdf
+    if not stored.verdict.is_accepted:
+        other_file, main_file = Part(Need.ALWAYS, [pdf]), report
     parts = last_screen.of_acceptance(
         stored,
         record.page.summary,
         left=_left(record.status, run, stored),
-        evidence=[Part(Need.NOTES, [other_file]), *_seals(progress, sealed, record)],
+        evidence=[other_file, *_seals(progress, sealed, record)],
         asks_for_a_run=_needs_a_run(record.status),
     )
     parts.append(Part(Need.ALWAYS, [main_file._replace(style="bold")]))

@@ -65,8 +65,8 @@ def ordered_run(site: LastingSite, *options: str) -> Ended:
 
 
 def gaps_of(site: LastingSite, ended: Ended) -> set[str]:
-    """Return the ids of what isn't proven in the record whose PDF the command's last line names."""
-    pdf = site.folder / ended.out.split()[-1]
+    """Return the ids of what isn't proven in the record whose PDF the command names."""
+    pdf = site.folder / ended.out.rpartition("\nprint:  ")[2].split()[0]
     assert pdf.read_bytes().startswith(b"%PDF")
     requirements = json.loads(pdf.with_suffix(".json").read_text())["completeness"]["requirements"]
     return {requirement["id"] for requirement in requirements if requirement["state"] != "proven"}

@@ -112,10 +112,13 @@ def verdict(summary: Summary, run: Summary) -> Styled:
     """Return the summary's verdict, followed by the run's first cause with its whole remedy."""
     if not run.causes:
         return terminal.verdict_line(summary)
-    first = run.causes[0]
-    cause = "" if first.sentence in summary.sentence else f"{first.label}{first.sentence}"
-    sentence = words.joined(summary.sentence, cause, first.details, first.remedy)
-    return terminal.verdict_line(replace(summary, sentence=sentence))
+    first, sentence = run.causes[0], summary.sentence
+    labelled = f"{terminal.label(first)}{first.sentence}"
+    if first.sentence not in sentence:
+        sentence = words.joined(sentence, labelled)
+    elif terminal.label(first) != first.label:  # the summary doesn't name the readiness check
+        sentence = sentence.replace(first.sentence, labelled)
+    return terminal.verdict_line(replace(summary, sentence=words.joined(sentence, first.details, first.remedy)))
 
 
 def steps(next_steps: Sequence[NextStep]) -> Iterator[Part]:

@@ -107,13 +107,13 @@ def causes(summary: Summary, heading: str = "what went wrong, and what to do:") 
         return []
     lines = [Styled(heading, colour(summary.verdict))]
     for cause in summary.causes[:_CAUSES]:
-        lines.append(Styled(f"  {_label(cause)}{words.joined(cause.sentence, cause.details, cause.remedy)}"))
+        lines.append(Styled(f"  {label(cause)}{words.joined(cause.sentence, cause.details, cause.remedy)}"))
     if more := summary.causes[_CAUSES:]:
         lines.append(Styled(f"  and {len(more)} more in the report"))
     return _on_one_line(lines)
 
 
-def _label(cause: VerdictReason) -> str:
+def label(cause: VerdictReason) -> str:
     """The terminal also names a readiness check, so that people can select it."""
     if len(cause.entries) == 1 and words.is_readiness_check(cause.entries[0]):
         return f"Readiness check {target_of(cause.entries[0]) or words.scenario(cause.entries[0])}: "
@@ -206,7 +206,7 @@ def remarks(run: StoredRun, *, with_comparison: bool = True) -> list[str]:
         "changed by others, and left so": _each_kind(verdict.left.by_others),
     }
     lines = restores.lines(verdict.restores)
-    lines += [f"{label}: {text}" for label, text in text_by_label.items() if text]
+    lines += [f"{name}: {text}" for name, text in text_by_label.items() if text]
     if with_comparison and (compared := since(run.environment.comparison, verdict.verdict)):
         lines.append(f"{compared.sentence}.")
         if compared.changes:
