@@ -76,7 +76,7 @@ class Requirement:
     exception: AcceptedGap | None = None
     """The signer's decision by which it is accepted without proof."""
     software_by: tuple[str, ...] = ()
-    """The other nodes whose loss has proven a node's present software."""
+    """The nodes that were tested in place of this one since its last update."""
 
     def proven(self, *runs: SourceRun, limits: str = "") -> Requirement:
         """Return it as proven by these runs together. It expires with the oldest."""

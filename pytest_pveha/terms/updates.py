@@ -62,7 +62,7 @@ class RecordNeeds:
     lasting_boots: frozenset[str] = frozenset()
     """The guests whose boot needn't be timed again."""
     is_worst_case: bool = False
-    """Whether these are the needs of any later update, for which a standing consent must suffice too."""
+    """Whether this assumes the most expensive update. A standing consent must cover that one too."""
 
     def at_worst(self, guests: Iterable[str]) -> RecordNeeds:
         """Return the needs if every node must be lost, and each of these guests' boots must be timed."""

@@ -24,7 +24,7 @@ def restore_test(sid: str) -> str:
 
 
 def restorable(site: Evidence) -> list[str]:
-    """Return the HA guests whose restore could prove the classic test: with backup and permission.
+    """Return the HA guests that we could restore for the classic test. Each has a backup, and we may restore it.
 
     Those with an agent come first, because only their content can be compared.
     """

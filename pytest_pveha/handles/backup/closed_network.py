@@ -97,7 +97,10 @@ def removal(name: str) -> tuple[str, ...]:
 
 
 def removal_if_empty(name: str) -> ShellLine:
-    """Return the line that deletes the bridge unless it has a port. A NIC without one hands its frames to the node."""
+    """Return the command that deletes the bridge once no NIC is plugged into it.
+
+    If a running copy lost its bridge, its frames would reach the node.
+    """
     has_port = piped(quote("ip", "-o", "link", "show", "master", name), quote("grep", "-q", "."))
     return ignoring_errors(one_of(has_port, quote(*removal(name))))
 

@@ -163,7 +163,7 @@ class Nic:
                 self._send_arp(EVERYBODY, b"", 1, asker, address)
 
     def targets(self) -> list[Host]:
-        """Return the addresses that have answered. IPv6's link-local one serves only if there is no other."""
+        """Return the addresses that have answered. Use a link-local address only if no other has answered."""
         answered = [host for host in self.hosts.values() if host.mac]
         return [host for host in answered if not ip_address(host.address).is_link_local] or answered
 
@@ -262,7 +262,10 @@ class Nic:
             self.send_ip(mac, tag, packet(target, source, TCP, segment(our_port, port, RST | ACK, 0, sequence + 1)))
 
     def _on_dhcp(self, mac: bytes, tag: bytes, data: bytes) -> None:
-        """Lease the address that the copy asks for, or else ours (RFC 2131). Firmware gets none, so it stays mute."""
+        """Answer a DHCP request with the address that the copy asks for, or with one that we choose (RFC 2131).
+
+        A PXE request gets no answer, so that we don't mistake the firmware for a booted system.
+        """
         options = dhcp_options(data[240:])
         reply = {b"\1": b"\2", b"\3": b"\5"}.get(options.get(53, b""))  # discover to offer, request to ack
         if reply is None or data[236:240] != DHCP_COOKIE or options.get(60, b"").startswith(FIRMWARE):
