@@ -43,7 +43,7 @@ Sites = Callable[[dict[str, Any]], LastingSite]
 
 def site_with(regression: Regression) -> dict[str, Any]:
     """Return its inventory. Each site costs an acceptance, so a VM with Windows serves most regressions."""
-    if regression.guest in ({}, {"settings": UEFI}):
+    if regression.guest in ({}, {"settings": UEFI}) and "ceph" not in inventory(regression, HOMES, defects=[]):
         regression = replace(regression, guest={"settings": WINDOWS})
     return inventory(regression, HOMES, defects=[])
 
