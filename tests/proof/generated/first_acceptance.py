@@ -44,6 +44,10 @@ class FirstAcceptance:
     """The guests that may miss their RTO by the run's measurements, and that really need most of it."""
     lacking: set[str] = field(default_factory=set)
     """The guests that came up without a port, whose service really doesn't start at boot or needs another guest."""
+    in_time: set[str] = field(default_factory=set)
+    """The HA guests whose last service was really back within their RTO, when a fork cut their node."""
+    proven: set[str] = field(default_factory=set)
+    """The guests that the run's record proves."""
     is_told_of_rejection: bool = False
     is_told_of_no_guest: bool = False
     """Whether the plan has named every HA guest as a gap."""
@@ -84,13 +88,14 @@ class FirstAcceptance:
         self.hours = (run.spell.end - begin) / 3600
         rows = self._record()["completeness"]["requirements"]
         self.recorded = {row["id"]: row["why"] for row in rows if row["state"] != "proven"}
-        proves_a_guest = any((row["kind"], row["state"]) == ("guest", "proven") for row in rows)
-        if proves_a_guest and (printed := ACCEPT.search(ended.out)):  # otherwise nobody would sign
+        self.proven = {row["id"] for row in rows if (row["kind"], row["state"]) == ("guest", "proven")}
+        if self.proven and (printed := ACCEPT.search(ended.out)):  # otherwise nobody would sign
             ended = self._type(*shlex.split(printed[1]))
         record = signed_record.Record(self._record(), ended.returncode)
         self.is_signable = record.is_complete
         reality = self._reality(run)
         self.untrue = [violation.text for violation in signed_record.check(record, reality)]
+        self.in_time = {sid for sid in reality.listed if reality.trials.until_last_service(sid) <= reality.rto(sid)}
         self.slow = self._measured_as_slow(reality)
         self.lacking = self._seen_to_lack_a_service()
         failed = {*record.ids("guest", "failed")}

@@ -75,6 +75,8 @@ def _row(drawn: LivedInSite, acceptance: FirstAcceptance, faults: list[str]) -> 
         "exceptions": acceptance.recorded,
         "slow": sorted(acceptance.slow),
         "lacking": sorted(acceptance.lacking),
+        "in_time": sorted(acceptance.in_time),
+        "proven": sorted(acceptance.proven),
         "hours": round(acceptance.hours, 1),
         "faults": [fault[:300] for fault in faults],
     }
