@@ -391,7 +391,7 @@ def guest_restored(
 
     Args:
         live: start it at once, while its disk is still being restored.
-        connected: give it a link on a closed bridge at its start, if the consent grants `closed-network` and the
+        connected: give it a link on a closed bridge at its start, if the consent grants `copy-network` and the
             bridge is seen to be closed. A live restore starts too early for that.
     """
     may_connect = connected and not live and faults.run.site.may_connect_copies

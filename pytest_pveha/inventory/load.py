@@ -18,7 +18,7 @@ from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory.document import Document, InventoryFinding, Where, parse, read
 from pytest_pveha.inventory.findings import findings
 from pytest_pveha.inventory.model import Inventory
-from pytest_pveha.inventory.people import CLOSED_NETWORK
+from pytest_pveha.inventory.people import CLOSED_NETWORK, COPY_NETWORK
 from pytest_pveha.inventory.rules import broken_rules
 from pytest_pveha.inventory.selected_guests import applied, listed, selectors, with_corrected_entries
 from pytest_pveha.inventory.workload import Guest
@@ -191,7 +191,12 @@ class InventoryFile:
     def may_connect_copies(self) -> bool:
         """Whether restored copies may get a closed network. A proposed consent asks for that with any restore."""
         consent = self.model.consent
-        return consent is None or self.asks_for_consent or CLOSED_NETWORK in consent.faults
+        return consent is None or self.asks_for_consent or self.network_of_copies in consent.faults
+
+    @property
+    def network_of_copies(self) -> str:
+        """The consent's word for the closed network of copies. That for a standby covers no other copy."""
+        return COPY_NETWORK if self.model.standby is None else CLOSED_NETWORK
 
     @property
     def may_restart(self) -> frozenset[str]:

@@ -27,10 +27,11 @@ from pytest_pveha.terms.purposes import Purpose, Scope
 
 FaultKind = Literal[
     "power", "process", "network", "quorum", "storage", "guest", "maintenance", "restore", "saturation", "load",
-    "test-guests", "guest-trials", "network-trials", "closed-network",
+    "test-guests", "guest-trials", "network-trials", "closed-network", "copy-network",
 ]  # fmt: skip
 
 CLOSED_NETWORK: Final = "closed-network"
+COPY_NETWORK: Final = "copy-network"
 
 FAULT_KINDS: Final[dict[str, str]] = {
     "power": "a node's power, by BMC, PDU or hand",
@@ -41,7 +42,8 @@ FAULT_KINDS: Final[dict[str, str]] = {
     "guest": "guests: killed, migrated, relocated",
     "maintenance": "clean reboots, maintenance mode, rolling updates",
     "restore": "guests restored beside the originals",
-    CLOSED_NETWORK: "restored copies, running with their originals' MAC addresses on temporary, closed bridges",
+    COPY_NETWORK: "such a copy, running with its original's MAC addresses on temporary, closed bridges",
+    CLOSED_NETWORK: "a standby's copies, running together with their own MAC addresses on temporary, closed bridges",
     "saturation": "the migration and storage networks, filled for some seconds",
     "load": "writes to a scratch image in Ceph, which guests may feel",
     TEST_GUESTS: "test guests, created and removed; production guests, migrated out of their way",

@@ -19,7 +19,7 @@ from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.storage.storage_server import Served, served
 from pytest_pveha.inventory import Inventory
-from pytest_pveha.inventory.people import CLOSED_NETWORK
+from pytest_pveha.inventory.people import COPY_NETWORK
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.backups import backups_with
@@ -210,7 +210,7 @@ def sign_of_life(asked: TargetSurvey, sid: str) -> None:
     if (row := site.cluster.guests().get(sid)) is None or not lacks_agent(site, sid, row.node):
         return
     if not site.may_connect_copies:
-        pytest.skip(f"not applicable: {sid} runs no QEMU guest agent, and the consent doesn't grant {CLOSED_NETWORK}")
+        pytest.skip(f"not applicable: {sid} runs no QEMU guest agent, and the consent doesn't grant {COPY_NETWORK}")
     if not connected_nics(site.copies.settings(sid, row.node) or {}):
         pytest.skip(f"not applicable: {sid} has neither a QEMU guest agent nor a NIC, so its copy couldn't respond")
 

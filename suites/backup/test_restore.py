@@ -47,7 +47,7 @@ def restore_beside_itself(guest, faults, run, objectives):
     run.claim(backup_age([guest]), at_most=objectives.restore_rpo)
 
 
-@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",), may=("closed-network",))
+@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(restore=True, target="sign-of-life")
 def test_restored_beside_itself(protected, faults, run, objectives):
     """Restoring a guest's newest backup yields the same guest."""
@@ -73,7 +73,7 @@ def test_live_restored_beside_itself(protected, guests, faults, run, objectives)
     run.claim(backup_age([vm]), at_most=objectives.restore_rpo)
 
 
-@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",), may=("closed-network",))
+@pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(whole_tiers=True)
 def test_whole_tier_restored(whole_tier, faults, run, objectives):
     """All guests of a tier are restored in time, one after the other in their start order."""

@@ -9,9 +9,10 @@ from tests.oracle.violation import Violation
 
 
 def check(command: Command) -> Iterator[Violation]:
-    may_connect = command.consent is None or "closed-network" in command.consent["faults"]
+    word = "closed-network" if "standby" in command.inventory else "copy-network"
+    may_connect = command.consent is None or word in command.consent["faults"]
     for line in command.events("copy_plugged"):
         if "real" in line["nics"].values():
             yield Violation("not-planned", f"The copy {line['vmid']} had a link to a real network.")
         elif line["nics"] and not may_connect:
-            yield Violation("no-consent", f"The consent grants no closed network, and {line['vmid']} was on one.")
+            yield Violation("no-consent", f"The consent lacks {word}, and {line['vmid']} had a link.")

@@ -60,6 +60,7 @@ def test_an_untrue_figure_is_noticed(tmp_path, untrue):
     [
         ("closed", ["closed-network"], set()),
         ("closed", [], {"no-consent"}),
+        ("closed", ["copy-network"], {"no-consent"}),
         ("real", ["closed-network"], {"not-planned"}),
     ],
 )

@@ -177,7 +177,7 @@ NOTHING_TO_RESTORE: Final = GapCode(
     "nothing-to-restore",
     _UNPROVABLE,
     "No HA guest can be restored.",
-    "Back up an HA guest. A VM without a guest agent also needs `closed-network` in the consent.",
+    "Back up an HA guest. A VM without a guest agent also needs `copy-network` in the consent.",
 )
 PROGRAMS_FORBIDDEN: Final = GapCode("programs-forbidden", _UNPROVABLE)
 """The guest agent of a restored copy may run no programs. No setting of ours helps then."""

@@ -15,7 +15,7 @@ from pytest_pveha.terms.guest_id import GuestId
 
 NO_BACKUP: Final = "no-backup"
 """The code with which the readiness checks warn of a guest without a backup."""
-_GRANT: Final = "Renew the consent with `pveha plan --preset acceptance --consent`, which asks for `closed-network`."
+_GRANT: Final = "Renew the consent with `pveha plan --preset acceptance --consent`, which asks for `copy-network`."
 
 
 def restore_test(sid: str) -> str:

@@ -248,6 +248,8 @@ def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest, al
         families.add(GuestRestored.family)
     families.update(trial.consent for trial in plan.trials)
     families.update(also, request.later_faults)
+    if GuestRestored.family in families:
+        families.add(inventory.network_of_copies)
     return tuple(family for family in FAULT_KINDS if family in families)
 
 

@@ -27,6 +27,8 @@ from tests.support.standby_site import RELEASED_CONSENT
 
 SID = "vm:101"
 MAC = "BC:24:11:00:00:07"
+FOR_A_STANDBY = RELEASED_CONSENT | {"faults": ["restore", "closed-network"]}
+FOR_COPIES = RELEASED_CONSENT | {"faults": ["restore", "copy-network"]}
 
 
 class Home(Standby):
@@ -130,10 +132,11 @@ def test_no_copy_starts_on_a_bridge_that_was_opened_during_its_restore():
     ("home", "connected"),
     [
         ({"consent": RELEASED_CONSENT}, True),
+        ({"consent": FOR_A_STANDBY}, True),
         ({}, False),
         ({"settings": {"net1": f"virtio={MAC},bridge=vmbr7"}}, True),
     ],
-    ids=["released consent", "released test", "the node lacks a bridge"],
+    ids=["released consent", "the word of a standby", "released test", "the node lacks a bridge"],
 )
 def test_no_bridge_is_created(home, connected):
     home = Home(**home)
@@ -178,6 +181,8 @@ def test_the_stored_undo_deletes_only_our_bridge(by):
     ("home", "has_turn"),
     [
         ({}, True),
+        ({"consent": FOR_COPIES}, True),
+        ({"consent": FOR_A_STANDBY}, False),
         ({"consent": RELEASED_CONSENT}, False),
         ({"consent": RELEASED_CONSENT, "agent": True}, True),
         ({"settings": {"net0": f"virtio={MAC},bridge=vmbr0,link_down=1"}}, False),

@@ -209,7 +209,7 @@ def test_a_new_guest_reopens_it_and_the_job_only_restores_that(lab: Lab) -> None
     assert due(lab, "pve1", guests=guests) == DueRun(is_finished=False)
 
     guests["vm:103"] = HaGuest("new", "pve1", has_agent=False)
-    lab.blocks["consent"] = CONSENT | {"faults": ["restore", "closed-network"]}
+    lab.blocks["consent"] = CONSENT | {"faults": ["restore", "copy-network"]}
     assert open_(lab, guests=guests) == {"vm:103": State.MISSING}
     lab.blocks["consent"] = CONSENT
     assert open_(lab, guests=guests) == {"vm:103": State.UNPROVABLE}

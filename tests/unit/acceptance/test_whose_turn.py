@@ -166,7 +166,7 @@ def test_a_vm_without_an_agent_is_told_what_it_takes_to_see_it(lab: Lab) -> None
     lab.blocks["consent"] = CONSENT
     present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
     remedies = {guest.id: guest.remedy for guest in lab.status(guests=present).of(Kind.GUEST)}
-    assert ["closed-network" in remedies[sid] and "probe" in remedies[sid] for sid in GUESTS] == [True, False]
+    assert ["copy-network" in remedies[sid] and "probe" in remedies[sid] for sid in GUESTS] == [True, False]
 
 
 def test_a_copy_that_stayed_silent_is_restored_again_only_with_a_probe(lab: Lab) -> None:
@@ -177,7 +177,7 @@ def test_a_copy_that_stayed_silent_is_restored_again_only_with_a_probe(lab: Lab)
     silence = refusals.COPY_SILENT("vm:102", had_probe=False)
     refused = passed(restore_test("vm:102"), "restore_time", verdict="not proven", findings=[silence.to_json()])
     restored(lab, "vm:102", **refused | answers(web=UNTIMED))
-    lab.blocks["consent"] = CONSENT | {"faults": ["restore", "closed-network"]}
+    lab.blocks["consent"] = CONSENT | {"faults": ["restore", "copy-network"]}
     assert open_(lab, guests=present) == {"vm:102": State.UNPROVABLE}
     lab.blocks["guests"][1]["probes"] = [{"tcp": {"port": 80}}]
     assert open_(lab, guests=present) == {"vm:102": State.MISSING}
