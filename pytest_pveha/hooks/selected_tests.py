@@ -130,11 +130,12 @@ def _mistakes(tests: list[SuiteTest]) -> Iterator[str]:
 
 def mistakes_of_own_tests(tests: list[SuiteTest]) -> Iterator[str]:
     """Yield a sentence for each mistake in the code of the site's own test functions."""
-    for name, test in {without_target(test.id): test for test in tests}.items():
-        for typo in test.typos:
-            yield f"your test {name} will be refused: {typo}"
-        for doubt in test.mistakes.likely:
-            yield f"your test {name} may go wrong: {doubt}"
+    lines = []
+    for test in tests:
+        name = without_target(test.id)
+        lines += [f"your test {name} will be refused: {typo}" for typo in test.typos]
+        lines += [f"your test {name} may go wrong: {doubt}" for doubt in test.mistakes.likely]
+    yield from dict.fromkeys(lines)
 
 
 def _take_places(items: list[pytest.Item], old: list[SuiteTest], new: list[SuiteTest]) -> None:

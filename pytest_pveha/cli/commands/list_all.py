@@ -38,9 +38,11 @@ def _tests(*, verbose: bool) -> None:
 
     from pytest_pveha.results.report.words import scenario
     from pytest_pveha.run.planning import catalogue
+    from pytest_pveha.scenario.footprint import Risk
 
+    harmless = {Risk.NOTHING: "tests that only read:", Risk.RESTORE: "tests that restore backups as copies:"}
     for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
-        say(f"tests that risk {risk}:" if risk else "tests that only read:")
+        say(harmless.get(risk, f"tests that risk {risk}:"))
         for test in tests:
             say(f"  {scenario(test.id):<44} {test.takes}")
             if verbose:
@@ -52,7 +54,7 @@ def _tests(*, verbose: bool) -> None:
 def _checks(*, verbose: bool) -> None:
     from pytest_pveha.run.planning import catalogue
 
-    say("readiness checks; they only read, and * marks those that can refuse faults:")
+    say("readiness checks, which only read (a * marks those that can keep a run from breaking anything):")
     for check in catalogue.checks():
         say(f"  {'*' if check.blocks else ' '} {check.code.name:<24} {check.level:<8} {check.short}")
         if verbose:

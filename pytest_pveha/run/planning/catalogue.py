@@ -42,7 +42,8 @@ class CatalogueTest:
         """How long it takes for one target, in words."""
         if self.declared is None:
             return "seconds"
-        return length(self.declared.expected) + (f", shared: {self.event.replace('_', ' ')}" if self.event else "")
+        shared = f", for a {self.event.replace('_', ' ')} that several tests share" if self.event else ""
+        return length(self.declared.expected) + shared
 
     @property
     def risk(self) -> Risk:

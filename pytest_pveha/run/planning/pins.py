@@ -92,24 +92,31 @@ def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
 
 
 def why_spared(test: SuiteTest, inventory: InventoryFile) -> Finding:
-    """Return why a test that hits production is left out. A site's own test may do no more than move guests."""
+    """Return why a test that hits production is left out. For a site's own test, that says what it needs."""
     finding = left_out.SPARES_PRODUCTION(mode=inventory.production)
-    kinds = test.footprint.kinds
-    if not is_own(test.id) or not kinds or not kinds <= {"maintenance", GuestMoved.kind}:
+    if not is_own(test.id):
         return finding
-    if "maintenance" in kinds:
-        why = "maintenance moves all HA guests of a node and restarts its containers, so it needs `--production all`"
-    else:
-        why = 'without `--production all`, only a test with `@pytest.mark.needs(target="other-nodes")` may move a VM'
-    remedy = "Have `production: all` granted, or migrate one VM live as in docs/how-to/test-your-application.md"
-    return replace(finding, headline=f"{why} (production: {inventory.production})", remedy=remedy)
+    kinds = test.footprint.kinds
+    harm = "it would stop or freeze production guests"
+    if kinds == {GuestMoved.kind}:
+        harm = "it may restart a production guest to move it"
+    elif kinds - {GuestMoved.kind} == {"maintenance"}:
+        harm = "maintenance moves all HA guests of a node and restarts its containers"
+    remedy = (
+        "Add `--production all` to `pveha plan --consent` and to `pveha run`. Or spare production: break the fixture "
+        "`victim`, or migrate one VM live, as in docs/how-to/test-your-application.md"
+    )
+    headline = f"{harm}, so it needs `--production all` (now production: {inventory.production})"
+    return replace(finding, headline=headline, remedy=remedy)
 
 
 def _only_migrates_live(test: SuiteTest) -> bool:
     if plain(test.id) != test.id:  # a campaign's step may come while the guest is kept off its emptied node
         return False
-    taken = test.footprint
-    return taken.kinds == {GuestMoved.kind} and taken.tours and GuestId.of(taken.guest).is_vm
+    footprint = test.footprint
+    if footprint.kinds != {GuestMoved.kind} or not footprint.guest:
+        return False
+    return footprint.never_relocates and GuestId.of(footprint.guest).is_vm
 
 
 def pin_with_moves(pin: Pin, evacuation: Evacuation) -> Pin:

@@ -62,8 +62,9 @@ class Rates:
         cost = Cost()
         if Effect.CRASH in strike.footprint.on_guests:
             cost += Cost(crashes=1) + self._down(guest, ha_timers.ROUND)
-        if Effect.MOVE in strike.footprint.on_guests and strike.footprint.tours:
-            for _ in range(len(self.scene.nodes) - 1):  # to each other node, and home again
+        if Effect.MOVE in strike.footprint.on_guests and strike.footprint.never_relocates:
+            targets = len(self.scene.nodes) - 1 if strike.footprint.tours else 1
+            for _ in range(targets):  # there, and home again
                 cost += self._move(guest) + self._move(guest)
         elif Effect.MOVE in strike.footprint.on_guests:  # the test may relocate it, which restarts even a VM
             cost += self._restart(guest) + self._move(guest)

@@ -14,6 +14,7 @@ from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Footprint
 from pytest_pveha.scenario.roles import ROOM_ROLES, Fit, is_single, place_of, side_size
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import never_crashes
 
 
@@ -104,11 +105,12 @@ class Strikes:
         nodes, count = self._nodes(test, subject) if footprint.on_nodes else ([], 0)
         if footprint.resets_all_nodes:
             nodes, count = list(model.nodes), len(model.nodes)
-        if never_crashes(self.inventory.production) and not footprint.guest:  # the guard lets only migrations pass
-            footprint = replace(footprint, on_guests=footprint.on_guests & {Effect.MOVE})
-        guests = []
-        if footprint.on_guests:
-            guests = [footprint.guest] if footprint.guest else [guest.id for guest in model.ha_guests]
+        guests = [footprint.guest] if footprint.guest else [guest.id for guest in model.ha_guests]
+        if never_crashes(self.inventory.production) and not footprint.guest:  # the guard lets only live migrations pass
+            footprint = replace(footprint, on_guests=footprint.on_guests & {Effect.MOVE}, never_relocates=True)
+            guests = [sid for sid in guests if GuestId.of(sid).is_vm]
+        if not footprint.on_guests:
+            guests = []
         return Strike(
             footprint,
             nodes=frozenset(filter(self._may_hit, nodes)),

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.errors import UsageError
+from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection.needs import (
@@ -30,6 +31,7 @@ from pytest_pveha.run.selection.targets import ROLE
 from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint, footprint_of
+from pytest_pveha.scenario.mistakes.named_guests import NamedGuests
 from pytest_pveha.scenario.mistakes.typos import Mistakes, mistakes_in
 from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event
 from pytest_pveha.scenario.roles import LED, is_single, place_of
@@ -138,7 +140,8 @@ class SuiteTest:
             return Mistakes()
         fixtures = _fixture_functions(self.item)
         found = mistakes_in(function, self._inventory, fixtures, None if self.wrong_mark else self._marked)
-        return found._replace(certain=[*self._unknown_fixtures(fixtures), *found.certain])
+        undecidable = NamedGuests(function, self._inventory, fixtures, self.params).undecidable_claims()
+        return Mistakes([*self._unknown_fixtures(fixtures), *found.certain], [*found.likely, *undecidable])
 
     @property
     def typos(self) -> Sequence[str]:
@@ -196,9 +199,21 @@ class SuiteTest:
     @cached_property
     def footprint(self) -> Footprint:
         """What the test takes away, tries and relies on."""
-        return footprint_of(
+        footprint = footprint_of(
             self.declared, self.params, self.needs, self._losses, stops_vital_unit=self._stops_vital_unit
         )
+        return self._with_migration(footprint) if footprint.kinds == {GuestMoved.kind} else footprint
+
+    def _with_migration(self, footprint: Footprint) -> Footprint:
+        """Return the footprint with what the source of a site's own test adds: it only migrates, and which guest."""
+        function = getattr(self.item, "function", None)
+        if function is None or is_built_in(self.item.path):
+            return footprint
+        migration = NamedGuests(function, self._inventory, _fixture_functions(self.item), self.params).live_migration()
+        if migration is None or footprint.guest not in ("", migration.guest):
+            return footprint
+        named = {"guest": migration.guest} if migration.guest else {}
+        return replace(footprint, never_relocates=True, targets={**footprint.targets, **named})
 
     @property
     def has_no_limit(self) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import builtins
 import inspect
+import textwrap
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, cached_property
@@ -42,6 +43,16 @@ class Function(NamedTuple):
 
 
 Known = Instance | Function | ModuleType | None
+
+
+def definition_of(function: Callable[..., Any]) -> ast.FunctionDef | None:
+    """Return the function's syntax tree, with the line numbers of its file; None if we can't read its source."""
+    try:
+        lines, first_line = inspect.getsourcelines(inspect.unwrap(function))
+        (definition,) = ast.parse(textwrap.dedent("".join(lines))).body
+    except (OSError, TypeError, SyntaxError, ValueError):
+        return None
+    return ast.increment_lineno(definition, first_line - 1) if isinstance(definition, ast.FunctionDef) else None
 
 
 class CertainCode:
@@ -172,6 +183,19 @@ class CertainCode:
         elif isinstance(node, ast.Name) and node.id not in self._local_names and not self.may_be_set(node.id):
             value = self._globals.get(node.id)
         return value if isinstance(value, str | int | float) else None
+
+    def assigned_to(self, node: ast.expr) -> ast.expr:
+        """Return the only value that a variable ever gets, or else the expression itself."""
+        if not isinstance(node, ast.Name) or self._assignments[node.id] != 1 or node.id in self._arguments:
+            return node
+        for statement in ast.walk(self._definition):
+            if isinstance(statement, ast.Assign) and ast.unparse(statement.targets[0]) == node.id:
+                return statement.value
+        return node
+
+    def is_argument(self, name: str) -> bool:
+        """Return whether the name is an argument of the test, and keeps its value."""
+        return name in self._arguments and not self._assignments[name]
 
     def is_undefined(self, name: str) -> bool:
         """Return whether using the name raises NameError."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import ast
 import inspect
-import textwrap
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from types import ModuleType
@@ -18,7 +17,14 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.inventory import InventoryFile, parse_duration
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.mistakes.certain_code import PLAIN_TYPES, CertainCode, Function, Instance, lacks
+from pytest_pveha.scenario.mistakes.certain_code import (
+    PLAIN_TYPES,
+    CertainCode,
+    Function,
+    Instance,
+    definition_of,
+    lacks,
+)
 from pytest_pveha.scenario.mistakes.corrections import correction, is_ours, parameters_of
 from pytest_pveha.scenario.mistakes.misuse import key_taken_for_value, misuses, why_idle
 from pytest_pveha.scenario.mistakes.timing import Remark, mistimed
@@ -75,12 +81,8 @@ def mistakes_in(
         marked: what its mark ``destructive`` says.
     """
     function = inspect.unwrap(function)
-    try:
-        lines, first_line = inspect.getsourcelines(function)
-        (definition,) = ast.parse(textwrap.dedent("".join(lines))).body
-    except (OSError, TypeError, SyntaxError, ValueError):
-        return Mistakes()
-    if not isinstance(definition, ast.FunctionDef):
+    definition = definition_of(function)
+    if definition is None:
         return Mistakes()
     remark_by_text: dict[str, Remark] = {}
     for remark in _remarks(definition, CertainCode(definition, function, fixtures), inventory, marked):
@@ -90,7 +92,7 @@ def mistakes_in(
     certain: list[str] = []
     likely: list[str] = []
     for remark in remark_by_text.values():
-        (certain if remark.is_certain else likely).append(f"line {first_line + remark.node.lineno - 1}: {remark.text}")
+        (certain if remark.is_certain else likely).append(f"line {remark.node.lineno}: {remark.text}")
     return Mistakes(certain, likely)
 
 

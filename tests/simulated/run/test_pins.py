@@ -259,12 +259,12 @@ def test_no_test_gets_a_node_for_which_the_master_may_not_be_changed(tmp_path, c
     ("file", "kind", "named"),
     [
         ("test_a.py", "maintenance", "--production all"),
-        ("test_a.py", "guest-moved", "other-nodes"),
-        ("test_a.py", "power-cut", "stop or freeze"),
+        ("test_a.py", "guest-moved", "to move it, so it needs `--production all`"),
+        ("test_a.py", "power-cut", "production guests, so it needs `--production all`"),
         ("suites/nodes/test_a.py", "maintenance", "stop or freeze"),
     ],
 )
-def test_an_own_test_that_only_moves_guests_is_told_what_it_needs(file: str, kind: str, named: str) -> None:
+def test_an_own_test_that_hits_production_is_told_what_it_needs(file: str, kind: str, named: str) -> None:
     test = SimpleNamespace(id=f"{file}::test_it", footprint=SimpleNamespace(kinds={kind}))
     finding = why_spared(test, SimpleNamespace(production="spare"))
     assert finding.code == "spares-production"
