@@ -13,6 +13,7 @@ from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guest_obstacles import BootTiming
 from pytest_pveha.acceptance.proving.guests import Guest, guests_of
 from pytest_pveha.acceptance.proving.restores import restorable, restore_test
+from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, TOO_COSTLY
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -136,9 +137,10 @@ class _Runs:
         return QUICK_RUN
 
     def _loss_of(self, name: str) -> ProvingRun | None:
-        """Return the run that would take that testable node down, also if it is proven."""
+        """Return the run that would take that testable node down, also if it is proven or another may stand for it."""
         node = self._nodes[name]
-        return ProvingRun(node=name) if node.state is State.PROVEN else self.of(node)
+        needs_no_loss = node.state is State.PROVEN or shared_software(self.site, name) is not None
+        return ProvingRun(node=name) if needs_no_loss else self.of(node)
 
     def _loss_of_any(self) -> ProvingRun:
         """Return the quick preset for a node that can be tested, preferably an unproven one."""
@@ -210,11 +212,10 @@ class _Runs:
 
     def _renewal_of_boot(self, guest: Guest) -> ProvingRun | None:
         """Return the run that times a boot again which expires soon. The loss of any one node would not."""
-        timed, home = guest.boot_timed_in, guest.present.node
+        timed = guest.boot_timed_in
         if timed is None or not self.site.expires_soon(timed) or self.site.why_old(timed):
             return None
-        timing = self._timing(guest)
-        return ProvingRun(node=home) if timing == QUICK_RUN and home in self._nodes else timing
+        return self._timing(guest)
 
     def _of_finding(self, guest: Guest, gap: ProofGap) -> ProvingRun | None:
         """Return the run that would show that a guest's failure or obstacle is gone; None if a look shows that."""

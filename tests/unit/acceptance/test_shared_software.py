@@ -14,11 +14,12 @@ from pytest_pveha.acceptance.attestation import attestation
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.hooks.acceptance_record import foresee_record
+from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.left_out import NODE_NOT_GRANTED
 from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import NODES, Lab
-from tests.unit.acceptance.test_completeness import SEEN, answers, spared, turn
+from tests.unit.acceptance.test_completeness import SEEN, add_container, answers, spared, turn
 from tests.unit.acceptance.test_due_steps import LOSSES
 
 __all__ = ["spared"]
@@ -216,3 +217,10 @@ def test_a_guest_gets_the_test_of_its_node_if_only_that_shows_its_network(lab: L
         lose(lab, node, software({}), judged=network(before))
     lose(lab, "pve2", software(PATCH), judged=network("unknown"))
     assert job(lab, software(PATCH)).nodes == lost
+
+
+def test_a_new_container_gives_the_turn_to_its_node_because_only_that_times_its_boot(lab: Lab) -> None:
+    accept(lab)
+    add_container(lab)
+    status = lab.status(software=software(PATCH), guests={"ct:200": HaGuest("dns", "pve3")})
+    assert due_steps(status, LOSSES, LOSSES, NODES, tried=NODES).nodes == ["pve3"]
