@@ -240,9 +240,12 @@ def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[Relaxed]:
 
 
 def _claims_with_limits(run: SourceRun) -> dict[_ClaimKey, Claim]:
-    """Return the run's measured claims that have an objective. Of equal ones, that of an unaccepted test wins."""
-    claims = {}
-    for result in sorted(run.results, key=lambda result: not result.is_accepted):
+    """Return the tests' measured claims that have an objective. Of equal ones, that of an unaccepted test wins.
+
+    The run's own moves are left out, because their limit depends on whether the run chose to restart the guest.
+    """
+    claims, tests = {}, [result for result in run.results if not result.is_step]
+    for result in sorted(tests, key=lambda result: not result.is_accepted):
         for claim in result.claims:
             if claim.objective is not None and claim.low is not None:
                 claims[_ClaimKey(without_target(result.id), claim.measure, claim.subject, claim.is_minimum)] = claim
