@@ -24,7 +24,7 @@ from pytest_pveha.terms.completeness import Completeness, Kind, State
 from pytest_pveha.terms.finding import Finding
 from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
-from tests.unit.acceptance.test_record import KILLED
+from tests.unit.acceptance.test_record import KILLED, relaxed
 
 QUICK = "pveha run lab.yml --preset quick"
 JOB = "pveha run lab.yml --preset acceptance --if-due"
@@ -346,3 +346,12 @@ def test_a_run_counts_for_its_own_ending_before_it_is_sealed(lab: Lab, monkeypat
     folder = turn(lab, "pve2")
     (folder / MANIFEST).unlink()
     assert [one.id for one in after_run(folder, lab.inventory()).open] == ["pve3"]
+
+
+@pytest.mark.parametrize(("test", "rows"), [(KILLED, [(10, 300, "r2")]), ("evacuation[pve1]", [])])
+def test_a_restart_in_place_of_a_live_migration_relaxes_nothing(lab: Lab, test: str, rows: list[object]) -> None:
+    for seconds, limit in ((1, 10), (50, 300)):
+        judged = passed(test, "downtime", seconds)
+        judged["tests"][0]["claims"][0]["objective"] = limit
+        lab.run(judged=judged)
+    assert relaxed(lab) == rows

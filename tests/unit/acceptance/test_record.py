@@ -18,7 +18,6 @@ from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
 from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
-from tests.unit.acceptance.test_completeness import passed
 
 ACCEPTED = "accepted (simulated)"
 KILLED = "suites/guests/test_each_guest.py::test_killed[vm:101]"
@@ -155,15 +154,6 @@ def test_a_limit_that_only_the_claims_show_is_relaxed(lab: Lab) -> None:
     lab.promise("2 min").run(objectives={})
     lab.promise("5 min").run(objectives={})
     assert set(relaxed(lab)) == {(120, 300, "r2")}
-
-
-@pytest.mark.parametrize(("test", "rows"), [(KILLED, [(10, 300, "r2")]), ("evacuation[pve1]", [])])
-def test_a_restart_in_place_of_a_live_migration_relaxes_nothing(lab: Lab, test: str, rows: list[object]) -> None:
-    for seconds, limit in ((1, 10), (50, 300)):
-        judged = passed(test, "downtime", seconds)
-        judged["tests"][0]["claims"][0]["objective"] = limit
-        lab.run(judged=judged)
-    assert relaxed(lab) == rows
 
 
 def test_a_lowered_level_stays_on_record(lab: Lab) -> None:
