@@ -46,7 +46,7 @@ _AT_ONCE = 30
 """Seconds after its arrival within which a guest's harm must keep all others from following it."""
 _LAST_LOOK = 20
 """Seconds that may pass between a run's last look at the tasks and its order."""
-_ESTIMATES = {"failover": 185, "boot": 30, "restart": 10}
+_ESTIMATES = {"failover": 205, "boot": 30, "restart": 10}
 """The least seconds that a price has for an outage whose length it only estimates. Source: contributing/planning.md."""
 _SHUTDOWN_BEGINS = 3
 """Seconds within which a node goes down after the API has got the order."""

@@ -45,7 +45,7 @@ class Records:
         self.runs += 1
         self.journal = []
         self.line(at, "run.open", selected=[{"id": POWER_LOSS}])
-        rows = [{"id": guest, "crashes": 0, "restarts": 0, "migrations": 0, "downtime": 215} for guest in HOMES]
+        rows = [{"id": guest, "crashes": 0, "restarts": 0, "migrations": 0, "downtime": 235} for guest in HOMES]
         self.plan = {"nodes": NODES, "tests": [], "price": {"guests": rows, "total": {"crashes": 0}}}
         stops = [{"guest": guest, "crashes": 0, "restarts": 0, "migrations": 0, "complete": True} for guest in HOMES]
         self.verdict = {"verdict": "accepted", "tests": [], "stops": stops, "downtime": [], "left": {"differences": []}}

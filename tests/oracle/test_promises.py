@@ -333,7 +333,9 @@ def test_a_mishap_that_passes_excuses_no_further_migration(loss, passes, broken)
     assert loss.broken() == broken
 
 
-@pytest.mark.parametrize(("back", "announced", "broken"), [(252, 1, {"over-price"}), (380, 215, set())])
+@pytest.mark.parametrize(
+    ("back", "announced", "broken"), [(252, 1, {"over-price"}), (380, 185, {"over-price"}), (380, 235, set())]
+)
 def test_the_price_of_a_crash_is_an_estimate_of_a_failover(loss, back, announced, broken):
     for line in loss.truth:
         if line["at"] == 252 * SECOND:

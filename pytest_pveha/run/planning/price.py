@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass
 
 from pytest_pveha.faults.fault import Effect
+from pytest_pveha.judge.come_back import LONGEST_FAILOVER
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.site_facts.boots import USUAL
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
@@ -24,9 +25,6 @@ GUEST_BOOT = 30.0
 
 VM_SHUTDOWN, UNTIMED_VM_BOOT = 60.0, 180.0
 """Seconds for the shutdown and offline migration of a VM whose boot is to be timed, and for that boot."""
-
-FAILOVER = ha_timers.MASTER_FENCED[0] + ha_timers.STARTED[1]
-"""Seconds until HA has restarted the guests of a lost CRM master. Other nodes fail over sooner."""
 
 STALL = 45
 """Seconds for which writes wait at most when OSDs vanish, with Ceph's defaults: 20 of osd_heartbeat_grace, 6 between
@@ -54,7 +52,7 @@ class Rates:
         else:
             cost += self._worst_shutdown(guest, effects)
         if Effect.CRASH in effects:
-            cost += Cost(crashes=1) + self._without_node(guest, FAILOVER + self._mounts(guest))
+            cost += Cost(crashes=1) + self._without_node(guest, LONGEST_FAILOVER + self._mounts(guest))
         return cost
 
     def of_guest_fault(self, guest: PlacedGuest, strike: Strike) -> Cost:
@@ -88,7 +86,7 @@ class Rates:
             return self._move(guest) + self._move(guest)
         if effect is Effect.REBOOT and waits_for_node:
             return Cost(restarts=1) + self._down(guest, self._node_boot(guest))
-        return Cost(restarts=1) + self._without_node(guest, FAILOVER, frozen=waits_for_node)
+        return Cost(restarts=1) + self._without_node(guest, LONGEST_FAILOVER, frozen=waits_for_node)
 
     def _without_node(self, guest: PlacedGuest, away: float, *, frozen: bool = False) -> Cost:
         """Return the cost if the guest's node is lost.
@@ -101,7 +99,7 @@ class Rates:
 
     def of_site_reset(self, guest: PlacedGuest) -> Cost:
         """Return the cost if all nodes reset, so that HA can't act until they have booted."""
-        waits = self._down(guest, FAILOVER + self._node_boot(guest) + self._mounts(guest))
+        waits = self._down(guest, LONGEST_FAILOVER + self._node_boot(guest) + self._mounts(guest))
         return Cost(crashes=1) + waits + (self._move(guest) if self._can_fail_over(guest) else Cost())
 
     def of_evacuation(self, guest: PlacedGuest, evacuation: Evacuation, seconds: float) -> Cost:

@@ -137,9 +137,9 @@ def test_a_guest_whose_node_is_unknown_may_be_on_any(priced: Any) -> None:
 
 
 def test_a_guest_without_ha_also_waits_for_the_boot_of_its_node(priced: Any) -> None:
-    """HA needs 185 s. The VM booted in 100 s before, others count 30 s, and the container restarts on its way home."""
+    """HA needs 205 s. The VM booted in 100 s before, others count 30 s, and the container restarts on its way home."""
     guests = priced(breaking("power-cut", role="other-1")).guests
-    assert [guest.downtime for guest in guests] == [185 + 100, 185 + 30 + 10 + 30, 185 + 420 + 30]
+    assert [guest.downtime for guest in guests] == [205 + 100, 205 + 30 + 10 + 30, 205 + 420 + 30]
 
 
 def test_the_table_names_80_guests(priced: Any) -> None:
