@@ -21,7 +21,8 @@ LEFT: Final = define("change-left", "{what}", "Run “pveha heal”", verdict="d
 KEPT_AWAY: Final = define(
     "node-unproven",
     "{subject} isn't proven after its update, so production stays on the other nodes",
-    "Repair it and run “pveha update --continue”, or trust it without a proof: “pveha heal --release”",
+    "Run “pveha update --continue”, after a repair if the node has failed. Or trust it without a proof: "
+    "“pveha heal --release”",
     "unknown",
     verdict="not proven",
 )

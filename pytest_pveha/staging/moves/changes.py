@@ -120,7 +120,10 @@ class Unproven:
 
     @property
     def by_hand(self) -> str:
-        return "Repair it and run `pveha update --continue`, or trust it without a proof: `pveha heal --release`"
+        return (
+            "Run `pveha update --continue`, after a repair if the node has failed. Or trust it without a proof: "
+            "`pveha heal --release`"
+        )
 
 
 @dataclass(frozen=True, slots=True)
