@@ -25,16 +25,20 @@ LONGEST = 12 * 3600.0
 """Seconds to wait for backups on a site whose consent has no end."""
 
 
-def due(observer: Observer, within: float) -> BackupJob | None:
+def due(observer: Observer, within: float, not_before: float = 0.0) -> BackupJob | None:
     """Return the backup job that begins next, if that is within so many seconds.
+
+    Args:
+        not_before: the seconds from now in which backups don't count.
 
     Raises:
         SiteError: the cluster doesn't tell its jobs.
     """
-    if not observer.site.cluster.proxmox:
+    cluster = observer.site.cluster
+    if not cluster.proxmox:
         return None
     now = observer.site.clock.now().utc / SECOND
-    jobs = observer.site.cluster.backup_jobs()
+    jobs = cluster.backup_jobs_from(now + not_before) if not_before > 0 else cluster.backup_jobs()
     return min((job for job in jobs if job.begins - now < within), key=lambda job: job.begins, default=None)
 
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import replace
 from http import HTTPStatus
 from math import ceil
 from typing import Any, ClassVar, TypeVar, cast
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError
-from pytest_pveha.handles.cluster import access, preconditions
+from pytest_pveha.handles.cluster import access, preconditions, schedules
 from pytest_pveha.handles.cluster.cluster_nodes import ClusterNodes
 from pytest_pveha.handles.cluster.ha_config import Rules, rule_errors, rule_settings, settings_by_name
 from pytest_pveha.handles.cluster.ha_moves import MoveRefusal, refusal_in
@@ -470,6 +471,16 @@ class Cluster:
             is_scheduled = row.values.get("next-run") is not None
             if idle or (row.truth("enabled", True) and is_scheduled):
                 jobs.append(parse_backup_job(row))
+        return tuple(jobs)
+
+    def backup_jobs_from(self, moment: float) -> tuple[BackupJob, ...]:
+        """Return the scheduled backup jobs, each with its first run from that moment on (epoch s)."""
+        jobs = []
+        for job in self.backup_jobs():
+            if job.begins >= moment:
+                jobs.append(job)
+            elif job.schedule:
+                jobs.append(replace(job, begins=schedules.next_run(self._api, job.schedule, after=moment - 1)))
         return tuple(jobs)
 
     def recent_tasks(self, since: float, deadline: Deadline | None = None) -> tuple[RecentTask, ...]:

@@ -1,4 +1,4 @@
-"""The longest interval of a schedule, from the runs that Proxmox itself computes for it.
+"""The next run and the longest interval of a schedule, from the runs that Proxmox itself computes for it.
 
 GET /cluster/jobs/schedule-analyze needs no privilege (pve-manager 7.0-15 and later, API2/Cluster/Jobs.pm). It lists at
 most 100 runs, and a schedule may have half a million before it repeats. But a calendar event has the same times on each
@@ -31,6 +31,11 @@ _EVENT = re.compile(
     re.DOTALL,
 )
 """Weekdays and a date, or a word such as ``monthly``; then the times of a day. Each part is a calendar event itself."""
+
+
+def next_run(api: PveApi, schedule: str, after: float) -> float:
+    """Return when the schedule first runs after that moment (epoch s); infinite if it never does."""
+    return min(_page(api, schedule, None, int(after)), default=math.inf)
 
 
 def longest_interval(api: PveApi, schedule: str, deadline: Callable[[], Deadline]) -> float:
@@ -71,7 +76,7 @@ def _runs(api: PveApi, schedule: str, deadline: Callable[[], Deadline], after: i
     return runs
 
 
-def _page(api: PveApi, schedule: str, deadline: Deadline, after: int | None) -> list[int]:
+def _page(api: PveApi, schedule: str, deadline: Deadline | None, after: int | None) -> list[int]:
     start = {} if after is None else {"starttime": after}
     reply = api.get(_PATH, deadline=deadline, at=None, schedule=schedule, iterations=_MOST, **start)
     runs = [row.count("timestamp") for row in some_rows(reply.value, f"GET {_PATH}")]

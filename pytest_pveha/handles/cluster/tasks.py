@@ -26,6 +26,7 @@ class BackupJob:
     excluded: tuple[str, ...] = ()
     node: str = ""
     """The only node on which it runs; empty for all."""
+    schedule: str = field(default="", compare=False)
 
     def __str__(self) -> str:
         return f"{self.id} at {datetime.fromtimestamp(self.begins, UTC):%H:%M} UTC"
@@ -67,6 +68,7 @@ def parse_backup_job(row: JsonObject) -> BackupJob:
         all=row.truth("all", False),
         excluded=tuple(excluded_vmids),
         node=row.word("node", ""),
+        schedule=row.word("schedule", ""),
     )
 
 

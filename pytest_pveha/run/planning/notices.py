@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
 from math import ceil
 
 import pytest
@@ -12,6 +13,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.window import Window
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Plan
@@ -43,7 +45,7 @@ from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
 from pytest_pveha.terms.run_plan import RunPlan
 
-DAY = 86400.0
+DAY = timedelta(days=1)
 
 
 def fencing_mails(document: RunPlan, injecting: Iterable[SuiteTest]) -> Iterator[str]:
@@ -147,21 +149,30 @@ def short_window(
     )
 
 
-def next_backup(inventory: InventoryFile, observer: Observer) -> Iterator[str]:
-    """Yield a line for the next backup job, if the job begins before the consent ends; without one, within a day."""
-    consent = inventory.model.consent
-    horizon = DAY
-    if consent is not None and not inventory.simulated:
-        now = LiveClock().utc()
-        _, window_end = consent.opening(now)
-        horizon = (window_end - now).total_seconds()
+def next_backup(inventory: InventoryFile, standing: Window | None, observer: Observer) -> Iterator[str]:
+    """Yield a line for the first backup job in the window of the next run. ``standing`` is a proposed one."""
+    now = LiveClock().utc()
+    begin, end = _next_window(inventory, standing, now)
     try:
-        job = due(observer, horizon)
+        job = due(observer, (end - now).total_seconds(), not_before=(begin - now).total_seconds())
     except SiteError as error:
         yield f"when backup jobs begin isn't known: {error}"
         return
     if job is not None:
-        yield f"backup job {job.id} begins at {moment(job.begins)}; tests wait until it ends"
+        yield f"backup job {job.id} begins at {moment(job.begins)}; tests wait for it, so a node may lose its turn"
+
+
+def _next_window(inventory: InventoryFile, standing: Window | None, now: datetime) -> tuple[datetime, datetime]:
+    """Return when the next run may begin, and must end. A window that is still to be proposed counts as a day."""
+    consent = inventory.model.consent
+    if inventory.simulated:
+        return now, now + DAY
+    if standing is not None:
+        return standing.opening(max(now, consent.not_before) if consent else now)
+    begin, end = consent.opening(now) if consent else (now, now)
+    if inventory.asks_for_consent or end <= begin:
+        return begin, begin + DAY
+    return begin, end
 
 
 def also_granted(

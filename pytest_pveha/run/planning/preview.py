@@ -209,7 +209,7 @@ class Preview:
         try:
             if self._config.getoption("--pveha-no-connect"):
                 return survey.from_inventory()
-            return survey.from_site()
+            return survey.from_site(self._standing_window)
         except SiteError as error:
             pytest.exit(f"not planned: {error}; --pveha-no-connect plans from the inventory alone", returncode=6)
         except PvehaError as error:

@@ -10,6 +10,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.window import Window
 from pytest_pveha.judge import recorded
 from pytest_pveha.judge.one_test import causes_of
 from pytest_pveha.observe.observer import Observer
@@ -124,8 +125,12 @@ class PlanSurvey:
         risks = [UNSTAGED] if self._inventory.model.test_guests else []
         return PlanFindings(scene, document, decisions, missing_papers, risks=risks)
 
-    def from_site(self) -> PlanFindings:
-        """Plan with the live site's answers. Raises SiteError, and UnsafeTarget if the site is another cluster."""
+    def from_site(self, standing: Window | None) -> PlanFindings:
+        """Plan with the live site's answers. Raises SiteError, and UnsafeTarget if the site is another cluster.
+
+        Args:
+            standing: the window of the standing consent that the plan is for.
+        """
         with visited(self._inventory) as site:
             scene = scene_with(live_scene(site), self._staging.guests)
             self._refuse_other_cluster(scene)
@@ -134,6 +139,7 @@ class PlanSurvey:
             if any_destructive(self._tests):
                 observer = unrecorded_observer(site)
                 with each_node_asked(observer):
+                    findings.notices += next_backup(self._inventory, standing, observer)
                     self._add_side_effects(findings, observer)
                     self._add_prerequisites(findings, observer)
                     gate = self._add_readiness(findings, observer)
@@ -153,9 +159,8 @@ class PlanSurvey:
             )
 
     def _add_side_effects(self, findings: PlanFindings, observer: Observer) -> None:
-        """Add upcoming backups and expiries, and the risks of boots, test guests, moves and a standby's drill."""
+        """Add upcoming e-mails and expiries, and the risks of boots, test guests, moves and a standby's drill."""
         site = observer.site
-        findings.notices += next_backup(self._inventory, observer)
         findings.notices += replication_mails(observer, self._tests)
         findings.notices += renewals(self._inventory, site)
         if any(test.footprint.may_boot for test in self._tests):

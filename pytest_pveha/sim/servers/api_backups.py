@@ -5,6 +5,7 @@ Shapes: official REST schema of 9.1 and 8.4; the volume ids and the extra keys o
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import ApiError, Call, route
@@ -76,7 +77,9 @@ def job(call: Call, id: str) -> dict[str, Any]:
     if id not in call.world.backup_jobs:
         raise ApiError(400, f"No such job '{id}'")
     excluded = call.world.excluded_from.get(id)
-    return {"id": id, "type": "vzdump", "enabled": 1, "all": 1} | ({"exclude": excluded} if excluded else {})
+    daily_at = f"{datetime.fromtimestamp(call.world.backup_jobs[id], UTC):%H:%M}"
+    config = {"id": id, "type": "vzdump", "enabled": 1, "all": 1, "schedule": daily_at}
+    return config | ({"exclude": excluded} if excluded else {})
 
 
 @route("PUT", "/cluster/backup/{id}", ("Sys.Modify",))

@@ -122,3 +122,11 @@ def test_a_backup_job_locks_one_guest_after_the_other_and_is_due_again_a_day_lat
     site.play(60)
     assert not Cluster(api_of(site)).running_tasks()
     assert [job.begins - first.begins for job in Cluster(api_of(site)).backup_jobs()] == [86400]
+
+
+@pytest.mark.parametrize(("seconds", "days"), [(-30, 0), (1, 1), (3 * 86400, 3)])
+def test_the_cluster_tells_a_backup_jobs_first_run_from_a_later_moment(seconds: int, days: int) -> None:
+    site = Site(guest(101, "pve1"), backup={"storage": "pbs1", "job_seconds": 600})
+    cluster = Cluster(api_of(site))
+    (first,) = cluster.backup_jobs()
+    assert [job.begins - first.begins for job in cluster.backup_jobs_from(first.begins + seconds)] == [days * 86400]

@@ -10,16 +10,19 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.handles.cluster.tasks import BackupJob
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.plan import declared_scene, plan
 from pytest_pveha.run.planning.limits import exceeded_limits
-from pytest_pveha.run.planning.notices import short_window
+from pytest_pveha.run.planning.notices import next_backup, short_window
 from pytest_pveha.run.planning.pace import MARKED_RESTORE, Pace
 from pytest_pveha.run.planning.proposed_consent import ConsentRequest, proposed_consent
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.objectives import Objectives
+from tests.support.fake_site import ManualClock, fake_observer
 from tests.support.moves_kit import INVENTORY
 
 HOUR = 3600
@@ -71,3 +74,24 @@ def test_a_proposed_window_that_is_too_short_is_named(hours: str | None, *, is_s
     request = ConsentRequest("acceptance", HOUR, datetime(2026, 6, 1, tzinfo=UTC), standing=standing)
     proposed = proposed_consent(inventory, plan(inventory, scene, "covering", []), scene, request)
     assert (short_window(CONFIG, inventory, 1.5 * HOUR, proposed) is not None) == is_short
+
+
+@pytest.mark.parametrize(
+    ("hours", "backup"), [("sat 22:00-04:00 UTC", "Sun 01:00"), ("sat 08:00-16:00 UTC", None), (None, "Tue 01:00")]
+)
+def test_a_backup_job_in_the_proposed_window_is_named(
+    monkeypatch: pytest.MonkeyPatch, hours: str | None, backup: str | None
+) -> None:
+    """The job runs daily at 01:00, and the plan is made on a Monday at noon."""
+    now = datetime(2026, 6, 1, 12, tzinfo=UTC)
+    monkeypatch.setattr(LiveClock, "utc", lambda clock: now)
+
+    def jobs_from(moment: float = now.timestamp()) -> tuple[BackupJob, ...]:
+        return (BackupJob("night", moment + (HOUR - moment) % (24 * HOUR)),)
+
+    cluster = {"backup_jobs": jobs_from, "backup_jobs_from": jobs_from}
+    observer = fake_observer(clock=ManualClock(utc=now.timestamp()), cluster=cluster)
+    inventory: Any = SimpleNamespace(simulated=False, asks_for_consent=True, model=SimpleNamespace(consent=None))
+    lines = next_backup(inventory, Window.parse(hours) if hours else None, observer)
+    moments = [datetime.fromisoformat(line.split(" at ")[1][:16]) for line in lines]
+    assert [f"{moment:%a %H:%M}" for moment in moments] == ([backup] if backup else [])
