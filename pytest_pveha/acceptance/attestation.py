@@ -6,8 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_pveha.acceptance.boots import timed_in
 from pytest_pveha.acceptance.changes import Versions
+from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Requirement, Status
+from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.inventory.power import controls
 from pytest_pveha.results.history.software import PROXMOX
 from pytest_pveha.results.report import words
 from pytest_pveha.terms.completeness import Kind, State
@@ -57,6 +60,8 @@ def _what_is_proven(status: Status) -> Iterator[str]:
         yield from who_stood_for_whom({node.id: node.software_by for node in nodes})
         if unbooted := [node.label for node in nodes if node.software_by and node.why]:
             yield f"A fault that shows only when {' or '.join(unbooted)} shuts down or boots may have gone unnoticed."
+        if untried := _with_untried_bmc(status):
+            yield f"A power cut by the BMC isn't proven for {listed(untried, 8)}."
     else:
         yield "It isn't proven to survive the loss of a node."
     if any(result.on_test_guests for result in status.evidence.fresh):
@@ -73,6 +78,25 @@ def _what_is_proven(status: Status) -> Iterator[str]:
         yield f"For {listed(limited, 8)}, the time counts only to the first ping or agent response."
     if older := [guest.label for guest in proven_guests if _was_timed_before_an_update(status.evidence, guest.id)]:
         yield f"We haven't seen {listed(older, 8)} boot on the present software."
+
+
+def _with_untried_bmc(status: Status) -> list[str]:
+    """Return the proven nodes with a BMC that have no power cut which holds for as long as the record.
+
+    A watchdog's reset proves a node too, but doesn't try its BMC.
+    """
+    site = status.evidence
+    last_day = status.until or site.today
+    untried = []
+    for name, switches in controls(site.inventory.model).items():
+        cuts = [run for run in site.runs if _has_cut(run, name) and not site.why_own_proof_ended(name, run)]
+        if switches.bmc and not any(site.expiry(run).date() > last_day for run in cuts):
+            untried.append(name)
+    return [node.id for node in status.of(Kind.NODE) if node.state is State.PROVEN and node.id in untried]
+
+
+def _has_cut(run: SourceRun, node: str) -> bool:
+    return any(is_loss(result, node) and "power-cut" in result.faults for result in run.results)
 
 
 def _was_timed_before_an_update(site: Evidence, sid: str) -> bool:

@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from pytest_pveha.acceptance.proving_runs import BACKUP_TRIAL
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.lists import abridged
+from pytest_pveha.terms.pytest_ids import without_target
 
 FAULTS: Final = {
     "bond-member-loss": "a lost bond member",
@@ -73,6 +76,8 @@ def rows(record: Record) -> Iterator[list[str]]:
             faults_by_targets.setdefault("the cluster", []).append(fault)
     for targets, faults in faults_by_targets.items():
         yield [words.as_sentence(", ".join(faults)), targets]
+    if _has_tried_backups_on_one_node(record):
+        yield ["Backups or restores that fail only on some nodes.\nThe backup trial took one node.", "the other nodes"]
     if how := _how_boots_were_timed(record):
         yield [f"Many guests that boot at once, and may slow each other down.\n{how}", "the cluster"]
 
@@ -83,6 +88,13 @@ def _whom(record: Record, targets: Sequence[str]) -> str:
     if {*targets} == {guest.id for guest in record.completeness.of(Kind.GUEST)}:
         return "any HA guest"
     return abridged(targets, _MOST_NAMED)
+
+
+def _has_tried_backups_on_one_node(record: Record) -> bool:
+    """A run's backup trial takes one node for all. Only an update repeats it on each node."""
+    passed = {row.id for row in record.results if row.verdict is Outcome.ACCEPTED and not row.stale}
+    on_each_node = {f"{without_target(BACKUP_TRIAL)}[{node}]" for node in record.nodes}
+    return BACKUP_TRIAL in passed and len(record.nodes) > 1 and not on_each_node <= passed
 
 
 def _how_boots_were_timed(record: Record) -> str:

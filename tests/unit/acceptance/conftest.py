@@ -89,9 +89,10 @@ class Lab:
         if classic := named_like(test or ""):
             fault = fault or classic.faults[0]
         if fault not in ("", "power-cut"):
-            played = changed(
-                played, "fault.plan", about={"proves": fault, "of": [guest if fault == "guest-restored" else "pve1"]}
-            )
+            about = {"proves": fault, "of": [guest if fault == "guest-restored" else "pve1"]}
+            if fault == "daemon-killed":  # its watchdog resets the node
+                about |= {"down": ["pve1"], "bites_when_seen": True, "ends_feeding": True}
+            played = changed(played, "fault.plan", about=about)
         back = played.index(seen("membership/pve1", "offline", "online", 400, 401))
         played.insert(back, seen("boot_id/pve1", "a", "b", -20, 400))
         for entry in played:

@@ -159,6 +159,17 @@ def test_the_table_of_runs_keeps_the_qualifiers_of_each_verdict(lab: Lab) -> Non
     assert [row[1] for row in runs.rows] == ["Accepted (partial, simulated)", "Rejected"]
 
 
+@pytest.mark.parametrize(
+    ("trials", "is_named"),
+    [([], False), (["all"], True), (["all", "pve1"], True), (["all", "pve1", "pve2", "pve3"], False)],
+)
+def test_a_backup_trial_on_one_node_says_nothing_of_the_others(lab: Lab, trials: list[str], *, is_named: bool) -> None:
+    lab.run()
+    results = [ResultRow(f"backup_trial[{nodes}]", Outcome.ACCEPTED, "") for nodes in trials]
+    rows = untested.rows(replace(lab.combined(), results=results))
+    assert any("The backup trial took one node." in failure for failure, _ in rows) == is_named
+
+
 def test_each_fault_of_the_suites_has_plain_words() -> None:
     suites = Path(__file__).parents[3] / "suites"
     marks = re.findall(r"breaks=\(([^)]*)\)", "".join(path.read_text() for path in suites.rglob("test_*.py")))

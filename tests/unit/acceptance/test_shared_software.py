@@ -15,6 +15,7 @@ from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.results.history.present_site import HaGuest
+from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.left_out import NODE_NOT_GRANTED
 from tests.support.journal_builder import Entry
@@ -25,6 +26,7 @@ from tests.unit.acceptance.test_due_steps import LOSSES
 __all__ = ["spared"]
 
 AS_MASTER = LOSSES[-1]
+RESET = f"suites/nodes/test_watchdog.py::{WATCHDOG}[other-1-watchdog-mux]"
 OLD = {
     "kernel": "6.14",
     "packages": {"corosync": "1", "openssh-server": "1"},
@@ -78,6 +80,23 @@ def test_one_loss_as_master_renews_the_record_until_the_oldest_own_proof_expires
     assert "the loss of pve1 stands for that of pve2 and pve3." in attestation(status)
     assert "only when pve2 or pve3 shuts down or boots may have gone unnoticed." in attestation(status)
     assert unproven(lab, days=60) == ["pve2"]
+
+
+def test_a_reset_proves_a_node_but_not_its_bmc(lab: Lab) -> None:
+    """The record names the BMC if the node's last power cut expires before the record does."""
+    accept(lab)
+    assert "BMC" not in attestation(lab.status())
+    lose(lab, "pve3", software({}), fault="daemon-killed", test=RESET)
+    assert "BMC" not in attestation(lab.status())
+    lose(lab, "pve1", software({}), fault="daemon-killed", test=RESET)
+    assert unproven(lab) == []
+    assert "A power cut by the BMC isn't proven for pve1." in attestation(lab.status())
+
+
+def test_a_power_cut_on_earlier_firmware_proves_no_bmc(lab: Lab) -> None:
+    accept(lab)
+    lose(lab, "pve3", software({}, pve3={"firmware": "2.20"}), fault="daemon-killed", test=RESET)
+    assert "A power cut by the BMC isn't proven for pve3." in attestation(lab.status())
 
 
 def test_a_loss_in_another_role_proves_only_its_node(lab: Lab) -> None:
