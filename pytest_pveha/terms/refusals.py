@@ -210,7 +210,8 @@ NO_SPACE: Final = _reason(
 NO_STORAGE: Final = _reason(
     "test-guests-no-storage",
     "no storage can hold the disk of an HA guest",
-    "Add a shared storage for guests' disks, or the inventory's block `replication` if two or more nodes have ZFS",
+    "If you have a shared storage for guests' disks, find out with `pvesm status` why it isn't active. Otherwise add "
+    "one, or the inventory's block `replication` if two or more nodes have ZFS",
 )
 NOT_AMD64: Final = _reason(
     "test-guests-not-amd64",

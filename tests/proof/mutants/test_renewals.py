@@ -48,6 +48,13 @@ def site_with(regression: Regression) -> dict[str, Any]:
     return inventory(regression, HOMES, defects=[])
 
 
+def cause(name: str, where: str) -> str:
+    """Return what the job must say if it finds the regression."""
+    if (name, where) == ("rbd_commands_fail", "pve1"):  # the other nodes can still hold test guests
+        return "storage ceph-vm is not active on pve1"
+    return REGRESSIONS[name].finds or REGRESSIONS[name].night_finds
+
+
 def excuse(name: str, where: str) -> str | None:
     """Return what the record must say if the job misses the regression; None if the job must find it."""
     if name in IN_A_GUESTS_SYSTEM:
@@ -80,8 +87,7 @@ def accepted() -> Iterator[Sites]:
 
 @pytest.mark.parametrize(("name", "where"), CASES)
 def test_the_job_finds_it_or_the_record_names_it(accepted: Sites, name: str, where: str) -> None:
-    regression = REGRESSIONS[name]
-    site = accepted(site_with(regression))
+    site = accepted(site_with(REGRESSIONS[name]))
     with site.branch():
         before, last = len(site.truth), site.latest
         site.call(update_with_regression, name, PLANTED_ON[where])
@@ -90,7 +96,8 @@ def test_the_job_finds_it_or_the_record_names_it(accepted: Sites, name: str, whe
         assert "pve1" not in {line["node"] for line in site.truth[before:] if line["kind"] == "dead"}
         if ended.returncode:
             said = ended.output if site.latest == last else why_rejected(site, ended)
-            assert (regression.finds or regression.night_finds) in said
+            assert cause(name, where), said
+            assert cause(name, where) in said
         else:
             words = excuse(name, where)
             assert words, ended.output
