@@ -451,7 +451,11 @@ def _decision(status: AdvisedStatus, commands: NextCommands) -> NextStep:
     names = ",".join(_name_to_accept(needed, status.requirements) for needed in unprovable)
     them = "it" if len(unprovable) == 1 else "them"
     # the steps before this one have the remedies that a run must follow
-    remedy = next((needed.remedy for needed in unprovable if needed.retry is None), "")
+    advised = [needed for needed in unprovable if needed.retry is None]
+    remedy = advised[0].remedy if advised else ""
+    helped = [needed for needed in advised if needed.remedy == remedy]
+    if remedy and len(helped) < len(unprovable):
+        remedy = f"For {_names(helped)}: {remedy}"
     decision = f"If nothing is changed, whoever signs can accept {them} without proof:"
     text = words.joined(f"As things are, no run can prove {_names(unprovable)}.", remedy, decision)
     return NextStep(text, (commands.acceptance(ACCEPT, names),))

@@ -123,10 +123,13 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     A restart of the guest shows more than a copy, and the end of a boot more than an agent's response. A new time that
     shows less can only widen the old range.
     """
+    if old is not None and old.missing and old.by == Timed.RESTART:
+        return _after_a_loss(old, new)
     if old is None or changed_settings(old.settings, new.settings):
         return new
-    if old.missing:
-        return new if _settles(new, old) else old
+    if old.missing:  # that copy may only have lacked the other machines
+        tells_more = new.services is not None or (new.by == Timed.RESTART and new.ended)
+        return new if tells_more else old
     is_copy_after_restart = old.by == Timed.RESTART and new.by != Timed.RESTART
     if is_copy_after_restart:
         return _with_later_copy(old, new)
@@ -137,15 +140,33 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     return new
 
 
-def _settles(new: Timed, lacking: Timed) -> bool:
-    """Return whether a new boot tells more than an earlier one after which services were missing."""
-    if lacking.by != Timed.RESTART:  # that copy may only have lacked the other machines
-        return new.services is not None or (new.by == Timed.RESTART and new.ended)
-    if new.by == Timed.RESTART:
-        return new.services is not None
+def _after_a_loss(lacking: Timed, new: Timed) -> Timed:
+    """Return the boot that counts after a restart has lost services. They stay missing until a boot offers them.
+
+    If nobody has started them again, a later restart or copy is like the guest before it, and misses nothing.
+    """
     assert lacking.services is not None
-    # if nobody has started the lost service again, the copy is like its original without it
-    return new.shows_services and new.services is not None and {*lacking.services.closed} <= {*new.services.ports}
+    unchanged = replace(lacking, settings=new.settings or lacking.settings)
+    if new.services is None or not (new.by == Timed.RESTART or new.shows_services):
+        return unchanged
+    services = _with_earlier_losses(new.services, lacking.services)
+    if new.by != Timed.RESTART and services.missing:
+        return unchanged
+    return replace(new, services=services)
+
+
+def _with_earlier_losses(seen: Services, lost: Services) -> Services:
+    """Return what a boot has offered, and as missing also what an earlier one lost and this one lacks too.
+
+    Whoever changes the guest's probes after the loss says that it needs no lost port but theirs.
+    """
+    closed = set(lost.closed).difference(seen.ports)
+    if seen.probed and set(seen.probed) != set(lost.probed):
+        closed.intersection_update(seen.probed)
+    failed = set(lost.failed_units).intersection(seen.failed_again)
+    if not closed and not failed:
+        return seen
+    return replace(seen, closed=sorted(closed.union(seen.closed)), failed_units=sorted(failed.union(seen.failed_units)))
 
 
 def _with_later_copy(restart: Timed, copy: Timed) -> Timed:

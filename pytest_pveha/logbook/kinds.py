@@ -1098,6 +1098,12 @@ class Services(Shape):
     """The systemd units that have failed, and had worked before."""
     declared: Omitted[bool] = False
     """Whether we expected only the ports of its probes, because we couldn't look into it."""
+    moved: Omitted[Sequence[int]] = ()
+    """The expected ports that stayed closed while it lacked a floating address. Another machine may have both."""
+    failed_again: Omitted[Sequence[str]] = ()
+    """The systemd units that have failed, and hadn't worked before either."""
+    probed: Omitted[Sequence[int]] = ()
+    """The ports of its probes in the inventory."""
 
     @property
     def missing(self) -> list[str]:
@@ -1107,7 +1113,7 @@ class Services(Shape):
     @property
     def is_complete(self) -> bool:
         """Whether the guest was seen to offer all that it had offered before."""
-        return self.compared and not (self.missing or self.declared)
+        return self.compared and not (self.missing or self.declared or self.moved)
 
 
 @model

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.clock import SECOND
@@ -65,6 +66,8 @@ class BootWatch:
         self._expected: frozenset[int] = frozenset()
         self._open: frozenset[int] | None = None
         """The ports that were open at the last look, of those expected if any are; None if we haven't looked."""
+        self._failed_again: frozenset[str] = frozenset()
+        """Its failed units that were idle before."""
         self.node = node
         self.answer = cant_tell("it wasn't asked")
         """The result of the last look. A final "no" means that waiting won't show more."""
@@ -74,6 +77,8 @@ class BootWatch:
         """Its failed units, without those that were idle before."""
         self.is_forbidden = False
         """Whether its agent may run no programs."""
+        self.lacks_floating_address = False
+        """Set this if the guest has given one up. Its closed ports then aren't missing."""
 
     @property
     def is_over(self) -> bool:
@@ -104,7 +109,16 @@ class BootWatch:
             return None
         ports, is_compared = self._open or frozenset(), bool(self._expected)
         declared = is_compared and self._offer.declared
-        return Services(sorted(ports), is_compared, sorted(self._expected - ports), failed, declared)
+        services = Services(
+            ports=sorted(ports),
+            compared=is_compared,
+            closed=sorted(self._expected - ports),
+            failed_units=failed,
+            declared=declared,
+            failed_again=sorted(self._failed_again),
+            probed=sorted(self._offer.probed),
+        )
+        return replace(services, closed=(), moved=services.closed) if self.lacks_floating_address else services
 
     def wait(self, who: str, patience: float) -> None:
         """Look until the boot has ended, for ``patience`` seconds at most."""
@@ -161,7 +175,8 @@ class BootWatch:
         self._state, failed = state, frozenset[str]()
         if state == _DEGRADED:
             failed = guest_system.failed_units(inside, self._clock.deadline(GUEST_TIMEOUT))
-        new = failed.difference(self._offer.idle_units or ())
+        self._failed_again = failed.intersection(self._offer.idle_units or ())
+        new = failed - self._failed_again
         self.failed_units = frozenset(unit for unit in new if not _HARMLESS_UNITS.fullmatch(unit))
 
     def _note_ports(self, ports: Collection[int], expected: frozenset[int]) -> None:

@@ -30,6 +30,8 @@ class Offer:
     """Its systemd units that have failed or aren't active, such as a timer's job; None without systemd."""
     declared: bool = False
     """Whether the ports are those of its probes, because we can't look into it."""
+    probed: frozenset[int] = frozenset()
+    """The ports of its probes in the inventory."""
 
     @property
     def is_from_inside(self) -> bool:
@@ -49,12 +51,13 @@ class Offer:
 def read_offer(observer: Observer, sid: str, node: str) -> Offer:
     """Return what the guest offers now. If it runs none of our programs, that is the ports of its probes."""
     site, inside = observer.site, observer.site.inside(sid, node)
+    probed = _probed_ports(site, sid)
     with (
         observer.tolerating(f"we can't compare the services of {sid} with those after a boot", SiteError),
         suppress(AgentAway, CannotRun, AuthRefused),  # the guest's row says that we saw less of it
     ):
-        return despite_freeze(site, sid, node, lambda: _told_by(site, inside))
-    return Offer(_probed_ports(site, sid), declared=True)
+        return replace(despite_freeze(site, sid, node, lambda: _told_by(site, inside)), probed=probed)
+    return Offer(probed, declared=True, probed=probed)
 
 
 def _told_by(site: Site, inside: Inside) -> Offer:

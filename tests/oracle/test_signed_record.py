@@ -56,6 +56,7 @@ def test_a_guest_is_back_at_the_end_of_its_boot_unless_its_row_names_the_agent(p
 @pytest.mark.parametrize(
     ("services", "is_true"),
     [
+        ({"compared": True, "moved": [443]}, True),
         ({"compared": True}, False),
         ({"compared": False}, True),
         ({"compared": True, "declared": True}, True),

@@ -224,7 +224,8 @@ SERVICES_LOST: Final = GapCode(
     "services-lost",
     _UNPROVABLE,
     "It came back from our restart without {missing:listed}.",
-    "Make sure that its services start at boot. Then restore a new backup of it, or test its node again.",
+    "Start what is missing, and make sure that it starts at boot. If it isn't needed, disable it, and change the "
+    "guest's `probes` to the ports that are. Then restore a new backup of it, or test its node again.",
 )
 COPY_LACKS_SERVICES: Final = GapCode(
     "copy-lacks-services",

@@ -141,10 +141,10 @@ class BootTiming:
     def _obstacle_of_restore(self) -> ProofGap | None:
         site, sid = self.guest.site, self.guest.sid
         backup, entry = site.inventory.model.backup, site.inventory.model.guest(sid)
-        if mute := why_copy_is_mute(site, sid, self.guest.present):
-            return mute
         if backup is None or backup.restore is None:
             return gaps.RESTORE_NOT_ALLOWED()
+        if mute := why_copy_is_mute(site, sid, self.guest.present):
+            return mute
         if entry is not None and backup.tiers and entry.tier not in backup.tiers:
             return gaps.TIER_WITHOUT_BACKUP(tier=entry.tier)
         if sid in site.inventory.never_touch:

@@ -30,6 +30,23 @@ def successor(old: str, before: Cards, now: Cards) -> str:
     return new.pop() if len(new) == 1 else ""
 
 
+def floated_away(before: Cards, now: Cards) -> list[str]:
+    """Return the IPv4 addresses that a guest has given up, while it has kept another on the same card or network.
+
+    keepalived, Pacemaker and Windows' clusters add a floating address to the guest's own. Temporary IPv6 addresses come
+    and go by themselves.
+    """
+    present = {address.ip for addresses in now.values() for address in addresses}
+    had = [(card, address) for card, addresses in before.items() for address in addresses if address.version == 4]
+    kept = [(card, address) for card, address in had if address.ip in present]
+    gone = set()
+    for card, address in had:
+        is_beside_a_kept_one = any(card == other_card or address.ip in other.network for other_card, other in kept)
+        if address.ip not in present and is_beside_a_kept_one:
+            gone.add(str(address.ip))
+    return sorted(gone)
+
+
 class Addresses:
     """The addresses that the probed guests had before the first fault of a run, and the changes since."""
 

@@ -197,9 +197,14 @@ def _boot(boot: Timed | None) -> Iterator[str]:
 
 def _ports(services: Services, boot: Timed) -> str:
     """Return the sentences about the ports with which a boot ended, and whether the guest may have more."""
-    if not services.ports:
+    if not services.ports and not services.moved:
         return "We didn't compare its ports."
-    accepted = f"{words.capital(named_ports(services.ports))} accepted after {length(boot.high)}."
+    accepted = ""
+    if services.ports:
+        accepted = f"{words.capital(named_ports(services.ports))} accepted after {length(boot.high)}."
+    if services.moved:
+        moved = words.capital(named_ports(services.moved))
+        return words.joined(accepted, f"{moved} stayed closed, and may have moved with a floating address.")
     if not services.compared:
         return f"{accepted} We couldn't compare that with the original."
     return f"{accepted} We know only the ports of its probes." if services.declared else accepted

@@ -42,8 +42,10 @@ def _cards(call: Call, guest: Guest, family: str) -> list[dict[str, Any]]:
     own = _MAC.search(config_of(call.world, guest).get("net0", ""))
     inside = call.world.network.guest_address(guest.vmid), 16
     probed = [(guest.address, 24)] if guest.address else []
+    added: tuple[str, ...] = call.world.points.ask("floating_in_guest", (), guest)
+    floating = [(address, 32) for address in added]
     cards = [("lo", "00:00:00:00:00:00", [("127.0.0.1", 8)])]
-    cards += [("eth0", own[0].lower(), [inside, *probed])] if own else []
+    cards += [("eth0", own[0].lower(), [inside, *probed, *floating])] if own else []
     return [
         {
             "name": name,

@@ -7,20 +7,26 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.clock import SECOND, Deadline
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.network.services import Cards
 from pytest_pveha.logbook.kinds import AuditLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import Offer, read_offer
+from pytest_pveha.observe.state.addresses import floated_away
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.lists import listed, named_ports
 from pytest_pveha.terms.move_harm import AUDIT, SERVICES_LOST
 
 PATIENCE: Final = 600.0
 """Seconds from a restarted guest's first response for which we wait for its system and its ports."""
+OVERDUE: Final = 60.0
+"""Seconds from the end of a boot, or from its last new port, after which we name the ports that are still closed."""
 APART: Final = 3.0
 """Seconds between the two readings that show which ports last."""
 AGAIN: Final = 2.0
@@ -32,6 +38,7 @@ class _Boot:
     watch: BootWatch
     given_up: Deadline
     next_look: Deadline
+    is_overdue: bool = False
 
 
 class Restarts:
@@ -41,6 +48,8 @@ class Restarts:
         self._observer, self._clock = observer, observer.site.clock
         self._offers: dict[str, Offer] = {}
         """What each guest offered before our stop, until it runs again."""
+        self._cards: dict[str, Cards] = {}
+        """The addresses that each guest had before our last stop of it."""
         self._boots: dict[str, _Boot] = {}
 
     def before_stop(self, guests: Iterable[PlannedMove]) -> None:
@@ -55,6 +64,7 @@ class Restarts:
             self._observer.pause(APART)
         for guest, offer in first_readings:
             self._offers[guest.sid] = offer.lasting(read_offer(self._observer, guest.sid, guest.source))
+            self._cards[guest.sid] = self._read_cards(guest.sid, guest.source)
 
     def responds(self, sid: str, node: str) -> None:
         """Follow the rest of the guest's boot, if we have stopped it."""
@@ -79,6 +89,8 @@ class Restarts:
                     self.forget(sid)  # the later watch tells a crash from a colleague's stop
                 elif boot.watch.is_over or boot.given_up.expired():
                     self._conclude(sid)
+                elif not boot.is_overdue and self._clock.now().mono - boot.watch.at >= OVERDUE * SECOND:
+                    self._name_closed_ports(sid, boot)
 
     def await_boots(self) -> None:
         """Wait until each guest offers what it offered before, or until we give up on it."""
@@ -93,6 +105,28 @@ class Restarts:
                 wait_until(Condition("the restarted guests have booted", have_booted), PATIENCE, self._observer)
         for sid in list(self._boots):
             self._conclude(sid)
+
+    def _name_closed_ports(self, sid: str, boot: _Boot) -> None:
+        """Tell people which ports a booted guest still lacks. Stop waiting if they may have moved to another machine.
+
+        No unit has failed, so only time tells a lost service from a slow one.
+        """
+        watch = boot.watch
+        if not watch.has_ended or watch.services is None:
+            return
+        boot.is_overdue = True
+        lacking = f"{sid} has booted, and doesn't listen on {named_ports(watch.services.closed)}"
+        if gone := floated_away(self._cards[sid], self._read_cards(sid, watch.node)):
+            self._observer.tell("", f"{lacking}. That service may have moved with the address {listed(gone)}.")
+            watch.lacks_floating_address = True
+            self._conclude(sid)
+        else:
+            self._observer.tell("", f"{lacking} yet. We wait another {length(boot.given_up.remaining())} at most.")
+
+    def _read_cards(self, sid: str, node: str) -> Cards:
+        with self._observer.tolerating(f"we can't tell whether {sid} has a floating address", SiteError):
+            return self._observer.site.cluster.cards(sid, node)
+        return {}
 
     def _is_stopped(self, row: GuestRow) -> bool:
         with self._observer.tolerating(f"we go on waiting for the boot of {row.sid}", SiteError):

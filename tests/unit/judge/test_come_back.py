@@ -257,6 +257,10 @@ def test_a_missing_service_leaves_the_guest_unproven_and_rejects_nothing(by: str
         (ALL, "Ports 22, 443 and 5432 accepted after 41 s."),
         (Services([22]), "Port 22 accepted after 41 s. We couldn't compare that with the original."),
         (Services([22], True, declared=True), "Port 22 accepted after 41 s. We know only the ports of its probes."),
+        (
+            Services([22], True, moved=[443]),
+            "Port 22 accepted after 41 s. Port 443 stayed closed, and may have moved with a floating address.",
+        ),
         (None, "We didn't compare its ports."),
     ],
 )
@@ -278,6 +282,44 @@ def test_the_row_names_the_ports_or_says_that_we_saw_less(services: Services | N
 )
 def test_which_boot_tells_of_the_services(old: RecoveryTimes, new: RecoveryTimes, stays: Services) -> None:
     assert updated(old, new).boots[DB].services == stays
+
+
+UNIT = "postgresql.service"
+
+
+@pytest.mark.parametrize("by", [Timed.RESTART, Timed.COPY])
+@pytest.mark.parametrize(
+    ("lost", "later", "missing"),
+    [
+        pytest.param(LACKING, REDUCED, ["port 5432"], id="the port is still gone"),
+        pytest.param(LACKING, ALL, [], id="the port is back"),
+        pytest.param(replace(LACKING, probed=[443]), replace(REDUCED, probed=[443]), ["port 5432"], id="same probes"),
+        pytest.param(replace(LACKING, probed=[443]), REDUCED, ["port 5432"], id="no more probes"),
+        pytest.param(LACKING, replace(REDUCED, probed=[443, 5432]), ["port 5432"], id="new probes need the port"),
+        pytest.param(LACKING, replace(REDUCED, probed=[443]), [], id="new probes do without it"),
+        pytest.param(replace(ALL, failed_units=[UNIT]), replace(ALL, failed_again=[UNIT]), [UNIT], id="it fails again"),
+        pytest.param(replace(ALL, failed_units=[UNIT]), ALL, [], id="the unit is repaired"),
+    ],
+)
+def test_what_a_restart_has_lost_stays_missing_in_later_runs(
+    lost: Services, later: Services, missing: list[str], by: str
+) -> None:
+    next_month = updated(offering(lost), offering(later, by))
+    assert next_month.boots[DB].missing == missing
+    assert updated(next_month, offering(later, by)).boots[DB].missing == missing
+
+
+def test_the_losses_of_two_restarts_add_up() -> None:
+    second = Services([22], compared=True, closed=[443])
+    assert updated(offering(LACKING), offering(second)).boots[DB].missing == ["port 443", "port 5432"]
+
+
+@pytest.mark.parametrize("by", [Timed.RESTART, Timed.COPY])
+def test_other_hardware_brings_no_lost_service_back(by: str) -> None:
+    old = replace(offering(LACKING).boots[DB], settings={"cpu": "kvm64"})
+    new = replace(offering(REDUCED, by).boots[DB], settings={"cpu": "host"})
+    boot = updated(RecoveryTimes(boots={DB: old}), RecoveryTimes(boots={DB: new})).boots[DB]
+    assert (boot.missing, boot.settings) == (["port 5432"], new.settings)
 
 
 def test_a_probe_that_responds_early_does_not_shorten_the_boot_of_all_services() -> None:

@@ -8,7 +8,6 @@ import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import Unreachable
-from pytest_pveha.logbook.kinds import Services
 from pytest_pveha.observe.boot_watch import QUIET, BootWatch
 from pytest_pveha.observe.offers import Offer
 from tests.support.fake_site import fake_observer
@@ -39,14 +38,14 @@ def watched(offer: Offer, opens_at: Mapping[int, float], lost_at: float = 1000) 
 def test_the_ports_of_its_probes_end_the_boot_and_may_not_be_all() -> None:
     watch, ended, waited = watched(PROBED, {22: 10, 443: 41})
     assert (watch.has_ended, ended, waited) == (True, 41, 41)
-    assert watch.services == Services([443], compared=True, closed=[], failed_units=[], declared=True)
+    assert watch.services.to_json() == {"ports": [443], "compared": True, "declared": True}
     assert not watch.services.is_complete
 
 
 def test_without_known_ports_the_last_one_that_opens_ends_the_boot() -> None:
     watch, ended, waited = watched(Offer(), {22: 10, 443: 41})
     assert (watch.has_ended, ended) == (True, 41)
-    assert watch.services == Services([22, 443], compared=False, closed=[], failed_units=[])
+    assert watch.services.to_json() == {"ports": [22, 443], "compared": False}
     assert waited == pytest.approx(41 + QUIET, abs=5)
 
 

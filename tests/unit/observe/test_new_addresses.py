@@ -10,7 +10,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.application import Host
 from pytest_pveha.handles.guests.guest import Guest, TcpProbe
 from pytest_pveha.handles.network.services import Cards, cards
-from pytest_pveha.observe.state.addresses import Addresses, successor
+from pytest_pveha.observe.state.addresses import Addresses, floated_away, successor
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
 from pytest_pveha.observe.watchers.new_addresses import NewAddresses
 from tests.support.fake_site import ManualClock, fake, fake_observer, state
@@ -49,6 +49,21 @@ def test_an_address_that_the_guest_never_had_is_not_replaced() -> None:
     """The probe may ask a load balancer. And no DHCP server gives link-local addresses."""
     assert successor(TAKEN, having(eth0=f"{OLD}/24"), having(eth0=f"{NEW}/24")) == ""
     assert successor("fe80::1", having(eth0="fe80::1/64"), having(eth0="fe80::2/64")) == ""
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "gone"),
+    [
+        (having(eth0=f"{OLD}/24 198.51.100.7/32"), having(eth0=f"{OLD}/24"), ["198.51.100.7"]),
+        (having(eth0=f"{OLD}/24", vrrp51=f"{NEW}/32"), having(eth0=f"{OLD}/24", vrrp51=""), [NEW]),
+        (having(eth0=f"{OLD}/24 fe80::1/64"), having(eth0=f"{NEW}/24 fe80::1/64"), []),  # DHCP
+        (having(eth0=f"{OLD}/24", docker0="172.17.0.1/16"), having(eth0=f"{OLD}/24"), []),  # Docker hasn't started
+        (having(eth0=f"{OLD}/24 2001:db8::7/64"), having(eth0=f"{OLD}/24 2001:db8::8/64"), []),
+        (having(eth0=f"{OLD}/24 {NEW}/24"), {}, []),
+    ],
+)
+def test_only_an_address_beside_the_guests_own_floats_away(before: Cards, now: Cards, gone: list[str]) -> None:
+    assert floated_away(before, now) == gone
 
 
 def test_cards_are_read_from_agents_and_containers() -> None:

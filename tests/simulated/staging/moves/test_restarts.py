@@ -6,6 +6,7 @@ import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.logbook.kinds import BootLine, Services
+from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.staging.moves.restarts import PATIENCE
 from tests.simulated.staging.moves.night_kit import Night, guest, local
 from tests.support.moves_kit import CONSENT
@@ -54,13 +55,56 @@ def test_a_guest_that_was_shut_down_loses_the_service_that_somebody_started_by_h
     assert night.harm == [(LOST, "vm:110")]
 
 
+def keepalived(*, returns: bool, starts: str = "by hand") -> Night:
+    """Return a VM that has a floating address. Its service on port 443 doesn't come back from a restart."""
+    night = Night(guest(110, ha=True, services=[{"port": 443, "starts": starts}]), blocks=RESTART)
+
+    def floating(_: object, vm: Guest) -> tuple[str, ...]:
+        is_master = returns or all(process.is_from_before for process in vm.processes.values())
+        return ("192.0.2.80",) if vm.vmid == 110 and is_master else ()
+
+    night.sim.replace("floating_in_guest", floating)
+    return night
+
+
+def test_a_service_that_moves_with_a_floating_address_is_neither_lost_nor_seen() -> None:
+    night = keepalived(returns=False)
+    night.empty()
+    (boot,) = boots(night)
+    assert (boot.ended, boot.services, night.harm) == (True, Services([22, 80], compared=True, moved=[443]), [])
+    assert not boot.services.is_complete
+    assert since_its_start(night, night.site.clock.now().mono) < PATIENCE / 2
+
+
+def test_a_floating_address_excuses_no_failed_unit() -> None:
+    night = keepalived(returns=False, starts="fails")
+    night.empty()
+    assert night.harm == [(LOST, "vm:110")]
+
+
+def test_a_closed_port_is_named_long_before_it_counts_as_lost() -> None:
+    """The guest has its floating address again, so that explains nothing."""
+    night, told = keepalived(returns=True), []
+
+    def tell(waiting_for: str, saw: str) -> None:
+        if not waiting_for and "port 443" in saw:
+            told.append(since_its_start(night, night.site.clock.now().mono))
+
+    night.observer.tell = tell
+    night.empty()
+    named, lost = told
+    assert named < PATIENCE / 4 < PATIENCE < lost
+    assert night.harm == [(LOST, "vm:110")]
+
+
 def test_what_had_failed_before_or_came_and_went_is_no_loss() -> None:
     night = Night(guest(110, ha=True), blocks=RESTART)
     once = [(4000,)]
     night.sim.replace("listening_ports", lambda ports, _: (*ports, *(once.pop() if once else ())))
     night.sim.replace("failed_units", lambda units, _: ("fwupd.service",))
     night.empty()
-    assert (once, boots(night)[0].services, night.harm) == ([], Services([22, 80], compared=True), [])
+    services = Services([22, 80], compared=True, failed_again=["fwupd.service"])
+    assert (once, boots(night)[0].services, night.harm) == ([], services, [])
 
 
 @pytest.mark.parametrize("mute", [{"agent": False}, {"guest_exec": False}, {"programs": False}])
