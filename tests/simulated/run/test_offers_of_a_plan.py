@@ -9,7 +9,11 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.handles.guests.guest import Guest, Guests
+from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed
+from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import live_scene
@@ -22,6 +26,7 @@ from pytest_pveha.run.planning.preview import Preview
 from pytest_pveha.run.planning.price import Rates
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import Pin
+from pytest_pveha.scenario.footprint import Footprint, Risk
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.permissions import Permissions
@@ -73,6 +78,20 @@ def test_question_and_plan_count_every_test_that_the_run_may_give_to_the_node(tm
     downtime = planner.priced(run_plan(), tests, known, Pace(), {}, staging).price.downtimes["vm:111"]
     assert longest(2 * 1200) < downtime < longest(3 * 1200)
     assert length(60 * ceil(downtime / 60)) in offer.question
+
+
+@pytest.mark.parametrize(("closed", "offered"), [([], []), ([8080], [["vm:110"]])])
+def test_a_restart_is_offered_for_a_vm_whose_copy_lacked_a_service(tmp_path, closed, offered) -> None:
+    """That service may need another machine, so a further restore would show no more."""
+    site = Moving(tmp_path, sized(110, 1, ha=True), *OTHERS)
+    site.blocks["guests"] = [{"id": "vm:110", "tier": "gold"}]
+    site.site = replace(site.site, guests=Guests([Guest("vm:110", "gold", None, (), agent=True)]))
+    boot = Timed(20, 41, by=Timed.COPY, ended=True, services=Services([22], compared=True, closed=closed))
+    history = History(times=RecoveryTimes(boots={"vm:110": boot}))
+    staging = Staging(emptied=(site.evacuations().assuming("pve1", Allowance()),))
+    offers = replace(offers_for(site), asked=Plan("covering", [], history=history, staging=staging))
+    restore: Any = SimpleNamespace(footprint=Footprint(targets={"guest": "vm:110"}, risk=Risk.RESTORE))
+    assert [list(offer.guests) for offer in offers.to_time_boots([restore]).offers] == offered
 
 
 def test_no_room_is_offered_for_a_container_that_must_keep_running(tmp_path) -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.advice import next_steps
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import ProvingRun
 from pytest_pveha.acceptance.repetition import due_run, due_steps
@@ -167,6 +168,16 @@ def test_no_consent_is_advised_for_a_copy_that_the_inventory_doesnt_allow(lab: L
     present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
     remedies = {guest.id: guest.remedy for guest in lab.status(guests=present).of(Kind.GUEST)}
     assert [word in remedies["vm:101"] for word in ("backup.restore", "probe", "copy-network")] == [True, True, False]
+
+
+def test_the_last_step_says_whom_its_remedy_helps(lab: Lab) -> None:
+    lab.blocks["consent"] = CONSENT
+    for node in NODES:
+        turn(lab, node, judged=answers(UNTIMED, UNTIMED))
+    present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
+    status = lab.status(guests=present)
+    remedy = next(guest.remedy for guest in status.of(Kind.GUEST) if guest.id == "vm:101")
+    assert f"For db: {remedy}" in next_steps(lab.reports, status)[-1].text
 
 
 def test_a_vm_without_an_agent_is_told_what_it_takes_to_see_it(lab: Lab) -> None:
