@@ -137,10 +137,12 @@ class _Runs:
         return QUICK_RUN
 
     def _loss_of(self, name: str) -> ProvingRun | None:
-        """Return the run that would take that testable node down, also if it is proven or another may stand for it."""
-        node = self._nodes[name]
-        needs_no_loss = node.state is State.PROVEN or shared_software(self.site, name) is not None
-        return ProvingRun(node=name) if needs_no_loss else self.of(node)
+        """Return the run that would take that testable node down, also if its own proof doesn't need that."""
+        return ProvingRun(node=name) if self._needs_no_loss(name) else self.of(self._nodes[name])
+
+    def _needs_no_loss(self, name: str) -> bool:
+        """Return whether the node is proven, or needs only that another one stands for it."""
+        return self._nodes[name].state is State.PROVEN or shared_software(self.site, name) is not None
 
     def _loss_of_any(self) -> ProvingRun:
         """Return the quick preset for a node that can be tested, preferably an unproven one."""
@@ -237,9 +239,10 @@ class _Runs:
         return run
 
     def _timing(self, guest: Guest) -> ProvingRun | None:
-        """Return the run that would time the guest's boot; None if there is none."""
+        """Return the run that would time the guest's boot; None if there is none. A copy may spare its node a loss."""
         timing, home = BootTiming(guest, self.status.testable_nodes), guest.present.node
-        if timing.is_by_restore:
+        spares_a_loss = guest.is_container and home in self._nodes and self._needs_no_loss(home)
+        if timing.is_by_restore or (spares_a_loss and timing.can_try_a_copy):
             return ProvingRun(restore=guest.sid)
         if not timing.is_by_node_test:
             return None

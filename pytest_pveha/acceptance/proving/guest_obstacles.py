@@ -21,7 +21,6 @@ from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.completeness import State
-from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
 
@@ -80,6 +79,11 @@ class BootTiming:
         return self._needs_a_copy and self._obstacle_of_restore is None
 
     @property
+    def can_try_a_copy(self) -> bool:
+        """Whether a copy could time its boot in place of a restart, and none has been restored yet."""
+        return self._obstacle_of_restore is None and not self._was_restored
+
+    @property
     def needs_copy_after_update(self) -> bool:
         """Whether a copy can boot, and none has on the present software."""
         timed_in = self.guest.boot_timed_in
@@ -96,7 +100,9 @@ class BootTiming:
 
     @property
     def may_restart_now(self) -> bool:
-        """Whether it may have got the permission to restart since its boot was timed."""
+        """Whether a test of its node would restart it: it is a container, or may have got that permission since."""
+        if self.guest.is_container:
+            return self.is_by_node_test
         timed_in = self.guest.boot_timed_in
         return self._may_restart and timed_in is not None and self._may_be_timed_now(timed_in)
 
@@ -118,7 +124,7 @@ class BootTiming:
             why = f"Only a restore can time its boot without stopping it. {obstacle.why}"
             alternative = _OR_RESTART if guest.present.has_agent or self._is_probed else _OR_PROBE
             return replace(obstacle, why=why, remedy=words.joined(obstacle.remedy, alternative))
-        if self._obstacle_of_restore is None and not self._was_restored:  # a container's copy times its boot too
+        if self.can_try_a_copy:
             return None
         if self._node_test_timed_no_boot:
             return gaps.BOOT_UNSEEN()
@@ -135,7 +141,7 @@ class BootTiming:
     @property
     def _needs_a_copy(self) -> bool:
         """Whether it is a VM that the consent doesn't let restart."""
-        return GuestId.of(self.guest.sid).is_vm and not self._may_restart
+        return not self.guest.is_container and not self._may_restart
 
     @cached_property
     def _obstacle_of_restore(self) -> ProofGap | None:
@@ -176,7 +182,7 @@ class BootTiming:
     @cached_property
     def _may_restart(self) -> bool:
         """Whether the consent has this VM restart when its node is tested, in place of a restore."""
-        return GuestId.of(self.guest.sid).is_vm and self.guest.sid in self.guest.site.inventory.may_restart
+        return not self.guest.is_container and self.guest.sid in self.guest.site.inventory.may_restart
 
     @cached_property
     def _node_test_timed_no_boot(self) -> bool:

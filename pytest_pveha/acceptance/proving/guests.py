@@ -45,6 +45,10 @@ class Guest:
     """The guest as it was seen last. Its ``outlook`` says what would become of it if its node failed now."""
     has_left_ha: bool = False
 
+    @property
+    def is_container(self) -> bool:
+        return not GuestId.of(self.sid).is_vm
+
     def requirement(self) -> Requirement:
         """Return the guest with its gap, or as proven until its forecast, its boot time or the failover expires."""
         guest = Requirement(Kind.GUEST, self.sid, self.present.name or self.sid)

@@ -116,6 +116,26 @@ def test_a_container_that_was_off_in_its_nodes_turn_gets_another(lab: Lab) -> No
     )
 
 
+def test_a_new_container_costs_no_power_cut_if_its_copy_can_time_its_boot(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turns(lab)
+    restored(lab, "vm:101")
+    add_container(lab)
+    restore = restore_test("ct:200")
+    found = due(lab, "pve2", restore, guests={"ct:200": HaGuest("dns", "pve2")})
+    assert (found.only, found.nodes) == ([restore], [])
+
+
+def test_a_container_whose_copy_lacks_a_service_gets_the_test_of_its_node(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    add_container(lab, instead_of_web=True)
+    turns(lab, **answers(web={"guest": "ct:200", **UNTIMED}))
+    services = {"ports": [22], "compared": True, "closed": [80]}
+    boot = {"low": 20, "high": 20, "run": "r4", "by": "copy", "ended": True, "services": services}
+    restored(lab, "ct:200", **answers(web={"guest": "ct:200", "boot": boot}))
+    assert commands(lab, guests={"ct:200": HaGuest("dns", "pve2")}) == [f"{QUICK} --node pve2"]
+
+
 @pytest.mark.parametrize(("boot", "command"), [({}, QUICK), (UNTIMED, f"{QUICK} --node pve2")])
 def test_a_container_that_comes_under_ha_gets_a_run(lab: Lab, boot: dict[str, Any], command: str) -> None:
     add_container(lab, instead_of_web=True)
