@@ -17,7 +17,7 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report import words
 from pytest_pveha.terms.completeness import Kind, State
 
-_OF_THE_REASON: Final = ("cause", "failure", "gap", "caveats", "needs")
+_OF_THE_REASON: Final = ("cause", "failure", "gap", "caveats", "needs", "missing")
 """The fields that tell the reasons of one code apart. The others, such as measured times, vary from run to run."""
 
 

@@ -110,6 +110,18 @@ def test_one_code_with_another_cause_is_another_reason(lab: Lab) -> None:
         assert by_name("pve3", evaluate(refused(code), earlier=handing_on(exception)).requirements).state is state
 
 
+def test_another_lost_service_is_another_reason(lab: Lab) -> None:
+    def without(*ports: int) -> Any:
+        services = {"compared": True, "closed": list(ports)}
+        boot = {"low": 20, "high": 20, "run": "r1", "by": "restart", "ended": True, "services": services}
+        turn(lab, "pve1", judged=answers(web={"boot": boot}))
+        return lab.status().evidence
+
+    (exception,) = evaluate(without(3000), ["web"]).exceptions
+    for ports, state in (((3000,), State.EXCEPTED), ((3000, 5432), State.UNPROVABLE)):
+        assert by_name("vm:102", evaluate(without(*ports), earlier=handing_on(exception)).requirements).state is state
+
+
 def test_each_released_reason_is_a_gap_that_no_run_can_close() -> None:
     codes = [code for code in vars(gaps).values() if isinstance(code, gaps.GapCode)]
     assert set(earlier_records._RELEASED_REASONS.values()) <= {c.name for c in codes if c.state is State.UNPROVABLE}
