@@ -6,12 +6,12 @@ from pytest_pveha.acceptance.completeness import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.judge.stored_come_back import MeasuredFailovers
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.causes import GuestNames
-from pytest_pveha.results.report.stored_verdict import ComeBack, JudgedTest
-from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.results.report.values import Outcome, read_test
 from pytest_pveha.terms.completeness import Kind
 
 
@@ -31,7 +31,7 @@ def owners_answer(status: Status) -> Answer | None:
             forecasts=forecasts,
             rtos=site.rtos,
             failovers=_slowest_failovers(site),
-            failed_tests=[JudgedTest.read(result.stored) for result in site.fresh if result.outcome.is_failure],
+            failed_tests=[read_test(result.stored) for result in site.fresh if result.outcome.is_failure],
             names=GuestNames(names, test_guests),
             on_test_guests=any(result.on_test_guests for result in site.fresh),
         )
@@ -41,7 +41,7 @@ def owners_answer(status: Status) -> Answer | None:
 def _slowest_failovers(site: Evidence) -> dict[str, Timed]:
     """Return by the lost node's role the slowest failover: of the newest forecasts, or of any run that still counts."""
     newest_come_back: Json = next((run.verdict["come_back"] for run in reversed(site.runs) if run.forecasts), {})
-    slowest = dict(ComeBack.from_json(newest_come_back).failovers)
+    slowest = dict(MeasuredFailovers.from_json(newest_come_back).failovers)
     counted = dict.fromkeys(result.run for result in site.passes)
     for run in counted:
         for role, timed in run.entry.times.failovers.items():

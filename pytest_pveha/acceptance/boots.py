@@ -7,7 +7,8 @@ from typing import Final
 from pytest_pveha.acceptance.counting.expiry import EARLY
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.results.report.values import Forecast, InTime
+from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.boot_settings import changed_settings
 
 _RECENT: Final = 0.25

@@ -13,9 +13,10 @@ from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json, tier_of_test_guest
 from pytest_pveha.judge.records import mapping
+from pytest_pveha.judge.stored_tests import Claim
+from pytest_pveha.judge.stored_verdict import ChangedLevel, Verdict
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.stored_verdict import ChangedLevel, StoredVerdict
-from pytest_pveha.results.report.values import Claim, Outcome
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.found_guests import WITHOUT_HA, found_from_json
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.replaced_guests import is_replaced
@@ -96,7 +97,7 @@ def _may_miss(result: Result, change: ObjectiveChange) -> bool:
     if change.scenario and not without_target(result.id).endswith(f"::test_{change.scenario}"):
         return False
     for claim in result.claims:
-        has_met = claim.outcome is Outcome.ACCEPTED and claim.objective == change.old
+        has_met = claim.verdict == Outcome.ACCEPTED and claim.objective == change.old
         applies = change.guests is None or claim.subject in change.guests
         if has_met and applies and claim.may_miss(change.new):
             return True
@@ -139,7 +140,7 @@ def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Lowered
     for run in (*runs, None):  # None stands for the present inventory
         levels = ChangedLevel.each(inventory.levels.to_json())
         if run:
-            levels = StoredVerdict.from_json(run.verdict).levels_of_site
+            levels = Verdict.from_json(run.verdict).levels_of_site
         # the codes that this run's inventory raised to failures
         failing = {row.code for row in levels if row.level == "fail"}
         lowered_now = dict.fromkeys(ever_raised - failing, "An earlier inventory had raised it to a failure.")

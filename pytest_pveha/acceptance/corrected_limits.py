@@ -11,13 +11,15 @@ from typing import Any, Final
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.inventory.objectives import tier_of_test_guest
+from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import extended_by_heal
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.logbook.kinds import ClaimLine, OutlookLine
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history.entry import entry
-from pytest_pveha.results.report.values import Claim, InTime, Outcome
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.pytest_ids import function_of
 
 _OF_A_TIER: Final = {
@@ -71,7 +73,7 @@ def _met_limits(run: SourceRun, objectives: Json) -> _Limits:
             continue
         scenario = function_of(result.id).removeprefix("test_")
         for claim in result.claims:
-            if claim.outcome is Outcome.ACCEPTED or claim.high is None or claim.is_minimum:
+            if claim.verdict == Outcome.ACCEPTED or claim.high is None or claim.is_minimum:
                 continue
             limit = _present_limit(run, objectives, claim, scenario)
             if limit is not None and limit != claim.objective and not claim.may_miss(limit):

@@ -24,11 +24,11 @@ from pytest_pveha.acceptance.rows import (
 )
 from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.acceptance.warnings import by_code
+from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.evidence.manifest import ALLOWED_SIGNERS, MANIFEST, RECORD, SIGNATURE, SOURCES
 from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls, words
-from pytest_pveha.results.report.stored_verdict import Stall
 from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.come_back import QUESTION
@@ -364,7 +364,7 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
         measured = _lines(f"{claim.figure} ({claim.error})" if claim.error else claim.figure, about)
     if claim and claim.measure == "time_after_return" and row.felt:
         measured = _lines(f"down for {row.felt.figure}", f"back {claim.figure} after its node")
-    if row.test_guests or (claim and claim.of_test_guest):
+    if row.test_guests or (claim and claim.test_guest):
         measured = _lines(measured, "with test guests")
     measured = _lines(measured, *about_backups(row))
     result = _lines(results.word_of_classic(row, record.completeness), words.short(row.note or row.checked))
@@ -392,7 +392,7 @@ def _worst_time(worst_first: Sequence[ProofRow]) -> str:
     if proof.claim is None or proof.claim.measure == "both_quorate":  # that is no guest's downtime
         return "not timed"
     remarks = ["as CRM master" if proof.as_master else "", "only isolated" if "isolation" in proof.faults else ""]
-    if proof.claim.of_test_guest:
+    if proof.claim.test_guest:
         remarks.append("test guest")
     # ``felt`` is the whole downtime, not only the part after the node's return
     whole_reboot = proof.claim.felt if proof.claim.measure == "time_after_return" else None

@@ -11,8 +11,8 @@ from pytest_pveha.acceptance.proving.gaps import FORESEEN, GapCode, ProofGap
 from pytest_pveha.acceptance.rows import AcceptedGap
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 

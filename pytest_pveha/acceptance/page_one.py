@@ -12,10 +12,11 @@ from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.rows import ClassicRow, ConsentRow, Record, ResultRow
 from pytest_pveha.acceptance.warnings import by_code
 from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall
 from pytest_pveha.results.report import come_back, results, scope, summary, words
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import day
-from pytest_pveha.results.report.stored_verdict import GuestStops, JudgedTest, Outage, Stall
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State

@@ -20,10 +20,11 @@ from pytest_pveha.acceptance.warnings import warnings
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.judge.classic import RESTORE, ClassicOutcome
 from pytest_pveha.judge.statements import is_named
+from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.kinds import RecordedConsent
 from pytest_pveha.results.report.results import caveat, reservations
-from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.values import Claim, ClassicTest, InTime, Outcome
+from pytest_pveha.results.report.values import ClassicTest, Outcome, read_test
 from pytest_pveha.terms.completeness import Kind, State
 
 
@@ -248,7 +249,7 @@ def _come_back(status: Status) -> rows.Forecasts | None:
 
 def _row(site: Evidence, result: Result) -> rows.ResultRow:
     """Return a test's row in acceptance.json. One that met a dirty site before its fault is only inconclusive."""
-    test = JudgedTest.read(result.stored)
+    test = read_test(result.stored)
     return rows.ResultRow(
         id=result.id,
         verdict=Outcome.INCONCLUSIVE if result.stored.get("without_fault") else result.outcome,

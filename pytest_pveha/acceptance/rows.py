@@ -9,9 +9,10 @@ from typing import Any, Final, TypedDict
 
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.evidence import timestamp
 from pytest_pveha.results.report.answer import Answer
-from pytest_pveha.results.report.values import Claim, ClassicTest, Forecast, Outcome
+from pytest_pveha.results.report.values import ClassicTest, Forecast, Outcome
 from pytest_pveha.terms.completeness import Completeness, Kind
 from pytest_pveha.terms.finding import Finding
 

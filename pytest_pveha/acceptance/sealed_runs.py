@@ -17,15 +17,16 @@ from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
 from pytest_pveha.judge.endings import DIRTY, ERROR
-from pytest_pveha.judge.one_test import TestVerdict
+from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.records import dicts, mapping, strings, text
 from pytest_pveha.judge.stand_ins import is_own
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.logbook.kinds import GateCheck, RecoveryTimes, TakeoverTurn
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.present_site import CheckAnswer
-from pytest_pveha.results.report.values import Claim, Forecast, Outcome, forecasts_of
+from pytest_pveha.results.report.values import Forecast, Outcome, forecasts_of
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.left_out import NOT_DUE, OTHER_NODE, OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
@@ -429,7 +430,7 @@ class Result:
                 findings.append(replace(finding, level="unknown", verdict=Outcome.INCONCLUSIVE.value))
         if not any(finding.counts for finding in findings):
             return None
-        verdict = TestVerdict.of(self.id, self.title, findings)
+        verdict = verdict_on(self.id, self.title, findings)
         restated = {
             "verdict": verdict.verdict,
             "reason": verdict.reason,
@@ -440,7 +441,7 @@ class Result:
     def timed(self, *outcomes: Outcome) -> set[str]:
         """Return the guests whose downtime has one of these verdicts."""
         return {
-            claim.subject for claim in self.claims if claim.measure in OUTAGE_MEASURES and claim.outcome in outcomes
+            claim.subject for claim in self.claims if claim.measure in OUTAGE_MEASURES and claim.verdict in outcomes
         }
 
     def longest(self, measures: Sequence[str]) -> Claim | None:
@@ -459,7 +460,7 @@ class Result:
     @property
     def harmed(self) -> set[str]:
         """The production guests that its failures name."""
-        rejected = {claim.subject for claim in self.claims if claim.outcome is Outcome.REJECTED}
+        rejected = {claim.subject for claim in self.claims if claim.verdict == Outcome.REJECTED}
         return (rejected | self.failed_subjects) & self.run.production
 
 

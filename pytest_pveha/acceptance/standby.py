@@ -11,9 +11,9 @@ from pytest_pveha.acceptance.proving.standby_guests import newest_drill
 from pytest_pveha.acceptance.rows import Record, StandbyGuest, Takeovers, stamp
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.counts import counted
 

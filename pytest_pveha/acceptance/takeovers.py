@@ -8,8 +8,9 @@ from typing import Final
 
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.clock import SECOND
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.kinds import TakeoverTurn
-from pytest_pveha.results.report.values import Claim, Outcome
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.finding import Finding
 
 _HARMLESS: Final = frozenset(
@@ -46,7 +47,7 @@ class GuestInDrill:
 
     @property
     def is_proven(self) -> bool:
-        is_in_time = all(claim is not None and claim.outcome is Outcome.ACCEPTED for claim in (self.rto, self.rpo))
+        is_in_time = all(claim is not None and claim.verdict == Outcome.ACCEPTED for claim in (self.rto, self.rpo))
         return is_in_time and self.turn is not None and not (self.failure or self.limit or self.mishap)
 
 

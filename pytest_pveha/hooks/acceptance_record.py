@@ -17,7 +17,6 @@ from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.hooks.conclusion import UNRECORDED
 from pytest_pveha.hooks.progress import Progress
-from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.results.report import last_screen
 from pytest_pveha.results.report.last_screen import Need, Part
 from pytest_pveha.results.report.plan import gap_lines
@@ -32,6 +31,7 @@ from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.run_plan import Gap
+from pytest_pveha.terms.verdicts import exit_code
 
 REJECTS = "Until that is corrected, the record will reject the cluster."
 

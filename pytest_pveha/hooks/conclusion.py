@@ -19,7 +19,7 @@ from pytest_pveha.acceptance.overview import list_open_run
 from pytest_pveha.errors import PvehaError, printable
 from pytest_pveha.faults import update_command
 from pytest_pveha.hooks.progress import Progress
-from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.journal import of_kind, read
 from pytest_pveha.logbook.kinds import FaultInject, NodeUpdate, RunClose
 from pytest_pveha.logbook.open_runs import open_changes, open_faults

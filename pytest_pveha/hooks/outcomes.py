@@ -14,11 +14,12 @@ from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import PlanLine
 from pytest_pveha.passes import one_pass
 from pytest_pveha.results.report.junit import message, properties
 from pytest_pveha.results.report.results import of_test, target, word
-from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import read_test
 from pytest_pveha.run.announced_targets import target_nodes
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.ending import Ending, class_name, finish
@@ -455,7 +456,7 @@ def _tests_after(test: SuiteTest) -> list[SuiteTest]:
 
 def _verdict_of(run: Run, test: str) -> JudgedTest | None:
     stored = run.verdict_of(test)
-    return None if stored is None else JudgedTest.read(stored)
+    return None if stored is None else read_test(stored)
 
 
 def _result(run: Run, test: SuiteTest, verdict: JudgedTest) -> EarlierResult:

@@ -21,13 +21,13 @@ from pytest_pveha.errors import printable
 from pytest_pveha.hooks import outages
 from pytest_pveha.hooks.closed_output import Outlet
 from pytest_pveha.judge.one_test import causes_of
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.verdict import judge_one_test
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import AboutFault, FaultClose, FaultInject, FaultPlan, GateLine
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.junit import PROPERTY, RESULT
 from pytest_pveha.results.report.plan import rejection_lines
-from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.terminal import Styled, colour
 from pytest_pveha.results.report.words import first_sentences, short
 from pytest_pveha.results.report.wrapping import wrapped

@@ -32,13 +32,13 @@ from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.verdict_entries import VerdictEntries
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal, unnamed_purpose
-from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.observe.site_facts.renewals import expiring, unknown_certificates
 from pytest_pveha.results.report.plan import not_granted
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
+from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.crash_notice import type_heal, unhealed_notice
@@ -581,7 +581,7 @@ class RunSession:
         if self._ends_with_record(run, verdict):
             self._coming_record = ComingRecord(run.declared.path, given_key(self._config))
         outlook = partial(conclusion.outlook, self._progress, run, verdict, arguments, self._coming_record)
-        self._entries.add_verdict(StoredVerdict.read(verdict.to_json()))  # first, because the disk may be full
+        self._entries.add_verdict(read_verdict(verdict.to_json()))  # first, because the disk may be full
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
         stored = StoredRun.read(verdict.to_json(), self._environment)
         if self._coming_record is not None and stored.completeness is not None:

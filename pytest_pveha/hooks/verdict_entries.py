@@ -10,8 +10,8 @@ from _pytest.junitxml import LogXML
 from pytest_html.basereport import BaseReport as HtmlWriter
 
 from pytest_pveha.hooks.progress import Progress
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report import junit
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms.completeness import Completeness
 
@@ -40,13 +40,13 @@ class VerdictEntries:
         if self._failed_entries:
             terminalreporter._add_stats("failed", self._failed_entries)
 
-    def add_verdict(self, verdict: StoredVerdict) -> None:
+    def add_verdict(self, verdict: Verdict) -> None:
         # pytest-html shows a test only after its teardown, which Ctrl-C or leaving the debugger may have cut off
         for failure in self._without_teardown.values():
             self._add_to_html(pytest.TestReport(failure.nodeid, failure.location, {}, "passed", None, "teardown"))
         self._add(junit.entries(verdict, self._failed_tests))
 
-    def add_record(self, verdict: StoredVerdict, completeness: Completeness) -> None:
+    def add_record(self, verdict: Verdict, completeness: Completeness) -> None:
         """Add a failure if the record that follows the run will reject the site for an earlier run's result."""
         self._add(junit.entries_of_record(verdict, completeness))
 

@@ -7,11 +7,12 @@ tests: a missing alert makes no later fault unsafe, and takes nothing from what 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
-from typing import Any, Final
+from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.judge import standstills
 from pytest_pveha.judge.records import SECOND, AlertFacts, FaultRecord, RunFacts
+from pytest_pveha.judge.stored_verdict import AlertedFault, Alerts
 from pytest_pveha.logbook.kinds import NEVER, AlertLine, AlertTarget
 from pytest_pveha.terms.alerts import ONE_STORAGE, TOPICS, UPKEEP, WHOLE
 from pytest_pveha.terms.durations import length
@@ -59,80 +60,33 @@ STILL_OPEN: Final = define(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class AlertResult:
-    """What the monitoring said about one fault."""
-
-    test: str
-    """The test or event that injected it."""
-    fault: str
-    """Its kind."""
-    subject: str
-    verdict: str
-    result: str
-    """In a few words: ``alert after 1 min 34 s``."""
-    alert: AlertLine | None = None
-    after: tuple[float, float] | None = None
-    """Between which seconds after the fault the alert appeared."""
-    finding: Finding | None = None
-
-    def to_json(self) -> dict[str, Any]:
-        """Return its object in verdict.json."""
-        low, high = self.after or (None, None)
-        return {
-            "test": self.test,
-            "fault": self.fault,
-            "subject": self.subject,
-            "verdict": self.verdict,
-            "result": self.result,
-            "alert": self.alert and self.alert.name,
-            "silenced": self.alert is not None and self.alert.muted == "silenced",
-            "low": low,
-            "high": high,
-            "finding": self.finding and self.finding.to_json(),
-        }
+def alert_findings(alerts: Alerts) -> list[Finding]:
+    """Return the findings that change the run's verdict or warn."""
+    return [result.finding for result in alerts.faults if result.finding and result.verdict != "not proven"]
 
 
-@dataclass(frozen=True, slots=True)
-class Alerted:
-    """The results of all faults of a run."""
-
-    source: str
-    within: float
-    faults: tuple[AlertResult, ...]
-
-    @property
-    def findings(self) -> list[Finding]:
-        """The findings that change the run's verdict or warn."""
-        return [result.finding for result in self.faults if result.finding and result.verdict != "not proven"]
-
-    @property
-    def unproven(self) -> list[tuple[str, Finding]]:
-        """For each kind of fault, why an alert isn't proven. Like a measure that a site lacks, that decides nothing."""
-        reasons = {}
-        for result in self.faults:
-            if result.finding and result.verdict == "not proven":
-                reasons[f"the alert for {result.fault.replace('-', ' ')}"] = result.finding
-        return list(reasons.items())
-
-    @property
-    def answer(self) -> tuple[str, str]:
-        """The verdict on whether each failure raised an alert in time, and its reason. The worst fault counts."""
-        needed = [result for result in self.faults if result.verdict != "not applicable"]
-        if not needed:
-            return "not proven", "no fault of this run needed an alert"
-        verdict = worst(result.verdict for result in needed if result.verdict != "warning")
-        if verdict == "accepted" and self.findings:
-            verdict = "warning"
-        reasons = [result.finding.text for result in needed if result.finding and result.verdict == verdict]
-        return verdict, some(reasons) or f"each fault raised an alert within {length(self.within)}"
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the object in verdict.json."""
-        return {"source": self.source, "within": self.within, "faults": [result.to_json() for result in self.faults]}
+def unproven_alerts(alerts: Alerts) -> list[tuple[str, Finding]]:
+    """Return why each kind of fault has no proven alert. Like a measure that a site lacks, that decides nothing."""
+    reasons = {}
+    for result in alerts.faults:
+        if result.finding and result.verdict == "not proven":
+            reasons[f"the alert for {result.fault.replace('-', ' ')}"] = result.finding
+    return list(reasons.items())
 
 
-def alerted(facts: RunFacts, levels: Levels) -> Alerted | None:
+def alerts_answer(alerts: Alerts) -> tuple[str, str]:
+    """Return the verdict on whether each failure raised an alert in time, and its reason. The worst fault counts."""
+    needed = [result for result in alerts.faults if result.verdict != "not applicable"]
+    if not needed:
+        return "not proven", "no fault of this run needed an alert"
+    verdict = worst(result.verdict for result in needed if result.verdict != "warning")
+    if verdict == "accepted" and alert_findings(alerts):
+        verdict = "warning"
+    reasons = [result.finding.text for result in needed if result.finding and result.verdict == verdict]
+    return verdict, some(reasons) or f"each fault raised an alert within {length(alerts.within)}"
+
+
+def alerted(facts: RunFacts, levels: Levels) -> Alerts | None:
     """Return a result for each fault that took effect; None if the run didn't listen for alerts."""
     monitoring = facts.alerts.open
     if monitoring is None:
@@ -147,7 +101,7 @@ def alerted(facts: RunFacts, levels: Levels) -> Alerted | None:
             (finding,) = levels.of([result.finding])
             result = replace(result, finding=finding, verdict=finding.verdict if finding.counts else "warning")
         results.append(result)
-    return Alerted(monitoring.source, monitoring.within, tuple(results))
+    return Alerts(monitoring.source, monitoring.within, tuple(results))
 
 
 class _AlertsOfFault:
@@ -198,27 +152,30 @@ class _AlertsOfFault:
                 if (seen.old, seen.new) == ("offline", "online") and seen.high > self._begin:
                     yield seen.low
 
-    def result(self) -> AlertResult:
+    def result(self) -> AlertedFault:
         """Return whether an alert came in time. The first new alert counts that certainly is about the target."""
         new = [alert for alert in self._monitoring.alerts.values() if self._is_new(alert)]
         first_alert = next((alert for alert in new if self._is_about_target(alert) and not self._doubt(alert)), None)
-        seconds_after, when_in_words, was_in_time = None, "", False
+        earliest, latest, when_in_words, was_in_time = None, None, "", False
         if first_alert is not None:
-            earliest, latest = seconds_after = self._seconds_after_fault(first_alert)
+            earliest, latest = self._seconds_after_fault(first_alert)
             when_in_words = f"alert after {length((earliest + latest) / 2)}"
             was_in_time = latest <= self._within
 
-        result = AlertResult(
+        result = AlertedFault(
             test=self._fault.test or "",
             fault=self._fault.proves,
             subject=self._subject,
             verdict="accepted",
             result=when_in_words,
-            alert=first_alert,
-            after=seconds_after,
+            alert=first_alert.name if first_alert else None,
+            silenced=first_alert is not None and first_alert.muted == "silenced",
+            low=earliest,
+            high=latest,
         )
         if self._seconds_lost and self._target.needed:
-            return replace(result, result="can't tell", after=None, finding=standstills.finding(self._seconds_lost))
+            stood_still = standstills.finding(self._seconds_lost)
+            return replace(result, result="can't tell", low=None, high=None, finding=stood_still)
         if not self._target.needed:
             words = f"{when_in_words}, none needed" if when_in_words else "needs no alert"
             return replace(result, verdict="not applicable", result=words)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene
@@ -16,6 +16,7 @@ from pytest_pveha.judge.intervals import Span, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.measures.writes import STEP, lives_of, since_last_write
 from pytest_pveha.judge.records import SECOND, FaultRecord, RunFacts, TestFacts
+from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.kinds import NEVER
 
 _CUT: Final = "ceph-network-cut"
@@ -41,7 +42,7 @@ class WriteStall:
         return self.begin, self.begin + self.low
 
 
-def ceph_stalls(facts: RunFacts) -> list[dict[str, Any]]:
+def ceph_stalls(facts: RunFacts) -> list[Stall]:
     """Return a row of verdict.json for each time that writes to Ceph waited, in order. They decide no verdict."""
     stalls = []
     for name, test in broken_tests(facts).items():
@@ -49,19 +50,13 @@ def ceph_stalls(facts: RunFacts) -> list[dict[str, Any]]:
         if has_ceph and not test.stood_still:
             stalls += [(name, stall) for stall in _stalls_of(test, production.own(facts))]
 
-    rows = []
-    for name, stall in sorted(stalls, key=lambda named: named[1].begin):
-        rows.append(
-            {
-                "test": name,
-                "began": utc_of(facts, stall.begin),
-                "low": seconds_down(stall.low),
-                "high": None if stall.high is None else seconds_up(stall.high),
-                "observed": stall.observed,
-                "cut_off": list(stall.cut_off),
-            }
-        )
-    return rows
+    stalls.sort(key=lambda named: named[1].begin)
+    return [_row(facts, name, stall) for name, stall in stalls]
+
+
+def _row(facts: RunFacts, test: str, stall: WriteStall) -> Stall:
+    high = None if stall.high is None else seconds_up(stall.high)
+    return Stall(test, stall.observed, utc_of(facts, stall.begin), seconds_down(stall.low), high, stall.cut_off)
 
 
 def _stalls_of(test: TestFacts, test_guests: frozenset[str]) -> list[WriteStall]:

@@ -12,6 +12,7 @@ from pytest_pveha.judge.outages import OUTAGE_MEASURES, only_its_process_returne
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.judge.scene import left_down
+from pytest_pveha.judge.stored_tests import Bounds, Claim
 from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import Code, Finding, define, literal
@@ -68,35 +69,28 @@ class ClaimVerdict:
     """The value and its objective in words, if the claim is accepted."""
     downtime: Measured | None = None
     """How long the guest was down for its users, if the claim's own time counts from another moment."""
-    test_guest: bool = False
-    """Whether the subject is one of the run's test guests, and no guest of the site."""
 
-    def to_json(self) -> dict[str, Any]:
-        """Return the claim's object in verdict.json."""
-        row: dict[str, Any] = {
-            "measure": self.measure,
-            "subject": self.subject,
-            "value": None,
-            "low": None,
-            "high": None,
-            "unit": self.unit,
-            "censored": False,
-            "op": self.op,
-            "objective": self.objective,
-            "verdict": self.verdict,
-        }
-        if self.measured is not None:
-            row.update(_value_and_bounds(self.measured))
-        if self.downtime is not None:
-            row["downtime"] = _value_and_bounds(self.downtime)
-        if self.test_guest:
-            row["test_guest"] = True
-        return row
+    def as_claim(self) -> Claim:
+        """Return the claim as verdict.json has it."""
+        bounds = _bounds(self.measured) if self.measured else Bounds()
+        return Claim(
+            measure=self.measure,
+            subject=self.subject,
+            value=bounds.value,
+            low=bounds.low,
+            high=bounds.high,
+            unit=self.unit,
+            censored=bounds.censored,
+            op=self.op,
+            objective=self.objective,
+            verdict=self.verdict,
+            downtime=_bounds(self.downtime) if self.downtime else None,
+            findings=self.findings,
+        )
 
 
-def _value_and_bounds(measured: Measured) -> dict[str, Any]:
-    """Return a measurement's keys for verdict.json. ``censored`` means that only a lower bound is known."""
-    return {"value": measured.value, "low": measured.low, "high": measured.high, "censored": measured.censored}
+def _bounds(measured: Measured) -> Bounds:
+    return Bounds(measured.value, measured.low, measured.high, measured.censored)
 
 
 def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
@@ -153,7 +147,7 @@ def _explain_measured(test: TestFacts, claim: ClaimLine, result: ClaimVerdict, m
     if result.verdict == "accepted":
         if claim.measure in OUTAGE_MEASURES and only_its_process_returned(test, claim.subject):
             return replace(result, findings=(BOOT_UNSEEN(claim.subject),))
-        statement = f"{_title(claim)} is {figures.statement(result.to_json())}"
+        statement = f"{_title(claim)} is {result.as_claim().statement()}"
         return replace(result, statement=_with_details(statement, details))
     if measured.findings:
         return replace(result, findings=measured.findings)
@@ -178,7 +172,7 @@ def _downtime_for_users(test: TestFacts, claim: ClaimLine, measured: Measured) -
 
 def _missed_objective(claim: ClaimLine, result: ClaimVerdict, details: str) -> Finding:
     """Return the finding of a rejected claim. If its headline names neither subject nor value, put both in front."""
-    row = result.to_json()
+    row = result.as_claim().to_json()
     code = _finding_code(claim)
     if "{subject}" not in code.headline and "{value}" not in code.headline:
         headline = literal(f"{_title(claim)} is {figures.statement(row)}")
@@ -191,7 +185,7 @@ def _missed_objective(claim: ClaimLine, result: ClaimVerdict, details: str) -> F
 
 def _too_close_to_tell(claim: ClaimLine, result: ClaimVerdict, details: str) -> Finding:
     """Return the finding of a claim whose objective lies within the measured range."""
-    range_only = result.to_json()
+    range_only = result.as_claim().to_json()
     range_only["value"] = None  # the middle of the range would look like a pass or a failure
     headline = f"we can't tell whether the {_title(claim)} meets its objective"
     statement = _with_details(f"it is {figures.statement(range_only)}", details)
@@ -214,7 +208,7 @@ def _finding_code(claim: ClaimLine) -> Code:
 
 def _finding_fields(claim: ClaimLine, result: ClaimVerdict) -> dict[str, Any]:
     """Return the claim's parameters and figures, as the fields of a finding."""
-    row = result.to_json()
+    row = result.as_claim().to_json()
     del row["subject"], row["verdict"]  # a finding has its own
     if claim.limit_in_test:
         row[_LIMIT_IN_TEST] = True

@@ -8,14 +8,16 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import ceil
-from typing import Any, Final, Literal
+from typing import Final
 
 from pytest_pveha.judge import recovery_times
 from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.measures.durations import recovery_time
-from pytest_pveha.judge.one_test import TestVerdict
+from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.shown_on_nodes import FAILED, UNSEEN, ShownOnNodes
+from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.boot_settings import changed_settings
@@ -25,9 +27,6 @@ from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.updates import UNPROVEN
 from pytest_pveha.terms.verdicts import COME_BACK
-
-InTime = Literal["yes", "no", "maybe", "agent", "unknown"]
-"""``agent``: its agent or its address would respond in time, and the end of its boot wasn't seen."""
 
 _ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
 """Seconds that the loss of the CRM master adds."""
@@ -94,20 +93,17 @@ class GuestRecovery:
 
     @property
     def in_time(self) -> InTime:
-        """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no".
-
-        "agent" means that its agent would respond in time, but nobody saw the end of its boot.
-        """
+        """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no"."""
         rto = self.guest.rto
         if rto is None or not self.guest.restarts:
-            return "unknown"
+            return InTime.UNKNOWN
         if self._at_least > rto:
-            return "no"
+            return InTime.NO
         if self.latest > rto or self._was_still_booting:
-            return "maybe"
+            return InTime.MAYBE
         if self.boot is None or self.boot.missing or not self.failovers or self.doubt:
-            return "unknown"
-        return "yes" if self.boot.ended else "agent"
+            return InTime.UNKNOWN
+        return InTime.YES if self.boot.ended else InTime.ONLY_AGENT
 
     @property
     def result(self) -> str:
@@ -118,24 +114,25 @@ class GuestRecovery:
         """
         if not self.guest.ha:
             return "not applicable"
-        if self.in_time == "no" or FAILED in self.shown.values():
+        if self.in_time is InTime.NO or FAILED in self.shown.values():
             return "rejected"
         # ``guest.why`` says why it may not restart
-        if self.in_time == "maybe" or self.guest.why or not self.guest.restarts:
+        if self.in_time is InTime.MAYBE or self.guest.why or not self.guest.restarts:
             return "warning"
-        if self.in_time == "unknown":
+        if self.in_time is InTime.UNKNOWN:
             return NOT_SHOWN
         if self.guest.lacks_memory and not self.came_back:  # no failover showed that it fits all the same
             return IN_PART
-        if self.in_time == "agent" or UNSEEN in self.shown.values():  # its boot's end, or one of its needs, wasn't seen
+        # its boot's end, or one of its needs, wasn't seen
+        if self.in_time is InTime.ONLY_AGENT or UNSEEN in self.shown.values():
             return IN_PART
         return "accepted"
 
     def findings(self) -> Iterator[Finding]:
         """Yield a failure if the guest would surely miss its RTO, and a warning if it may."""
-        if self.in_time == "no":
+        if self.in_time is InTime.NO:
             yield WOULD_MISS_RTO(self.sid, rto=self.guest.rto, least=round(self._at_least, 1))
-        elif self.in_time == "maybe":
+        elif self.in_time is InTime.MAYBE:
             late = MAY_MISS_RTO(self.sid, rto=self.guest.rto, latest=ceil(round(self.latest, 1)))  # as from its row
             if mostly_waits(self._waits, self.boot):
                 late = late.advising(SHORTER_WAITS)
@@ -144,40 +141,34 @@ class GuestRecovery:
             else:
                 yield late if self.boot else late.noting("plus its boot")
 
-    def to_json(self) -> dict[str, Any]:
+    def row(self) -> GuestComeBack:
         """Return the guest's row in verdict.json."""
         guest = self.guest
-        row: dict[str, Any] = {
-            "guest": self.sid,
-            "name": guest.name,
-            "ha": guest.ha,
-            "nodes": list(guest.nodes),
-            "why": guest.why,
-            "doubt": self.doubt,
-            "shown": dict(self.shown),
-            "boot": self.boot.to_json() if self.boot else None,
-            "expected": [round(self.earliest, 1), round(self.latest, 1)] if guest.restarts else None,
-            "rto": guest.rto,
-            "in_time": self.in_time,
-            "result": self.result,
-        }
-        if guest.uses:
-            row["uses"] = list(guest.uses)
-        if guest.settings:
-            row["settings"] = dict(guest.settings)
-            row["waits"] = self._waits
-        if guest.late_mounts:
-            row["late_mounts"] = guest.late_mounts
-        if guest.start_unseen:
-            row["start_unseen"] = True
-        if guest.lacks_memory:  # the key says whether a failover has brought it back all the same
-            row["came_back_lacking" if self.came_back else "lacks_memory"] = guest.lacks_memory
-        if guest.hosts:
-            row["hosts"] = list(guest.hosts)
-        return row
+        return GuestComeBack(
+            guest=self.sid,
+            name=guest.name,
+            ha=guest.ha,
+            result=self.result,
+            in_time=self.in_time.value,
+            nodes=guest.nodes,
+            why=guest.why,
+            doubt=self.doubt,
+            shown=dict(self.shown),
+            boot=self.boot,
+            expected=(round(self.earliest, 1), round(self.latest, 1)) if guest.restarts else None,
+            rto=guest.rto,
+            uses=guest.uses,
+            hosts=guest.hosts,
+            settings=guest.settings or None,
+            waits=self._waits if guest.settings else None,
+            late_mounts=guest.late_mounts,
+            start_unseen=guest.start_unseen,
+            lacks_memory=0 if self.came_back else guest.lacks_memory,
+            came_back_lacking=guest.lacks_memory if self.came_back else 0,
+        )
 
 
-def _doubts(facts: RunFacts, tests: Sequence[TestVerdict], guests: Collection[str]) -> dict[str, str]:
+def _doubts(facts: RunFacts, tests: Sequence[JudgedTest], guests: Collection[str]) -> dict[str, str]:
     """Return guest → the headline of a failure in this run that casts doubt on the guest's recovery.
 
     That is its own failure, its restored copy's, or that of any failover. Of a test's failures the first counts,
@@ -203,7 +194,7 @@ def _doubts(facts: RunFacts, tests: Sequence[TestVerdict], guests: Collection[st
     return doubts
 
 
-def _recovered_on(tests: Sequence[TestVerdict]) -> dict[str, set[str]]:
+def _recovered_on(tests: Sequence[JudgedTest]) -> dict[str, set[str]]:
     """Return guest → the nodes on which it responded after HA had recovered it."""
     nodes: dict[str, set[str]] = {}
     for test in tests:
@@ -215,10 +206,10 @@ def _recovered_on(tests: Sequence[TestVerdict]) -> dict[str, set[str]]:
     return nodes
 
 
-class ComeBack:
+class ComingBack:
     """The answers of one run. A journal without the line ``outlook`` has none."""
 
-    def __init__(self, facts: RunFacts, tests: Sequence[TestVerdict]) -> None:
+    def __init__(self, facts: RunFacts, tests: Sequence[JudgedTest]) -> None:
         """Combine the times that this run and earlier ones measured into an answer for each production guest."""
         self._tests = tuple(tests)
         self._answers: list[GuestRecovery] = []
@@ -238,12 +229,12 @@ class ComeBack:
             seen_to_work = evidence.of(sid, guest)
             self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, seen_to_work, doubt, came_back))
 
-    def entries(self, levels: Levels) -> list[TestVerdict]:
+    def entries(self, levels: Levels) -> list[JudgedTest]:
         """Return the entry among the run's tests, if there is something to add to them."""
         findings = levels.of(self._findings())
         if not findings:
             return []
-        return [TestVerdict.of(COME_BACK, QUESTION, findings, f"with a warning: {in_words(findings)}")]
+        return [verdict_on(COME_BACK, QUESTION, findings, f"with a warning: {in_words(findings)}")]
 
     def _findings(self) -> Iterator[Finding]:
         """Yield a finding for each guest that may be late by what this run measured, and one if HA has no guest."""
@@ -257,9 +248,8 @@ class ComeBack:
             if self._measured_now.failovers or answer.sid in self._measured_now.boots:
                 yield from answer.findings()
 
-    def to_json(self) -> dict[str, Any] | None:
+    def answers(self) -> ComeBack | None:
         """Return the object ``come_back`` of verdict.json; None without production guests."""
         if not self._answers:
             return None
-        guests = [answer.to_json() for answer in self._answers]
-        return {"failovers": self._times.to_json()["failovers"], "guests": guests}
+        return ComeBack(self._times.failovers, [answer.row() for answer in self._answers])

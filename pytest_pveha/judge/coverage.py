@@ -7,11 +7,12 @@ This run's proofs come from its own tests. Proofs of earlier runs, and the cells
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, mapping
+from pytest_pveha.judge.stored_verdict import CoverageCell, CoverageMap, UncountedRun
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.logbook.kinds import EarlierProof, HistoryLine
 from pytest_pveha.terms.pytest_ids import without_target
@@ -49,48 +50,6 @@ class Proof:
         return EarlierProof(cell.fault, cell.role, cell.subject, self.at, self.run, self.test).to_json()
 
 
-@dataclass(frozen=True, slots=True)
-class CoverageCell:
-    """A cell of the map, with the last proof of it."""
-
-    cell: Cell
-    proof: Proof | None
-    age: float | None
-    """Seconds from the proof to the end of this run."""
-    here: str | None
-    """The worst verdict of this run's tests of the cell; None if there was none."""
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the cell's object in verdict.json."""
-        return {
-            "fault": self.cell.fault,
-            "role": self.cell.role,
-            "subject": self.cell.subject,
-            "proven": None if self.proof is None else self.proof.at,
-            "run": None if self.proof is None else self.proof.run,
-            "age": self.age,
-            "here": self.here,
-        }
-
-
-@dataclass(frozen=True, slots=True)
-class Coverage:
-    """The whole map."""
-
-    squares: tuple[CoverageCell, ...] = ()
-    uncounted: tuple[tuple[str, str], ...] = ()
-    """Earlier runs that don't count, each with the reason."""
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the map's object in verdict.json."""
-        return {
-            "proven": sum(square.proof is not None for square in self.squares),
-            "of": len(self.squares),
-            "cells": [square.to_json() for square in self.squares],
-            "uncounted": [{"run": run, "reason": reason} for run, reason in self.uncounted],
-        }
-
-
 class CoveringTest(Protocol):
     """A test with its verdict."""
 
@@ -100,7 +59,7 @@ class CoveringTest(Protocol):
     def verdict(self) -> str: ...
 
 
-def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> Coverage:
+def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> CoverageMap:
     """Return the coverage map after this run: each cell with its newest proof, and with this run's worst verdict.
 
     A cell is one kind of fault on one node or guest.
@@ -116,11 +75,13 @@ def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> Coverage:
     for cell in sorted(provable | proven_besides):
         fitting_proofs = [proof for proof in all_proofs if _fits(proof.cell, cell)]
         newest = max(fitting_proofs, key=lambda proof: proof.at, default=None)
-        age = None if newest is None else _age(newest.at, facts.finished or "")
         verdicts = [verdict for tried_cell, verdict in tried if _fits(tried_cell, cell)]
-        cells.append(CoverageCell(cell, newest, age, worst(verdicts) if verdicts else None))
-    uncounted = [(row.run, row.reason) for row in history.earlier.uncounted]
-    return Coverage(tuple(cells), tuple(uncounted))
+        row = CoverageCell(cell.fault, cell.role, cell.subject, here=worst(verdicts) if verdicts else None)
+        if newest is not None:
+            row = replace(row, proven=newest.at, run=newest.run, age=_age(newest.at, facts.finished or ""))
+        cells.append(row)
+    uncounted = [UncountedRun(row.run, row.reason) for row in history.earlier.uncounted]
+    return CoverageMap(sum(row.proven is not None for row in cells), len(cells), cells, uncounted)
 
 
 def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:

@@ -6,19 +6,19 @@ Method: contributing/judging.md.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass, replace
-from typing import Any, Final, Literal
+from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
+from pytest_pveha.judge.stored_tests import FaultForecast, ForecastResult, GuestForecast
 from pytest_pveha.logbook.kinds import ForecastGuest, ForecastLine, Seen
 from pytest_pveha.terms.durations import duration, span
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.placement import Placement
 
-Result = Literal["held", "missed", "not checked"]
 Bounds = tuple[float, float | None]
 """Seconds since the fault between which something happened; the second is None if it wasn't seen to happen."""
 
@@ -32,78 +32,46 @@ MISSED: Final = define(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class GuestCheck:
-    """One guest's forecast beside its measurement. Times are seconds since the fault took effect."""
-
-    guest: str
-    nodes: Sequence[str]
-    starts: tuple[float, float] | None
-    responds: tuple[float, float] | None
-    node: str = ""
-    started: Bounds | None = None
-    responded: Bounds | None = None
-    why_unchecked: str = ""
-
-    @property
-    def _results(self) -> dict[str, Result]:
-        """Whether the forecast of node, start and response held. Each key is the sentence to print on a miss."""
-        results: dict[str, Result] = {}
-        if self.node:
-            expected = " or ".join(self.nodes) or "no node"
-            results[f"HA chose {self.node}, not {expected}"] = "held" if self.node in self.nodes else "missed"
-        for verb, forecast, seen in (("start", self.starts, self.started), ("respond", self.responds, self.responded)):
-            if forecast is None or seen is None:  # each is a pair of bounds, in seconds since the fault
-                continue
-            low, high = seen
-            what = f"didn't {verb} for {duration(low)}" if high is None else f"{verb}ed after {duration(high)}"
-            results[f"it {what}, not within {span(*forecast)}"] = _compared(forecast, seen)
-        return results
-
-    @property
-    def result(self) -> Result:
-        """The forecast held only if the node and at least one time were seen, and all that was seen fits."""
-        results = list(self._results.values())
-        if "missed" in results:
-            return "missed"
-        return "held" if self.node and results.count("held") > 1 else "not checked"
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the guest's row in verdict.json."""
-        row = {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(self).items()}
-        return {**row, "result": self.result}
-
-    @property
-    def misses(self) -> list[str]:
-        return [words for words, result in self._results.items() if result == "missed"]
+def missed(forecast: FaultForecast) -> list[Finding]:
+    """Return a warning for each guest whose forecast didn't hold."""
+    return [MISSED(guest.guest, "; ".join(_misses(guest))) for guest in forecast.guests if guest.result == "missed"]
 
 
-@dataclass(frozen=True, slots=True)
-class ForecastCheck:
-    """The forecast for one fault, beside the measurements."""
-
-    fault: str
-    lost: Sequence[str]
-    guests: Sequence[GuestCheck]
-
-    @property
-    def result(self) -> Result:
-        results = {guest.result for guest in self.guests}
-        if "missed" in results:
-            return "missed"
-        return "held" if "held" in results else "not checked"
-
-    @property
-    def findings(self) -> list[Finding]:
-        return [MISSED(guest.guest, "; ".join(guest.misses)) for guest in self.guests if guest.misses]
-
-    def to_json(self) -> dict[str, Any]:
-        """Return its object in verdict.json."""
-        guests = [guest.to_json() for guest in self.guests]
-        return {"fault": self.fault, "lost": list(self.lost), "result": self.result, "guests": guests}
+def _misses(guest: GuestForecast) -> list[str]:
+    return [words for words, result in _results(guest).items() if result == "missed"]
 
 
-def _compared(forecast: tuple[float, float], seen: Bounds) -> Result:
+def _results(guest: GuestForecast) -> dict[str, ForecastResult]:
+    """Return whether the forecast of node, start and response held. Each key is the sentence to print on a miss."""
+    results: dict[str, ForecastResult] = {}
+    if guest.node:
+        expected = " or ".join(guest.nodes) or "no node"
+        results[f"HA chose {guest.node}, not {expected}"] = "held" if guest.node in guest.nodes else "missed"
+    for verb, forecast, seen in (("start", guest.starts, guest.started), ("respond", guest.responds, guest.responded)):
+        if forecast is None or seen is None:  # each is a pair of bounds, in seconds since the fault
+            continue
+        low, high = seen
+        what = f"didn't {verb} for {duration(low)}" if high is None else f"{verb}ed after {duration(high)}"
+        results[f"it {what}, not within {span(*forecast)}"] = _compared(forecast, seen)
+    return results
+
+
+def result_of_guest(guest: GuestForecast) -> ForecastResult:
+    """Return "held" only if the node and at least one time were seen, and all that was seen fits."""
+    results = list(_results(guest).values())
+    if "missed" in results:
+        return "missed"
+    return "held" if guest.node and results.count("held") > 1 else "not checked"
+
+
+def _result_of_fault(guests: Sequence[GuestForecast]) -> ForecastResult:
+    results = {guest.result for guest in guests}
+    if "missed" in results:
+        return "missed"
+    return "held" if "held" in results else "not checked"
+
+
+def _compared(forecast: tuple[float, float], seen: Bounds) -> ForecastResult:
     """Return whether the forecast held. A measurement that reaches over its end holds if most of it lies inside."""
     earliest, latest = forecast
     low, high = seen
@@ -118,7 +86,7 @@ def _compared(forecast: tuple[float, float], seen: Bounds) -> Result:
     return "held" if is_mostly_inside else "not checked"
 
 
-def checked(test: TestFacts) -> list[ForecastCheck]:
+def checked(test: TestFacts) -> list[FaultForecast]:
     """Return each forecast of the test whose fault took effect."""
     faults = {fault.fault: fault for fault in test.faults}
     checks = []
@@ -127,7 +95,8 @@ def checked(test: TestFacts) -> list[ForecastCheck]:
         if fault is not None and fault.bounds is not None:
             loss = _Loss(test, line, fault, fault.bounds)
             guests = [loss.check(sid, forecast) for sid, forecast in line.guests.items()]
-            checks.append(ForecastCheck(line.fault, line.lost, guests))
+            guests = [replace(guest, result=result_of_guest(guest)) for guest in guests]
+            checks.append(FaultForecast(line.fault, line.lost, guests, _result_of_fault(guests)))
     return checks
 
 
@@ -162,9 +131,9 @@ class _Loss:
     def _since(self, what: str) -> list[Seen]:
         return [seen for seen in self._test.told(what) if seen.high >= self._begin]
 
-    def check(self, sid: str, forecast: ForecastGuest) -> GuestCheck:
+    def check(self, sid: str, forecast: ForecastGuest) -> GuestForecast:
         """Return the guest's forecast beside what was seen. Without a recovery, only an overdue start is a miss."""
-        expected = GuestCheck(sid, tuple(forecast.nodes), forecast.starts, forecast.responds)
+        expected = GuestForecast(sid, tuple(forecast.nodes), forecast.starts, forecast.responds)
         changes = self._since(f"service/{sid}")
         new_placement = next((seen for seen in changes if Placement.of(seen.new).node not in ("", *self._lost)), None)
         if new_placement is not None and new_placement.high <= self._valid_until:
@@ -174,7 +143,7 @@ class _Loss:
         waited_until = self._still_on_lost_node(new_placement)
         if waited_until is not None and changes:
             overdue = replace(expected, started=self._seconds(min(waited_until, self._valid_until), None))
-            if overdue.misses:
+            if _misses(overdue):
                 return overdue
         return replace(expected, why_unchecked=self._why_invalid or "HA wasn't seen to recover it")
 

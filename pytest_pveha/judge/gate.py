@@ -8,9 +8,10 @@ from typing import Final
 
 from pytest_pveha.judge import recorded
 from pytest_pveha.judge.endings import DIRTY
-from pytest_pveha.judge.one_test import TestVerdict, causes_of
+from pytest_pveha.judge.one_test import causes_of, verdict_on
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import GateCheck
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.found_guests import Found, found_from_json, left_ha
@@ -36,14 +37,14 @@ _GATE_TITLE: Final = "The site is healthy before anything is broken"
 _END_TITLE: Final = "The site is as ready as before when the run ends"
 
 
-def judge_gate(facts: RunFacts, levels: Levels) -> TestVerdict | None:
+def judge_gate(facts: RunFacts, levels: Levels) -> JudgedTest | None:
     """Judge the readiness checks before the first fault; None if the run needed none.
 
     ``facts.other_checks`` refuse no fault. If one of those checks can't tell, the gate still passes, and only the
     statement about the configuration stays open.
     """
     if not facts.gates:
-        return TestVerdict.of(GATE, _GATE_TITLE, [UNCHECKED()]) if facts.faults else None
+        return verdict_on(GATE, _GATE_TITLE, [UNCHECKED()]) if facts.faults else None
     applicable = [check for check in facts.gates if check.answer != NOT_THERE]
     if not applicable:  # a gate that has checked nothing must not pass
         applicable = facts.gates
@@ -58,7 +59,7 @@ def judge_gate(facts: RunFacts, levels: Levels) -> TestVerdict | None:
     findings += levels.of(removed_from_ha)
 
     summary = _summary_of_pass(facts, len(applicable), has_undecided=bool(undecided))
-    gate = TestVerdict.of(GATE, _GATE_TITLE, findings, summary)
+    gate = verdict_on(GATE, _GATE_TITLE, findings, summary)
     if gate.verdict == "accepted":
         return gate
     causes = causes_of(gate.verdict, findings)
@@ -78,7 +79,7 @@ def _summary_of_pass(facts: RunFacts, applicable_count: int, *, has_undecided: b
     return summary
 
 
-def why_not_ready(gate: TestVerdict, facts: RunFacts) -> str:
+def why_not_ready(gate: JudgedTest, facts: RunFacts) -> str:
     """Return the headline for a gate that didn't pass."""
     is_rejected = gate.verdict == "rejected"
     if facts.faults:  # the gate refused only the faults that concern some guests or nodes
@@ -91,7 +92,7 @@ def guests_then_and_now(facts: RunFacts) -> tuple[Found | None, Found | None]:
     return found_from_json(facts.opened.guests_before), found_from_json(facts.opened.guests)
 
 
-def judge_end(facts: RunFacts, earlier: Sequence[TestVerdict], levels: Levels) -> TestVerdict | None:
+def judge_end(facts: RunFacts, earlier: Sequence[JudgedTest], levels: Levels) -> JudgedTest | None:
     """Judge the site at the end of the run; None if nothing is wrong that the ``earlier`` entries haven't reported."""
     findings: list[Finding] = []
     if facts.left is not None:
@@ -109,7 +110,7 @@ def judge_end(facts: RunFacts, earlier: Sequence[TestVerdict], levels: Levels) -
         findings += _unless_left_as_found(facts, findings)
     if not findings:
         return None
-    return TestVerdict.of(END, _END_TITLE, findings, f"with a warning: {in_words(findings)}")
+    return verdict_on(END, _END_TITLE, findings, f"with a warning: {in_words(findings)}")
 
 
 def _unless_left_as_found(facts: RunFacts, warnings: Sequence[Finding]) -> list[Finding]:

@@ -12,7 +12,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import chain, zip_longest
-from typing import Any
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene, standstills
@@ -29,14 +28,13 @@ from pytest_pveha.judge.outages import (
 )
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
+from pytest_pveha.judge.stored_verdict import Outage
 from pytest_pveha.logbook.kinds import NEVER, TaskRecord
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, SILENCED
 from pytest_pveha.terms.placement import Placement, seen_name
 from pytest_pveha.terms.tasks import ChangeKind, task_type
 
-CAUSES = ("fault", "healing", "evacuation", "other")
-"""``healing`` is a guest's way home, whether the run asked for it or HA's failback moved it."""
 HEAL = "heal"
 """Stands for the test of an outage that a heal has caused."""
 
@@ -57,7 +55,7 @@ class Downtime:
         return self.spell.begin[1]
 
 
-def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
+def guest_outages(facts: RunFacts) -> list[Outage]:
     """Return a row of verdict.json for each outage of a production guest, in the order of time.
 
     If several tests share one fault (an event), its outages are listed once, under the event's id.
@@ -68,44 +66,36 @@ def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
         for sid in scene.running(test).keys() - production.own(facts):
             for within_test in _of_guest(test, sid):
                 outage = _until_it_responds(facts, test, sid, within_test) if test.moves else within_test
-                row = {"guest": sid, "test": name, **_row(facts, test, sid, outage)}
-                rows.append((outage.began_by, sid, row))
+                rows.append((outage.began_by, sid, _row(facts, name, test, sid, outage)))
     rows.sort(key=lambda entry: entry[:2])  # by time and guest; the rows themselves can't be compared
     return [row for _, _, row in rows] + _rows_of_heals(facts)
 
 
-def _rows_of_heals(facts: RunFacts) -> list[dict[str, Any]]:
+def _rows_of_heals(facts: RunFacts) -> list[Outage]:
     """Return a row for each outage in the heal that has sealed a crashed run."""
-    rows: list[dict[str, Any]] = []
+    rows = []
     for sid in sorted(facts.heal_harm.keys() - production.own(facts)):
         for silence in facts.heal_harm[sid].silences:
-            rows.append(
-                {
-                    "guest": sid,
-                    "test": HEAL,
-                    "cause": "healing",
-                    "began": f"{silence.began[:19]}Z",
-                    "low": seconds_down(silence.low),
-                    "high": None if silence.high is None else seconds_up(silence.high),
-                    "observed": "move",
-                }
-            )
-    return sorted(rows, key=lambda row: row["began"])
+            high = None if silence.high is None else seconds_up(silence.high)
+            began = f"{silence.began[:19]}Z"
+            rows.append(Outage(sid, HEAL, "healing", "move", began, seconds_down(silence.low), high))
+    return sorted(rows, key=lambda row: row.began or "")
 
 
-def _row(facts: RunFacts, test: TestFacts, sid: str, outage: Downtime) -> dict[str, Any]:
-    """Return an outage's keys in verdict.json, except for its guest and its test."""
+def _row(facts: RunFacts, name: str, test: TestFacts, sid: str, outage: Downtime) -> Outage:
+    """Return an outage's row in verdict.json. ``name`` is the id of the test, or of its event."""
     lost = standstills.lost_within(facts, outage.spell.possibly)
-    row: dict[str, Any] = {
-        "cause": _cause(test, sid, scene.running(test)[sid], outage.spell),
-        "began": utc_of(facts, outage.began_by),
-        "low": seconds_down(outage.low),
-        "high": None if outage.high is None else seconds_up(outage.high + lost),
-        "observed": outage.observed,
-    }
-    if stopped_by_others(facts, test, sid, outage.spell.begin):
-        row |= {"cause": "other", "by_others": True}
-    return row
+    by_others = stopped_by_others(facts, test, sid, outage.spell.begin)
+    return Outage(
+        guest=sid,
+        test=name,
+        cause="other" if by_others else _cause(test, sid, scene.running(test)[sid], outage.spell),
+        observed=outage.observed,
+        began=utc_of(facts, outage.began_by),
+        low=seconds_down(outage.low),
+        high=None if outage.high is None else seconds_up(outage.high + lost),
+        by_others=by_others,
+    )
 
 
 def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:

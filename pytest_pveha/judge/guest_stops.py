@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene
@@ -18,6 +18,7 @@ from pytest_pveha.judge.heal_harm import HealHarm
 from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, touches
 from pytest_pveha.judge.records import PROCESSES, SECOND, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
+from pytest_pveha.judge.stored_verdict import GuestStops, StopCounts
 from pytest_pveha.logbook.kinds import NEVER, TaskRecord
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
@@ -38,7 +39,7 @@ _AGE_ERROR: Final = 2 * SECOND
 """A process's start is calculated from its age in whole seconds."""
 
 
-def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
+def guest_stops(facts: RunFacts) -> list[GuestStops]:
     """Return a row of verdict.json with the stops of each production guest that ran during a fault or a move.
 
     A row isn't ``complete`` if the guest may have stopped more often than it says.
@@ -59,7 +60,7 @@ def _tried(test: TestFacts) -> list[FaultRecord]:
 
 def _row(
     facts: RunFacts, sid: str, running: Sequence[tuple[TestFacts, set[str]]], harm: Sequence[Finding]
-) -> dict[str, Any]:
+) -> GuestStops:
     """Return the guest's row: how often it crashed, restarted and migrated, and whether these counts are complete.
 
     Args:
@@ -73,18 +74,16 @@ def _row(
     # a later look may show that it crashed, but not how often, nor for how long
     ended_unwatched = facts.left is not None and sid in (facts.left.unwatched_ends or ())
     by_heal = facts.heal_harm.get(sid, HealHarm())
-    row = {
-        "guest": sid,
-        CRASH: stops[CRASH] + further_crashes,
-        RESTART: stops[RESTART] + by_heal.restarts,
-        MIGRATION: stops[MIGRATION] + by_heal.migrations,
-        "complete": stops[UNKNOWN] <= further_crashes and not ended_unwatched,
-        "silences": codes[SILENCED.name] + codes[NOT_BACK.name],
-        "unseen": UNSEEN.name in codes,
-    }
-    if by_others:
-        row["by_others"] = dict(sorted(by_others.items()))
-    return row
+    return GuestStops(
+        guest=sid,
+        crashes=stops[CRASH] + further_crashes,
+        restarts=stops[RESTART] + by_heal.restarts,
+        migrations=stops[MIGRATION] + by_heal.migrations,
+        silences=codes[SILENCED.name] + codes[NOT_BACK.name],
+        complete=stops[UNKNOWN] <= further_crashes and not ended_unwatched,
+        unseen=UNSEEN.name in codes,
+        by_others=StopCounts(by_others[CRASH], by_others[RESTART]) if by_others else None,
+    )
 
 
 def _count_stops(

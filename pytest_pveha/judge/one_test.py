@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
-from typing import Any, Final
+from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.judge import (
     ceph_writes,
@@ -22,13 +22,14 @@ from pytest_pveha.judge import (
 )
 from pytest_pveha.judge.caveats import content_checked, content_checks
 from pytest_pveha.judge.claims import NOT_WATCHED, ClaimVerdict, evaluate
-from pytest_pveha.judge.forecasts import ForecastCheck, checked
+from pytest_pveha.judge.forecasts import checked, missed
 from pytest_pveha.judge.measures.harm import violations
-from pytest_pveha.judge.phases import Phase, phases
+from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
-from pytest_pveha.logbook.kinds import ClaimLine, TakeoverTurn
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.terms.durations import VAGUE
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.left_out import RULED_OUT
@@ -58,85 +59,25 @@ ABSENT: Final = define(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class TestVerdict:
-    """One test's verdict, and its cause in one sentence."""
+def verdict_on(test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> JudgedTest:
+    """Return the verdict that these findings give; ``accepted`` is the reason if none of them counts.
 
-    __test__ = False
-
-    id: str
-    title: str
-    verdict: str
-    reason: str
-    claims: tuple[ClaimVerdict, ...] = ()
-    phases: tuple[Phase, ...] = ()
-    repaired: tuple[str, ...] = ()
-    """What the run put right after the test, since the cluster didn't."""
-    findings: tuple[Finding, ...] = ()
-    """The test's findings, causes first. ``reason`` quotes the first findings that have the test's verdict."""
-
-    means: tuple[str, ...] = ()
-    """How its nodes were lost, if by a power cut or its stand-in: ``bmc``, ``pdu``, ``operator`` or ``isolation``."""
-    forecasts: tuple[ForecastCheck, ...] = ()
-    content_checked: bool = False
-    """Whether the test checked the data of each restored guest."""
-    content_checks: tuple[str, ...] = ()
-    """What those checks saw."""
-    takeovers: tuple[TakeoverTurn, ...] = ()
-    stand_in: bool = False
-    """Whether it is a site's own test that measured a test guest instead of an application."""
-    notes: tuple[str, ...] = ()
-    """What a site's own test didn't show of production guests, whatever its title promises."""
-    without_fault: bool = False
-    """Whether it is dirty, although it injected no fault and rejected nothing. It then says nothing about its fault."""
-
-    @classmethod
-    def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
-        """Return the verdict that these findings give; ``accepted`` is the reason if none of them counts.
-
-        A site that was left broken ("dirty") outranks a rejection, so the reason then names both.
-        """
-        verdict = _verdict_of(findings)
-        reason = in_words(causes_of(verdict, findings))
-        rejections = causes_of("rejected", findings)
-        if verdict == "dirty" and rejections:
-            reason += f" (also found: {in_words(rejections)})"
-        return cls(test, title, verdict, reason or accepted, findings=tuple(findings))
-
-    @classmethod
-    def left_out(cls, test: str, title: str, verdict: str, why: Finding) -> TestVerdict:
-        """Return the verdict on a test that didn't run."""
-        return cls(test, title, verdict, why.text, findings=(replace(why, verdict=verdict),))
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the test's object in verdict.json."""
-        content: dict[str, Any] = {
-            "id": self.id,
-            "title": self.title,
-            "verdict": self.verdict,
-            "reason": self.reason,
-            "findings": [finding.to_json() for finding in self.findings],
-            "claims": [claim.to_json() for claim in self.claims],
-            "phases": [_phase_to_json(phase) for phase in self.phases],
-            "repaired": list(self.repaired),
-        }
-        only_if_set = {
-            "means": list(self.means),
-            "stand_in": self.stand_in,
-            "notes": list(self.notes),
-            "without_fault": self.without_fault,
-            "content_checked": self.content_checked,
-            "content_checks": list(self.content_checks),
-            "takeovers": [turn.to_json() for turn in self.takeovers],
-            "forecasts": [forecast.to_json() for forecast in self.forecasts],
-        }
-        for key, value in only_if_set.items():
-            if value:
-                content[key] = value
-        return content
+    A site that was left broken ("dirty") outranks a rejection, so the reason then names both.
+    """
+    verdict = _verdict_of(findings)
+    reason = in_words(causes_of(verdict, findings))
+    rejections = causes_of("rejected", findings)
+    if verdict == "dirty" and rejections:
+        reason += f" (also found: {in_words(rejections)})"
+    return JudgedTest(test, title, verdict, reason or accepted, tuple(findings))
 
 
-def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collection[str] = ()) -> TestVerdict:
+def left_out(test: str, title: str, verdict: str, why: Finding) -> JudgedTest:
+    """Return the verdict on a test that didn't run."""
+    return JudgedTest(test, title, verdict, why.text, (replace(why, verdict=verdict),))
+
+
+def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collection[str] = ()) -> JudgedTest:
     """Judge the test by its own claims, and by the rules that every test must meet.
 
     Args:
@@ -170,11 +111,11 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     findings = [fault_findings.explained(test, finding) for finding in findings]
     forecasts = checked(test)
     for forecast in forecasts:
-        findings.extend(forecast.findings)
+        findings += missed(forecast)
 
     verdict = replace(
-        TestVerdict.of(test.id, test.title, _with_failed_tasks(test, findings), _reason_if_accepted(claims, findings)),
-        claims=(*claims, *rule_results),
+        verdict_on(test.id, test.title, _with_failed_tasks(test, findings), _reason_if_accepted(claims, findings)),
+        claims=tuple(claim.as_claim() for claim in (*claims, *rule_results)),
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
         means=_means_of_power_loss(test),
@@ -228,7 +169,7 @@ def _means_of_power_loss(test: TestFacts) -> tuple[str, ...]:
     return tuple(sorted(means))
 
 
-def _with_test_guests_marked(verdict: TestVerdict, test: TestFacts, test_guests: Collection[str]) -> TestVerdict:
+def _with_test_guests_marked(verdict: JudgedTest, test: TestFacts, test_guests: Collection[str]) -> JudgedTest:
     """Return the verdict with "test guest" in each claim, headline and reason that is about a test guest."""
     claims = [replace(claim, test_guest=claim.subject in test_guests) for claim in verdict.claims]
     findings = []
@@ -242,9 +183,9 @@ def _with_test_guests_marked(verdict: TestVerdict, test: TestFacts, test_guests:
     return verdict
 
 
-def _not_applicable(test: TestFacts, why: Finding) -> TestVerdict:
+def _not_applicable(test: TestFacts, why: Finding) -> JudgedTest:
     """Return the verdict on a test that doesn't apply. One that the site's design rules out keeps its warnings."""
-    verdict = TestVerdict.left_out(test.id, test.title, "not applicable", why)
+    verdict = left_out(test.id, test.title, "not applicable", why)
     warnings: list[Finding] = []
     if why.code == RULED_OUT.name:
         for audit in test.audits:
@@ -252,7 +193,7 @@ def _not_applicable(test: TestFacts, why: Finding) -> TestVerdict:
     return replace(verdict, findings=(*verdict.findings, *warnings))
 
 
-def _judge_trial(test: TestFacts, levels: Levels) -> TestVerdict:
+def _judge_trial(test: TestFacts, levels: Levels) -> JudgedTest:
     """Judge a trial, such as of a node's hardware with test guests, by its recorded results.
 
     If nothing passed and nothing counts against the site, the verdict is "not applicable".
@@ -265,18 +206,18 @@ def _judge_trial(test: TestFacts, levels: Levels) -> TestVerdict:
     what_passed = trials.shown(test.trials)
     warnings = in_words(findings)
     reason_if_accepted = f"with a warning: {warnings}" if warnings else what_passed
-    verdict = TestVerdict.of(test.id, test.title, findings, reason_if_accepted)
+    verdict = verdict_on(test.id, test.title, findings, reason_if_accepted)
     if verdict.verdict == "accepted" and not what_passed:
         return replace(verdict, verdict="not applicable", reason=warnings or "there was nothing to try")
     return verdict
 
 
-def _judge_after_standstill(test: TestFacts, levels: Levels) -> TestVerdict:
+def _judge_after_standstill(test: TestFacts, levels: Levels) -> JudgedTest:
     """Judge a test during which our clock stood still. It has no claims, phases or other times."""
     test, audit_findings = _judge_audits(test, levels)
     findings = standstills.instead_of(_without_duplicates(_collect_findings(test, (), (), audit_findings)), test)
     return replace(
-        TestVerdict.of(test.id, test.title, findings),
+        verdict_on(test.id, test.title, findings),
         repaired=tuple(dict.fromkeys(test.repairs)),
         means=_means_of_power_loss(test),
         without_fault=_is_dirty_without_fault(test, findings),
@@ -385,12 +326,12 @@ def _broken_rules(rule_results: Sequence[ClaimVerdict], audit_findings: Sequence
 def _missed_claims(claims: Sequence[ClaimVerdict], audit_findings: Sequence[Finding]) -> list[ClaimVerdict]:
     """Return the claims that were judged and aren't accepted, except those that only repeat an audit's finding."""
     audit_verdicts = {finding.verdict for finding in _counting(audit_findings)}
-    missed = []
+    misses = []
     for claim in claims:
         repeats_audit = claim.measure == violations.__name__ and claim.verdict in audit_verdicts
         if claim.verdict not in ("accepted", "not proven") and not repeats_audit:
-            missed.append(claim)
-    return missed
+            misses.append(claim)
+    return misses
 
 
 def _split_off_root_causes(broken_rules: Sequence[ClaimVerdict]) -> tuple[list[ClaimVerdict], list[ClaimVerdict]]:
@@ -478,7 +419,3 @@ def _verdict_of(findings: Iterable[Finding]) -> str:
 def causes_of(verdict: str, findings: Sequence[Finding]) -> list[Finding]:
     """Return the findings that lead to this verdict. Warnings never do."""
     return [finding for finding in findings if finding.counts and finding.verdict == verdict]
-
-
-def _phase_to_json(phase: Phase) -> dict[str, Any]:
-    return {"name": phase.name, "start": phase.start, "low": phase.low, "high": phase.high, "source": phase.source}

@@ -16,29 +16,13 @@ from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
+from pytest_pveha.judge.stored_tests import PHASES, Phase
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
 
-NAMES: Final = (
-    "fault", "membership lost", "node unknown", "fence", "acknowledged", "recovery", "start", "running", "agent",
-    "application", "node back", "quorum whole",
-)  # fmt: skip
-"""Every phase, in order."""
-
 AIMED_AT: Final = ("nodes", "cut_off", "rest")
 """Parameters in which faults of several nodes name them: all of them, or those on either side of a cut."""
-
-
-@dataclass(frozen=True, slots=True)
-class Phase:
-    """A phase began ``start`` seconds after the fault took effect; the true value is between ``low`` and ``high``."""
-
-    name: str
-    start: float
-    low: float
-    high: float
-    source: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +66,7 @@ def phases(test: TestFacts) -> list[Phase]:
         return []
     moments = _moments(test)
     observed = []
-    for name in NAMES:
+    for name in PHASES:
         if moment := moments.get(name):
             low, high = moment.low - zero, moment.high - zero
             start = seconds_down((low + high) // 2)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.judge.records import RunFacts
+from pytest_pveha.judge.stored_verdict import Production
 from pytest_pveha.logbook.open_runs import awaited_node
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.production import never_crashes
@@ -46,9 +47,12 @@ def findings(facts: RunFacts) -> list[Finding]:
     ]
 
 
-def as_json(facts: RunFacts) -> dict[str, Any] | None:
-    """Return the object in verdict.json; None for a run without test guests."""
-    return None if facts.production is None else facts.production.to_json()
+def treatment(facts: RunFacts) -> Production:
+    """Return how the run treated production; empty for a run without test guests."""
+    line = facts.production
+    if line is None:
+        return Production()
+    return Production(line.mode, line.test_guests, line.forecast, line.granted_restarts)
 
 
 def on_test_guests(facts: RunFacts) -> bool:

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Any
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures.restores import restore_time, tier_restore, tier_restore_time
-from pytest_pveha.judge.one_test import TestVerdict
 from pytest_pveha.judge.records import RunFacts, strings
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import GuestRestore, Restores, TierEstimate, TierRestore
 from pytest_pveha.logbook.kinds import LastRestore
 from pytest_pveha.terms.verdicts import WORST_FIRST, worst
 
 
-def restores(tests: Sequence[TestVerdict], facts: RunFacts) -> dict[str, Any] | None:
+def restores(tests: Sequence[JudgedTest], facts: RunFacts) -> Restores | None:
     """Return the object ``restores`` of verdict.json; None if the journal lists no guests for it."""
     if facts.history is None or facts.history.restores is None:
         return None
@@ -24,29 +24,22 @@ def restores(tests: Sequence[TestVerdict], facts: RunFacts) -> dict[str, Any] | 
     verdicts = _verdicts_by_guest(tests, facts)
     guests = []
     for sid, restore in last_restores.items():
-        guests.append(
-            {
-                "guest": sid,
-                "proven": restore.at or None,
-                "run": restore.run or None,
-                "seconds": restore.seconds,
-                "here": worst(verdicts[sid]) if sid in verdicts else None,
-            }
-        )
-    return {"guests": guests, "tiers": list(_tiers(tests, facts))}
+        here = worst(verdicts[sid]) if sid in verdicts else None
+        guests.append(GuestRestore(sid, restore.at or None, restore.run or None, restore.seconds, here))
+    return Restores(guests, list(_tiers(tests, facts)))
 
 
-def _proven_now(tests: Sequence[TestVerdict], facts: RunFacts) -> list[LastRestore]:
+def _proven_now(tests: Sequence[JudgedTest], facts: RunFacts) -> list[LastRestore]:
     """Return the restores of this run's accepted tests, the slowest last."""
     proven = []
     for test in tests:
         for claim in test.claims:
-            if test.verdict == "accepted" and claim.measure == restore_time.__name__ and claim.measured:
-                proven.append(LastRestore(claim.subject, facts.finished or "", facts.opened.run, claim.measured.value))
+            if test.verdict == "accepted" and claim.measure == restore_time.__name__ and claim.low is not None:
+                proven.append(LastRestore(claim.subject, facts.finished or "", facts.opened.run, claim.value))
     return sorted(proven, key=lambda restore: restore.seconds or 0)
 
 
-def _verdicts_by_guest(tests: Sequence[TestVerdict], facts: RunFacts) -> dict[str, list[str]]:
+def _verdicts_by_guest(tests: Sequence[JudgedTest], facts: RunFacts) -> dict[str, list[str]]:
     """Return the verdicts of the tests that restored each guest."""
     verdicts: dict[str, list[str]] = {}
     for test in tests:
@@ -56,7 +49,7 @@ def _verdicts_by_guest(tests: Sequence[TestVerdict], facts: RunFacts) -> dict[st
     return verdicts
 
 
-def _tiers(tests: Sequence[TestVerdict], facts: RunFacts) -> Iterator[dict[str, Any]]:
+def _tiers(tests: Sequence[JudgedTest], facts: RunFacts) -> Iterator[TierRestore]:
     """Yield a row for each tier whose guests were all restored and timed."""
     for test in tests:
         if test.id not in facts.tests or facts.tests[test.id].stood_still:
@@ -66,12 +59,12 @@ def _tiers(tests: Sequence[TestVerdict], facts: RunFacts) -> Iterator[dict[str, 
                 continue
             with suppress(Inconclusive):  # the test's own findings say why
                 tier = tier_restore(facts.tests[test.id], claim.params)
-                yield {
-                    "tier": claim.subject,
-                    "verdict": test.verdict,
-                    "order": list(strings(claim.params.get("guests"))),
-                    "seconds": tier.took.value,
-                    "bytes_per_second": tier.throughput,
-                    "estimate": {"guests": tier.guests + tier.others, "seconds": tier.estimate},
-                    "without_backup": tier.unsaved,
-                }
+                yield TierRestore(
+                    tier=claim.subject,
+                    verdict=test.verdict,
+                    order=strings(claim.params.get("guests")),
+                    seconds=tier.took.value,
+                    bytes_per_second=tier.throughput,
+                    estimate=TierEstimate(tier.guests + tier.others, tier.estimate),
+                    without_backup=tier.unsaved,
+                )

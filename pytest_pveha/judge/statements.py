@@ -11,15 +11,17 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import chain, product
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from pytest_pveha.judge import recorded
 from pytest_pveha.judge.caveats import content_checked
-from pytest_pveha.judge.claims import LEFT_DOWN, ClaimVerdict
+from pytest_pveha.judge.claims import LEFT_DOWN
 from pytest_pveha.judge.coverage import earlier_proofs
 from pytest_pveha.judge.records import RunFacts, TestFacts, mapping, strings
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.slow_phase import BOOT, FENCING, FIELD, NONE, START, only_late
+from pytest_pveha.judge.stored_tests import Claim
+from pytest_pveha.judge.stored_verdict import JudgedStatement, ListedResult
 from pytest_pveha.logbook.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Finding, in_words, some
@@ -300,37 +302,12 @@ class Judged(Protocol):
     @property
     def means(self) -> Sequence[str]: ...
     @property
-    def claims(self) -> Sequence[ClaimVerdict]: ...
-
-
-@dataclass(frozen=True, slots=True)
-class Answered:
-    """A requirement with the run's verdict on it."""
-
-    id: str
-    question: str
-    verdict: str
-    reason: str
-    tests: tuple[tuple[str, str], ...] = ()
-    """Each of its tests that was in the run, with its verdict."""
-    left_out: tuple[str, ...] = ()
-    """The codes of the reasons why others of its tests weren't."""
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the object in verdict.json."""
-        return {
-            "id": self.id,
-            "question": self.question,
-            "verdict": self.verdict,
-            "reason": self.reason,
-            "tests": [{"id": name, "verdict": verdict} for name, verdict in self.tests],
-            "left_out": list(self.left_out),
-        }
+    def claims(self) -> Sequence[Claim]: ...
 
 
 def answers(
     tests: Sequence[Judged], facts: RunFacts, table: Sequence[Requirement] = REQUIREMENTS
-) -> tuple[Answered, ...]:
+) -> tuple[JudgedStatement, ...]:
     """Return the verdict on every requirement of the table, by these tests alone.
 
     A requirement's ``not_about`` names the phases of a recovery, such as the boot, whose slowness it may excuse.
@@ -437,7 +414,7 @@ class _RequirementInRun:
         self._paths = () if self._gate_stands_in else requirement.tests
         """The paths that need a test in this run."""
 
-    def answer(self) -> Answered:
+    def answer(self) -> JudgedStatement:
         """Return the verdict: the worst objection if there is one, else a warning if there is one, else accepted."""
         tests = list(self._ran.values())
         findings = list(chain.from_iterable(test.findings for test in tests))
@@ -454,7 +431,7 @@ class _RequirementInRun:
         advice = [finding for finding in findings if not finding.counts]
         return self._without_objection(tests, ruled_out + advice)
 
-    def _without_objection(self, tests: Sequence[Judged], warnings: Sequence[Finding]) -> Answered:
+    def _without_objection(self, tests: Sequence[Judged], warnings: Sequence[Finding]) -> JudgedStatement:
         """Return "warning" if a guest was late in one of the tests or there are ``warnings``, and else "accepted"."""
         for test in tests:
             if _is_only_late(test, self._requirement):
@@ -464,11 +441,11 @@ class _RequirementInRun:
         accepted = sum(test.verdict == "accepted" for test in tests)
         return self._answered("accepted", f"{accepted} test{'' if accepted == 1 else 's'} accepted, none worse")
 
-    def _answered(self, verdict: str, reason: str) -> Answered:
-        rows = tuple((test.id, test.verdict) for test in self._ran.values())
-        return Answered(self._requirement.id, self._requirement.question, verdict, reason, rows)
+    def _answered(self, verdict: str, reason: str) -> JudgedStatement:
+        rows = tuple(ListedResult(test.id, test.verdict) for test in self._ran.values())
+        return JudgedStatement(self._requirement.id, self._requirement.question, verdict, reason, rows)
 
-    def _not_accepted(self, objections: Sequence[tuple[str, str]], ruled_out: Sequence[Finding]) -> Answered:
+    def _not_accepted(self, objections: Sequence[tuple[str, str]], ruled_out: Sequence[Finding]) -> JudgedStatement:
         """Return the worst verdict of the objections, with its reasons and the codes of the tests left out."""
         worst = verdicts.worst(verdict for verdict, _ in objections)
         reasons = [limit.text for limit in ruled_out] if worst == NOT_PROVEN else []
@@ -577,7 +554,7 @@ class _RequirementInRun:
             claims = []
             for measure in self._requirement.measured_by:
                 claims += [claim for claim in test.claims if claim.measure == measure]
-            if test.verdict == "accepted" and claims and all(claim.measured is None for claim in claims):
+            if test.verdict == "accepted" and claims and all(claim.low is None for claim in claims):
                 yield f"{_short(test.id)} measured no writes while Ceph recovered: {in_words(claims[0].findings)}"
 
     def _without_failover(self) -> Iterator[str]:

@@ -5,42 +5,8 @@ Method: contributing/judging.md, "Time".
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any
-
 from pytest_pveha.judge.records import SECOND, RunFacts
-
-
-@dataclass(frozen=True, slots=True)
-class TimeSpent:
-    """Seconds of the site's clock, from the journal's first line to its last."""
-
-    whole: float
-    waited: float
-    """Spent waiting for the site: boots, timers, recoveries."""
-    watched: float
-    """Spent by tests on purpose, to see late failures."""
-
-    @property
-    def added(self) -> float:
-        """The rest: questions, dead-men, sampling before a fault, audits."""
-        return max(0.0, self.whole - self.waited - self.watched)
-
-    @property
-    def percent(self) -> float | None:
-        """What the tool added, in percent of the other time; None if there was no other time."""
-        needed = self.waited + self.watched
-        return None if needed <= 0 else 100 * self.added / needed
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the object in verdict.json."""
-        return {
-            "seconds": round(self.whole, 3),
-            "waited_for_site": round(self.waited, 3),
-            "watched": round(self.watched, 3),
-            "tool_added": round(self.added, 3),
-            "tool_added_percent": None if self.percent is None else round(self.percent, 1),
-        }
+from pytest_pveha.judge.stored_verdict import TimeSpent
 
 
 def spent(facts: RunFacts) -> TimeSpent | None:
@@ -50,4 +16,17 @@ def spent(facts: RunFacts) -> TimeSpent | None:
     waited, watched = facts.close.waited, facts.close.watched
     if waited is None or watched is None or min(waited, watched) < 0:
         return None
-    return TimeSpent((facts.closing.mono - facts.first.mono) / SECOND, waited / SECOND, watched / SECOND)
+    return _shares((facts.closing.mono - facts.first.mono) / SECOND, waited / SECOND, watched / SECOND)
+
+
+def _shares(whole: float, waited: float, watched: float) -> TimeSpent:
+    """Return these seconds rounded, with what the tool added."""
+    needed = waited + watched
+    added = max(0.0, whole - waited - watched)
+    return TimeSpent(
+        seconds=round(whole, 3),
+        waited_for_site=round(waited, 3),
+        watched=round(watched, 3),
+        tool_added=round(added, 3),
+        tool_added_percent=round(100 * added / needed, 1) if needed > 0 else None,
+    )

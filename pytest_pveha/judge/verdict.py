@@ -8,27 +8,40 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.judge import fault_findings, old_lines, production, recorded, trials, updated_versions, watched_update
-from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
+from pytest_pveha.judge.alerts import QUESTION, alert_findings, alerted, alerts_answer, unproven_alerts
 from pytest_pveha.judge.ceph_stalls import ceph_stalls
-from pytest_pveha.judge.come_back import ComeBack
-from pytest_pveha.judge.coverage import Coverage, coverage
+from pytest_pveha.judge.come_back import ComingBack
+from pytest_pveha.judge.coverage import coverage
 from pytest_pveha.judge.gate import guests_then_and_now, judge_end, judge_gate, why_not_ready
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.judge.guest_stops import guest_stops
-from pytest_pveha.judge.one_test import ABSENT, TestVerdict, causes_of, judged
+from pytest_pveha.judge.one_test import ABSENT, causes_of, judged, left_out, verdict_on
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.restores import restores
-from pytest_pveha.judge.statements import Answered, answers
+from pytest_pveha.judge.statements import answers
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import (
+    Alerts,
+    Campaign,
+    CampaignStep,
+    ChangedLevel,
+    Gate,
+    JudgedStatement,
+    ListedResult,
+    SiteAtEnd,
+    Unproven,
+    Verdict,
+)
 from pytest_pveha.judge.tested_nodes import NO_TURN, node_verdicts
-from pytest_pveha.judge.time_spent import TimeSpent, spent
+from pytest_pveha.judge.time_spent import spent
 from pytest_pveha.logbook.journal import Line
-from pytest_pveha.logbook.kinds import Draw, GateCheck, NodeUpdate, RecordedApproval, SnapshotLine, UpdatedSoftware
+from pytest_pveha.logbook.kinds import Draw, RecordedApproval, SnapshotLine
 from pytest_pveha.logbook.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Code, Finding, define, in_words
@@ -37,8 +50,6 @@ from pytest_pveha.terms.left_out import RULED_OUT
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import ALERTS, GATE, RUN, UNCOUNTED
-
-SCHEMA: Final = 1
 
 _LEFT_OUT_VERDICTS: Final = {"not_applicable": "not applicable", "waived": "waived", "unprovable": "not proven"}
 """A list of tests in the run's opening line → the verdict of those tests."""
@@ -64,163 +75,10 @@ EMPTY: Final = _not_proven_code(
 NOT_RUN: Final = _not_proven_code("did-not-run", "the test didn't run, because {why}", "Run again")
 
 
-@dataclass(frozen=True, slots=True)
-class SiteAtEnd:
-    """The site at the end compared with the beginning. The entry ``end`` among the tests judges it."""
-
-    compared: bool
-    differences: tuple[str, ...] = ()
-    surroundings: tuple[str, ...] = ()
-    """Other changes on the nodes, which the run need not have caused."""
-    by_others: tuple[str, ...] = ()
-    """The changes in ``surroundings`` that other people made."""
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the comparison's object in verdict.json."""
-        content = {
-            "compared": self.compared,
-            "differences": list(self.differences),
-            "surroundings": list(self.surroundings),
-        }
-        if self.by_others:
-            content["by_others"] = list(self.by_others)
-        return content
-
-
-@dataclass(frozen=True, slots=True)
-class Verdict:
-    """The verdict on a run."""
-
-    run: str
-    site: str
-    simulated: bool
-    started: str | None
-    finished: str | None
-    verdict: str
-    scope: str
-    gate: str
-    checks: tuple[GateCheck, ...]
-    unproven: tuple[tuple[str, Finding], ...]
-    """What isn't proven: the run as a whole, a test or a measure, each with the reason."""
-    tests: tuple[TestVerdict, ...]
-    left: SiteAtEnd
-    spent: TimeSpent | None = None
-    campaign: dict[str, Any] | None = None
-    """Seed and steps, if the tests were drawn at random."""
-    approval: RecordedApproval | None = None
-    requirements: tuple[Answered, ...] = ()
-    """The statements about the site, each with this run's verdict."""
-    coverage: Coverage = field(default_factory=Coverage)
-    """The coverage map after this run."""
-    nodes: dict[str, str] = field(default_factory=dict)
-    """Node → the verdict about its loss in this run."""
-    levels: Levels = field(default_factory=Levels)
-    update: dict[str, Any] | None = None
-    """The command, the reboots and the moves, if the run watched an update."""
-    updated_nodes: tuple[NodeUpdate, ...] = field(default=(), kw_only=True)
-    """A row for each node, if the run steered an update."""
-    updated_software: UpdatedSoftware | None = field(default=None, kw_only=True)
-    restores: dict[str, Any] | None = None
-    """Each guest's last proven restore, and the whole tiers; None unless the inventory asks for them."""
-    alerts: Alerted | None = None
-    """None if the run didn't check alerts."""
-    downtime: Sequence[dict[str, Any]] = ()
-    """Every outage of every guest."""
-    stops: Sequence[dict[str, Any]] = ()
-    """Each guest's crashes, clean restarts and live migrations."""
-    production: dict[str, Any] | None = None
-    """How production was treated, the test guests, and production's forecast; None without test guests."""
-    stalls: Sequence[dict[str, Any]] = ()
-    """When writes on Ceph waited."""
-    guest_changes: Sequence[str] = ()
-    """The guests that were added, retired, moved or switched off since the last test, in sentences."""
-    come_back: dict[str, Any] | None = None
-    """Whether each production guest would come back after the loss of its node."""
-
-    @property
-    def warnings(self) -> list[Finding]:
-        """The warnings of all tests."""
-        warnings = []
-        for test in self.tests:
-            for finding in test.findings:
-                if not finding.counts:
-                    warnings.append(finding)
-        return warnings
-
-    @property
-    def not_proven(self) -> tuple[tuple[str, str], ...]:
-        """The name of each part that the run hasn't proven, with the reason in words."""
-        return tuple((name, finding.text) for name, finding in self.unproven)
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the content of verdict.json, schema 1."""
-        not_proven = []
-        for name, finding in self.unproven:
-            not_proven.append({"id": name, "reason": finding.text, "finding": finding.to_json()})
-        return {
-            "schema": SCHEMA,
-            "run": self.run,
-            "site": self.site,
-            "simulated": self.simulated,
-            "started": self.started,
-            "finished": self.finished,
-            "verdict": self.verdict,
-            "scope": self.scope,
-            "gate": {"verdict": self.gate, "checks": [check.to_json() for check in self.checks]},
-            "not_proven": not_proven,
-            "tests": [test.to_json() for test in self.tests],
-            "requirements": [requirement.to_json() for requirement in self.requirements],
-            "coverage": self.coverage.to_json(),
-            "nodes": self.nodes,
-            "left": self.left.to_json(),
-            "levels": self.levels.to_json(),
-            "time": None if self.spent is None else self.spent.to_json(),
-            "campaign": self.campaign,
-            "approval": None if self.approval is None else self.approval.to_json(),
-            **self._optional_sections(),
-        }
-
-    def _optional_sections(self) -> dict[str, Any]:
-        """Return the parts of verdict.json that only some runs have."""
-        unless_empty = {
-            "downtime": list(self.downtime),
-            "stalls": list(self.stalls),
-            "stops": list(self.stops),
-            "production": self.production,
-            "guest_changes": list(self.guest_changes),
-            "come_back": self.come_back,
-            "update": self.update,
-            "updated_nodes": [node.to_json() for node in self.updated_nodes],
-        }
-        sections: dict[str, Any] = {}
-        for key, content in unless_empty.items():
-            if content:
-                sections[key] = content
-        if self.restores is not None:
-            sections["restores"] = self.restores
-        if self.updated_software is not None:
-            sections["updated_software"] = self.updated_software.to_json()
-        if self.alerts is not None:
-            sections["alerts"] = self.alerts.to_json()
-        return sections
-
-    @property
-    def exit_code(self) -> int:
-        """The run's exit code."""
-        return exit_code(self.verdict)
-
-
 def dump(verdict: Verdict) -> bytes:
     """Return the bytes of verdict.json, which are always the same for the same journal."""
     content = json.dumps(verdict.to_json(), indent=2, sort_keys=True, ensure_ascii=False, allow_nan=False)
     return content.encode("utf-8", "replace") + b"\n"
-
-
-def exit_code(verdict: str) -> int:
-    """Return the exit code: 0 for accepted, 1 for rejected, 7 for dirty, 6 for anything else."""
-    if verdict == "accepted" or verdict.startswith("accepted ("):
-        return 0
-    return {"rejected": 1, "dirty": 7}.get(verdict, 6)
 
 
 def judge(lines: Sequence[Line]) -> Verdict:
@@ -236,10 +94,10 @@ def judge_facts(facts: RunFacts) -> Verdict:
     gate = judge_gate(facts, levels)
     tests = _judge_tests(facts, gate, levels)
     alerts = alerted(facts, levels)
-    if alerts is not None and alerts.findings:
-        tests.append(TestVerdict.of(ALERTS, QUESTION, alerts.findings, f"with a warning: {in_words(alerts.findings)}"))
+    if alerts is not None and (findings := alert_findings(alerts)):
+        tests.append(verdict_on(ALERTS, QUESTION, findings, f"with a warning: {in_words(findings)}"))
     run_findings = _run_findings(facts, tests, levels)
-    come_back = ComeBack(facts, tests)
+    come_back = ComingBack(facts, tests)
     tests += come_back.entries(levels)
 
     unselected = _unselected_tests(facts)
@@ -257,16 +115,15 @@ def judge_facts(facts: RunFacts) -> Verdict:
         finished=facts.finished,
         verdict=verdict,
         scope=opened.scope,
-        gate="not applicable" if gate is None else gate.verdict,
-        checks=(*facts.gates, *facts.other_checks),
-        unproven=tuple(unproven),
+        gate=Gate("not applicable" if gate is None else gate.verdict, (*facts.gates, *facts.other_checks)),
+        not_proven=tuple(Unproven.of(name, finding) for name, finding in unproven),
         tests=tuple(tests),
         left=_site_at_end(facts.left),
-        spent=spent(facts),
+        time=spent(facts),
         approval=_approval(opened.approval),
         campaign=_campaign(opened.campaign),
         requirements=() if only_watched else _requirements(facts, tests, alerts),
-        update=watched_update.as_json(facts),
+        update=watched_update.summary(facts),
         updated_software=facts.updated_software,
         updated_nodes=tuple(facts.updated_nodes.values()),
         alerts=alerts,
@@ -274,16 +131,16 @@ def judge_facts(facts: RunFacts) -> Verdict:
         stalls=ceph_stalls(facts),
         stops=guest_stops(facts),
         guest_changes=guest_changes(*guests_then_and_now(facts)),
-        production=production.as_json(facts),
-        come_back=come_back.to_json(),
+        production=production.treatment(facts),
+        come_back=come_back.answers(),
         coverage=coverage(tests, facts),
         nodes=node_verdicts(tests, facts),
         restores=None if only_watched else restores(tests, facts),
-        levels=levels,
+        levels=ChangedLevel.each(levels.to_json()),
     )
 
 
-def judge_one_test(lines: Sequence[Line], test_id: str) -> TestVerdict | None:
+def judge_one_test(lines: Sequence[Line], test_id: str) -> JudgedTest | None:
     """Return what ``judge`` says about that test, without the work for the whole run; None if no line names it."""
     facts = gather(lines)
     levels = Levels.from_json(facts.opened.levels)
@@ -291,7 +148,7 @@ def judge_one_test(lines: Sequence[Line], test_id: str) -> TestVerdict | None:
     return next((test for test in tests if test.id == test_id), None)
 
 
-def _worst_verdict(tests: Sequence[TestVerdict], run_findings: Sequence[Finding]) -> str:
+def _worst_verdict(tests: Sequence[JudgedTest], run_findings: Sequence[Finding]) -> str:
     """Return the worst verdict of the tests that count and of the run's own findings; "not proven" without any."""
     candidates = []
     for test in tests:
@@ -302,15 +159,15 @@ def _worst_verdict(tests: Sequence[TestVerdict], run_findings: Sequence[Finding]
     return verdicts.worst(candidates, "not proven")
 
 
-def _requirements(facts: RunFacts, tests: Sequence[TestVerdict], alerts: Alerted | None) -> tuple[Answered, ...]:
+def _requirements(facts: RunFacts, tests: Sequence[JudgedTest], alerts: Alerts | None) -> tuple[JudgedStatement, ...]:
     """Judge the statements about the site. Only a site that names its monitoring has a statement about alerts."""
     # a test that met a dirty site before its fault says nothing against its statement
     tests = [replace(test, verdict="inconclusive") if test.without_fault else test for test in tests]
     statements = list(answers(tests, facts))
     if alerts is not None:
-        verdict, reason = alerts.answer
+        verdict, reason = alerts_answer(alerts)
         test_verdict = "accepted" if verdict == "warning" else verdict
-        statements.append(Answered(ALERTS, QUESTION, verdict, reason, ((ALERTS, test_verdict),)))
+        statements.append(JudgedStatement(ALERTS, QUESTION, verdict, reason, (ListedResult(ALERTS, test_verdict),)))
     return tuple(statements)
 
 
@@ -324,9 +181,9 @@ def _unselected_tests(facts: RunFacts) -> list[tuple[str, Finding]]:
 
 def _unproven_parts(
     facts: RunFacts,
-    tests: Sequence[TestVerdict],
+    tests: Sequence[JudgedTest],
     run_findings: Sequence[Finding],
-    alerts: Alerted | None,
+    alerts: Alerts | None,
     levels: Levels,
 ) -> list[tuple[str, Finding]]:
     """Return the name of each unproven part, such as the whole run, a test, a measure or a check, with the reason."""
@@ -339,7 +196,7 @@ def _unproven_parts(
             unproven.append((test.id, first_cause))
     unproven.extend(_unproven_measures(tests).items())
     if alerts is not None:
-        unproven.extend(alerts.unproven)
+        unproven.extend(unproven_alerts(alerts))
     for finding in recorded.untold(recorded.of_checks(facts.other_checks, levels)):
         unproven.append((GATE, finding))
     unproven.extend(_absent_parts(facts))
@@ -349,7 +206,7 @@ def _unproven_parts(
     return unproven
 
 
-def _unproven_measures(tests: Sequence[TestVerdict]) -> dict[str, Finding]:
+def _unproven_measures(tests: Sequence[JudgedTest]) -> dict[str, Finding]:
     """Return each measure that has an unproven claim, with the reason of the last such claim."""
     reasons = {}
     for test in tests:
@@ -379,12 +236,12 @@ def _approval(approval: RecordedApproval | None) -> RecordedApproval | None:
     return None
 
 
-def _campaign(draw: Draw | None) -> dict[str, Any] | None:
+def _campaign(draw: Draw | None) -> Campaign | None:
     """Return the seed and steps of a run whose tests were drawn at random; None for any other run."""
     if draw is None or draw.seed is None or draw.scenarios is None:
         return None
-    numbered_steps = [drawn for drawn in draw.steps if drawn.step is not None]
-    return replace(draw, steps=numbered_steps).to_json()
+    steps = [CampaignStep(drawn.step, drawn.id) for drawn in draw.steps if drawn.step is not None]
+    return Campaign(draw.seed, draw.scenarios, steps)
 
 
 def _site_at_end(snapshot: SnapshotLine | None) -> SiteAtEnd:
@@ -423,7 +280,7 @@ def _qualified_acceptance(facts: RunFacts, *, is_partial: bool) -> str:
     return f"accepted ({', '.join(qualifiers)})"
 
 
-def _run_findings(facts: RunFacts, tests: Sequence[TestVerdict], levels: Levels) -> list[Finding]:
+def _run_findings(facts: RunFacts, tests: Sequence[JudgedTest], levels: Levels) -> list[Finding]:
     """Return the findings against the run as a whole."""
     findings = []
     if facts.open is None:
@@ -444,7 +301,7 @@ def _run_findings(facts: RunFacts, tests: Sequence[TestVerdict], levels: Levels)
     return findings
 
 
-def _has_result(facts: RunFacts, tests: Sequence[TestVerdict]) -> bool:
+def _has_result(facts: RunFacts, tests: Sequence[JudgedTest]) -> bool:
     """Return whether any test's verdict counts. Preparatory migrations, trials and the readiness gate don't.
 
     The gate does count if a test found that the site isn't designed for its fault, because the readiness checks may
@@ -459,7 +316,7 @@ def _has_result(facts: RunFacts, tests: Sequence[TestVerdict]) -> bool:
     return any(test.id not in preparations and test.verdict not in UNCOUNTED for test in tests)
 
 
-def _site_ruled_out_a_test(facts: RunFacts, tests: Sequence[TestVerdict]) -> bool:
+def _site_ruled_out_a_test(facts: RunFacts, tests: Sequence[JudgedTest]) -> bool:
     """Return whether a test began, and then found that the site isn't designed for the test's fault."""
     for test in tests:
         if test.id not in facts.tests:
@@ -470,7 +327,7 @@ def _site_ruled_out_a_test(facts: RunFacts, tests: Sequence[TestVerdict]) -> boo
     return False
 
 
-def _judge_tests(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> list[TestVerdict]:
+def _judge_tests(facts: RunFacts, gate: JudgedTest | None, levels: Levels) -> list[JudgedTest]:
     """Return the verdicts on the gate, the tests that ran, the site at the end, and the tests that didn't run."""
     rules_version = facts.opened.rules or UNNUMBERED
     test_guests = production.own(facts)
@@ -485,7 +342,7 @@ def _judge_tests(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> l
     return results + _tests_not_run(facts, _why_not_run(facts, gate, levels))
 
 
-def _tests_not_run(facts: RunFacts, why_not_run: Finding) -> list[TestVerdict]:
+def _tests_not_run(facts: RunFacts, why_not_run: Finding) -> list[JudgedTest]:
     """Return one verdict for each test without journal lines: first the selected tests, then those left out."""
     selected = [(test.id, test.title) for test in facts.opened.selected]
     if facts.close is not None:
@@ -497,16 +354,16 @@ def _tests_not_run(facts: RunFacts, why_not_run: Finding) -> list[TestVerdict]:
     for test_id, title in selected:
         if test_id and test_id not in already_judged:
             already_judged.add(test_id)
-            results.append(TestVerdict.of(test_id, title, [why_not_run]))
+            results.append(verdict_on(test_id, title, [why_not_run]))
     for key, verdict in _LEFT_OUT_VERDICTS.items():
         for test_id, title, reason in recorded.left_out(facts.opened, key):
             if test_id not in already_judged:
                 already_judged.add(test_id)
-                results.append(TestVerdict.left_out(test_id, title, verdict, replace(reason, level="unknown")))
+                results.append(left_out(test_id, title, verdict, replace(reason, level="unknown")))
     return results
 
 
-def _why_not_run(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> Finding:
+def _why_not_run(facts: RunFacts, gate: JudgedTest | None, levels: Levels) -> Finding:
     """Return why selected tests didn't run."""
     if gate is not None and _gate_refused_all_faults(facts, gate, levels):
         causes = causes_of(gate.verdict, gate.findings)
@@ -521,7 +378,7 @@ def _why_not_run(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> F
     return NOT_RUN(why=f"the run ended before it ({exit_reason or 'the reason is unknown'})")
 
 
-def _gate_refused_all_faults(facts: RunFacts, gate: TestVerdict, levels: Levels) -> bool:
+def _gate_refused_all_faults(facts: RunFacts, gate: JudgedTest, levels: Levels) -> bool:
     """Return whether the run has no fault, and a check that can refuse faults didn't pass."""
     if facts.faults or gate.verdict not in ("rejected", "inconclusive"):
         return False

@@ -11,13 +11,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import Span, changes, touches
 from pytest_pveha.judge.measured import Measured, between
 from pytest_pveha.judge.outages import outages_of
 from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
+from pytest_pveha.judge.stored_verdict import UpdateMove, UpdateReboot, WatchedUpdate
 from pytest_pveha.logbook.kinds import NEVER, Seen, TaskRecord
 from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.finding import Finding, define
@@ -186,37 +187,26 @@ def findings(test: TestFacts) -> list[Finding]:
     return found
 
 
-def as_json(facts: RunFacts) -> dict[str, Any] | None:
+def summary(facts: RunFacts) -> WatchedUpdate | None:
     """Return the update's object in verdict.json; None if the run watched none."""
     test = facts.tests.get(UPDATE)
     if test is None or test.update is None:
         return None
-    return {
-        "program": test.update.program,
-        "exit_code": test.update.exit_code,
-        "reboots": [
-            {
-                "at": _utc(facts, reboot.at),
-                "node": reboot.node,
-                "role": reboot.role,
-                "shutdown": reboot.shutdown,
-                "low": reboot.away.low,
-                "high": reboot.away.high and reboot.away.high + test.stood_still,
-            }
-            for reboot in reboots(test)
-        ],
-        "moves": [
-            {
-                "at": _utc(facts, move.at),
-                "guest": move.guest,
-                "from": move.source,
-                "to": move.target,
-                "how": move.how,
-                "seconds": move.seconds,
-            }
-            for move in moves(test)
-        ],
-    }
+    return WatchedUpdate(
+        program=test.update.program,
+        exit_code=test.update.exit_code,
+        reboots=[_row_of_reboot(facts, test, reboot) for reboot in reboots(test)],
+        moves=[_row_of_move(facts, move) for move in moves(test)],
+    )
+
+
+def _row_of_reboot(facts: RunFacts, test: TestFacts, reboot: Reboot) -> UpdateReboot:
+    high = reboot.away.high + test.stood_still if reboot.away.high else 0.0
+    return UpdateReboot(_utc(facts, reboot.at), reboot.node, reboot.role, reboot.shutdown, reboot.away.low, high)
+
+
+def _row_of_move(facts: RunFacts, move: GuestMove) -> UpdateMove:
+    return UpdateMove(_utc(facts, move.at), move.guest, move.source, move.target, move.how, move.seconds)
 
 
 def _utc(facts: RunFacts, mono: int) -> str | None:

@@ -1,4 +1,4 @@
-"""Turns the models of ``logbook.kinds`` into JSON data and back. Neither direction ever raises.
+"""Turns the models of the journal and of verdict.json into JSON data and back. Neither direction ever raises.
 
 A model is a plain dataclass, so making one checks nothing: a run that has broken something must reach its heal. Reading
 checks every field against its annotation with pydantic, and converts nothing: 5 stays 5, and "5" is no number.
@@ -30,10 +30,22 @@ from pytest_pveha.terms.finding import Finding
 
 T = TypeVar("T")
 
+
+class Published:
+    """An annotation with the JSON Schema of a field, in place of the one that its type gives. Reading ignores it."""
+
+    def __init__(self, **keywords: object) -> None:
+        self.keywords = keywords
+
+
 Later = Annotated[T, "later"]
 """A field that is always written, but that the lines of earlier versions may lack."""
 Omitted = Annotated[T, "omitted"]
 """A field that is only written if it differs from its default."""
+Unwritten = Annotated[T, "unwritten"]
+"""A field that is never written, and that no JSON Schema lists."""
+AnyObject = Annotated[T, Published(type="object")]
+"""An object whose keys a JSON Schema leaves open."""
 Word = Annotated[str, "word"]
 """A text for which an extension may write any value. True and False read as yes and no."""
 
@@ -59,17 +71,18 @@ def model(cls: type[T]) -> type[T]:
 
 
 class Shape:
-    """A JSON object in the journal. Unknown keys are ignored. A field ``as_`` has the key ``as``."""
+    """A stored JSON object. Unknown keys are ignored. A field ``as_`` has the key ``as``."""
 
     __slots__ = ()
 
     def to_json(self) -> dict[str, Any]:
-        """Return the object as the journal has it, without the ``Omitted`` fields that have their default."""
+        """Return the object as it is stored, without the ``Omitted`` fields that have their default."""
         model: type = type(self)
         data = {}
-        for key in _keys(model):
+        for key in keys_of(model):
             value = getattr(self, key.field.name)
-            if not (key.mark == "omitted" and _is_default(value, key.field.default)):
+            is_omitted = key.mark == "omitted" and _is_default(value, key.field.default)
+            if not is_omitted and key.mark != "unwritten":
                 data[key.name] = _plain(value)
         return data
 
@@ -118,19 +131,25 @@ class Shape:
 
 
 @dataclass(frozen=True, slots=True)
-class _Key:
+class Key:
+    """A key of a model's object."""
+
     name: str
     field: Field[Any]
     hint: Any
     mark: str
 
+    @property
+    def is_required(self) -> bool:
+        return self.mark not in ("later", "omitted", "unwritten")
+
 
 @cache
-def _keys(cls: Any) -> tuple[_Key, ...]:
+def keys_of(cls: Any) -> tuple[Key, ...]:
     """Return a model's JSON keys, each with its field, its type, and its mark, such as "later" or "omitted"."""
     hints = get_type_hints(cls, include_extras=True)
     return tuple(
-        _Key(declared.name.removesuffix("_"), declared, hints[declared.name], _mark(hints[declared.name]))
+        Key(declared.name.removesuffix("_"), declared, hints[declared.name], _mark(hints[declared.name]))
         for declared in fields(cls)
     )
 
@@ -141,7 +160,7 @@ def _mark(hint: Any) -> str:
 
 @cache
 def _required(cls: Any) -> frozenset[str]:
-    return frozenset(key.name for key in _keys(cls) if key.mark not in ("later", "omitted"))
+    return frozenset(key.name for key in keys_of(cls) if key.is_required)
 
 
 def _is_default(value: object, default: object) -> bool:
@@ -202,12 +221,12 @@ def _of_class(cls: Any, salvage: bool) -> CoreSchema:
         parts = [_schema(hint, salvage) for hint in get_type_hints(cls).values()]
         rows = [schema.tuple_schema(parts), schema.tuple_schema(parts[: len(parts) - len(cls._field_defaults)])]
         return schema.no_info_after_validator_function(lambda row: cls(*row), schema.union_schema([*rows]))
-    keys = _keys(cls)
+    keys = keys_of(cls)
     arguments = schema.dataclass_args_schema(cls.__name__, [_field(key, salvage) for key in keys])
     return schema.dataclass_schema(cls, arguments, [key.field.name for key in keys], slots=True, frozen=True)
 
 
-def _field(key: _Key, salvage: bool) -> schema.DataclassField:
+def _field(key: Key, salvage: bool) -> schema.DataclassField:
     """Return the schema of a model's field. A damaged text gets the default, and with ``salvage`` any damaged value."""
     inner, make = _schema(key.hint, salvage), key.field.default_factory
     is_text = inner in (_TEXT, schema.nullable_schema(_TEXT))

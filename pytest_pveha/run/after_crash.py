@@ -14,7 +14,8 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.crash import CRASHED, is_by_healer
 from pytest_pveha.judge.own_measures import lacking
-from pytest_pveha.judge.verdict import Verdict, judge
+from pytest_pveha.judge.stored_verdict import Verdict
+from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.evidence.manifest import digest
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import GateLine, RunClose, SnapshotLine

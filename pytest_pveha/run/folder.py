@@ -14,7 +14,7 @@ import pytest
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.comparison.baseline import NONE
 from pytest_pveha.results.history import History
 from pytest_pveha.run.result_files import ResultFiles, declared_key

@@ -16,7 +16,8 @@ from pytest_pveha import __version__
 from pytest_pveha.build import build
 from pytest_pveha.errors import PvehaError, Unrecorded
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.verdict import Verdict, dump
+from pytest_pveha.judge.stored_verdict import Verdict
+from pytest_pveha.judge.verdict import dump
 from pytest_pveha.logbook.evidence import sshsig, timestamp
 from pytest_pveha.logbook.evidence.seal import NO_KEY, seal
 from pytest_pveha.logbook.journal import Line, read
@@ -28,7 +29,7 @@ from pytest_pveha.results.comparison.trend import trend
 from pytest_pveha.results.history import History, HistoryEntry, remember
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import files, junit
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
+from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.run.approval import Approved
 from pytest_pveha.run.plan import canonical
 from pytest_pveha.run.run import Run
@@ -104,7 +105,7 @@ class ResultFiles:
         _write(folder / "verdict.json", dump(verdict))
         self._write_reports(folder, lines, verdict, environment)
         if not _has_whole_junit(folder):
-            _write(folder / "junit.xml", junit.of_crashed_run(StoredVerdict.read(verdict.to_json())))
+            _write(folder / "junit.xml", junit.of_crashed_run(read_verdict(verdict.to_json())))
 
     def _write_reports(self, folder: Path, lines: list[Line], verdict: Verdict, environment: dict[str, Any]) -> None:
         """Write the environment, the plan and the reports into the run's folder, and mark a simulated run."""

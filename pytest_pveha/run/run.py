@@ -25,7 +25,7 @@ from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.change_log import ChangeLog
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.evidence.manifest import digest
 from pytest_pveha.logbook.healer import take as take_lease
 from pytest_pveha.logbook.kinds import GateLine, Note, RunClose, SnapshotLine, TestClose, TestOpen, UpdatedSoftware

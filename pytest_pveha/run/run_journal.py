@@ -12,7 +12,8 @@ from typing import Any
 
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import Unrecorded, UsageError
-from pytest_pveha.judge.verdict import Verdict, judge, judge_one_test
+from pytest_pveha.judge.stored_verdict import Verdict
+from pytest_pveha.judge.verdict import judge, judge_one_test
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen, Standstill
 from pytest_pveha.terms.sealed import sealed_around

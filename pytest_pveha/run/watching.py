@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 
 from pytest_pveha.errors import Interrupted, StopAsked
-from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.readiness.releases import warnings_of
 from pytest_pveha.run.ending import Ending
 from pytest_pveha.run.run import Run

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 LONG = 120.0
 """Durations of at least so many seconds are written in minutes and hours."""
 CLOSE = 2.0
@@ -60,3 +62,11 @@ def between(low: float, high: float) -> str:
     if low == 0:
         return f"at most {duration(high)}"
     return span(low, high) if high >= LONG else f"{seconds(low)} to {seconds(high)}"
+
+
+def elapsed(started: str | None, finished: str | None) -> float | None:
+    """Return the seconds between two UTC moments; None if one is missing or invalid."""
+    try:
+        return (datetime.fromisoformat(finished or "") - datetime.fromisoformat(started or "")).total_seconds()
+    except (ValueError, TypeError):  # TypeError: one with a zone, one without
+        return None

@@ -21,6 +21,8 @@ refused. ``unknown``: something wasn't observed, or wasn't tried."""
 
 LEVELS: Final[tuple[Level, ...]] = get_args(Level)
 
+VERDICTS_OF_FINDINGS: Final = tuple(verdict for verdict in (*WORST_FIRST, *UNCOUNTED) if verdict != "accepted")
+
 _VERDICTS: Final[Mapping[Level, str]] = {
     "fail": "rejected",
     "warning": "rejected",
@@ -124,8 +126,7 @@ class Finding:
 
         level = next((known for known in LEVELS if known == data.get("level")), None)
         verdict, fields = text("verdict"), data.get("fields")
-        # ``[:-1]`` leaves out "accepted", which no finding can give
-        if level is None or verdict not in (*WORST_FIRST[:-1], *UNCOUNTED):
+        if level is None or verdict not in VERDICTS_OF_FINDINGS:
             level, verdict = "unknown", "inconclusive"
         return cls(
             text("code"),

@@ -33,6 +33,13 @@ def worst(verdicts: Iterable[str], default: str = "accepted") -> str:
     return min(verdicts, key=WORST_FIRST.index, default=default)
 
 
+def exit_code(verdict: str) -> int:
+    """Return the exit code: 0 for accepted, 1 for rejected, 7 for dirty, 6 for anything else."""
+    if verdict == "accepted" or verdict.startswith("accepted ("):
+        return 0
+    return {"rejected": 1, "dirty": 7}.get(verdict, 6)
+
+
 def is_test(entry: str) -> bool:
     """Return whether this id among a verdict's tests is counted as a test.
 

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report import margins, scenarios
 from pytest_pveha.results.report.findings import Problem, findings
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.values import Claim
+from pytest_pveha.results.report.values import read_test
 from pytest_pveha.terms import durations, figures, left_out
 from pytest_pveha.terms.finding import Code
 from tests.browser.made_runs import made_run
@@ -91,7 +91,7 @@ def test_the_runs_of_a_scenario_share_a_row() -> None:
     """Roles and guests of one test are one scenario, with the worst verdict and all places."""
     verdict, timelines, _ = made_run()
     ran = [test for test in verdict["tests"] if test["verdict"] != "not applicable"]
-    table = scenarios.table([*map(JudgedTest.read, ran)], {each.test: each for each in timelines}, {}, {})
+    table = scenarios.table([*map(read_test, ran)], {each.test: each for each in timelines}, {}, {})
     assert len(table.scenarios) == 24
     slow = table.scenarios[3]
     assert (slow.verdict.text, slow.what, slow.where, slow.counts) == (

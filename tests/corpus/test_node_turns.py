@@ -10,8 +10,8 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED
 from pytest_pveha.scenario.roles import Hits, cast, leaders
 from tests.corpus.journals import journal
@@ -62,4 +62,4 @@ def test_the_report_says_why_a_node_got_no_turn_and_keeps_its_verdict() -> None:
     why = DOWNTIME_NOT_GRANTED("pve2", guests=["ct:120"], downtime=80, limit=30)
     verdict = judge([replace(opened, data={**opened.data, "without_turn": [why.to_json()]}), *rest]).to_json()
     assert verdict["verdict"] == judge([opened, *rest]).to_json()["verdict"]
-    assert why.text in gaps(StoredVerdict.read(verdict))[0]
+    assert why.text in gaps(read_verdict(verdict))[0]

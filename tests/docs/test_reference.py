@@ -15,7 +15,6 @@ from pytest_pveha.faults.catalogue import FAULTS, Faults
 from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED, WARNED
 from pytest_pveha.inventory import load
-from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.observe.logs.news import HEADLINES
 from pytest_pveha.plugin import SCOPES
 from pytest_pveha.run.plan import PlacedGuest, PlanScene, plan
@@ -28,7 +27,7 @@ from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.scenario.target_needs import NEEDS
-from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
+from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST, exit_code
 from tests.unit.run.selection.stand_ins import planned
 
 ROOT = Path(__file__).parents[2]

@@ -21,10 +21,11 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.outages import longest_outage
 from pytest_pveha.judge import caveats
 from pytest_pveha.judge.caveats import Caveat
+from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.report import results, stalls
-from pytest_pveha.results.report.stored_verdict import JudgedTest, Stall, StoredVerdict
+from pytest_pveha.results.report.values import read_test, read_verdict
 from pytest_pveha.run.planning.price import STALL
 
 HERE = Path(__file__).with_name("ceph")
@@ -74,7 +75,7 @@ def test_every_true_stall_is_announced_and_reported(name: str, shortest: int, co
 
 def test_the_summary_has_the_three_long_stalls() -> None:
     assert [round(row.low) for row in stalls.notable(Stall.each(verdict(QUICK)["stalls"]))] == [12, 25, 22]
-    longest = stalls.in_short(StoredVerdict.read(verdict(QUICK)).stalls)
+    longest = stalls.in_short(read_verdict(verdict(QUICK)).stalls)
     assert longest == "writes stalled for up to 24.6 s (seen in a test guest)"
 
 
@@ -84,7 +85,7 @@ def test_without_a_canary_elsewhere_a_stall_has_no_upper_bound() -> None:
 
 
 def test_writes_elsewhere_are_accepted_only_if_they_were_measured() -> None:
-    assert results.of_test(JudgedTest.read(named(verdict(QUICK), HOST_LOSS))).word == results.PROVEN
+    assert results.of_test(read_test(named(verdict(QUICK), HOST_LOSS))).word == results.PROVEN
     for test in (named(verdict(LOSSES), HOST_LOSS), named(verdict(CUTS), "other-1-public")):
         assert (test["verdict"], test["findings"][0]["code"]) == ("not proven", "ceph-writes-not-measured")
 

@@ -60,10 +60,9 @@ def interface(config: pytest.Config) -> Interface:
 def tables() -> Interface:
     """The words that the journal, the consent, the marks and the exit codes know."""
     from pytest_pveha.faults.catalogue import FAULTS
-    from pytest_pveha.judge.verdict import exit_code
     from pytest_pveha.logbook.kinds import KINDS
     from pytest_pveha.observe.logs.news import HEADLINES
-    from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
+    from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST, exit_code
 
     return {
         "faults": {kind.kind: kind.family for kind in FAULTS.values()},

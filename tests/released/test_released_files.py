@@ -64,7 +64,7 @@ def test_every_fault_is_judged(release: Path) -> None:
         for kind in ("inject", "effect", "heal", "healed", "close"):
             entries = changed(entries, f"fault.{kind}", fault=plan["fault"])
         verdict = judge(chained(entries))
-        cells = [square.cell for square in verdict.coverage.squares if square.here == "accepted"]
+        cells = [cell for cell in verdict.coverage.cells if cell.here == "accepted"]
         assert [cell.subject for cell in cells] == sorted(proves), plan["type"]
         assert {test.verdict for test in verdict.tests} == {"accepted"}, plan["type"]
 

@@ -23,12 +23,12 @@ from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.come_back import least_recovery, mostly_waits
+from pytest_pveha.judge.stored_come_back import InTime, MeasuredFailovers
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.results.report.answer import stayed_down
 from pytest_pveha.results.report.come_back import ONLY_AGENT
-from pytest_pveha.results.report.stored_verdict import ComeBack
-from pytest_pveha.results.report.values import Forecast, InTime, Outcome
+from pytest_pveha.results.report.values import Forecast, Outcome
 from pytest_pveha.terms.come_back import SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.found_guests import WITHOUT_HA
@@ -91,7 +91,7 @@ class Guest:
             if not result.outcome.is_failure or self.site.is_another_guest(self.sid, result.run):
                 continue
             for claim in result.claims:
-                if (claim.subject, claim.measure, claim.outcome) == (self.sid, "recovery_time", Outcome.REJECTED):
+                if (claim.subject, claim.measure, claim.verdict) == (self.sid, "recovery_time", Outcome.REJECTED):
                     return gaps.WAS_LATE(stayed_down("It", claim, result.id), result=result)
         if self.sid not in self.site.rtos and not self.site.inventory.lacks_guests:
             return gaps.NO_RTO()
@@ -170,7 +170,7 @@ class Guest:
 
     def _is_surely_later_than(self, rto: float, answer: GuestAnswer) -> bool:
         """Return whether even the measured lower bounds exceed that RTO, as a run would judge."""
-        failovers = ComeBack.from_json(answer.run.verdict["come_back"]).failovers
+        failovers = MeasuredFailovers.from_json(answer.run.verdict["come_back"]).failovers
         is_measured = self.failover_measured_in is not None and not self.is_boot_outdated
         return is_measured and least_recovery(failovers, answer.forecast.boot) > rto
 

@@ -59,9 +59,9 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     from pytest_pveha.acceptance.requirements import by_name
     from pytest_pveha.extensions import load_usable
     from pytest_pveha.inventory import load
-    from pytest_pveha.judge.verdict import exit_code
     from pytest_pveha.results.report.terminal import Styled, ending
     from pytest_pveha.run.present import look, unseen
+    from pytest_pveha.terms.verdicts import exit_code
 
     inventory = load(options.inventory)
     load_usable(complain)  # runs may have used a site's own measures

@@ -15,7 +15,7 @@ from pytest_pveha.terms.sealed import is_sealed
 from pytest_pveha.whole_files import write_whole
 
 if TYPE_CHECKING:
-    from pytest_pveha.judge.verdict import Verdict
+    from pytest_pveha.judge.stored_verdict import Verdict
 
 SAME, DIFFERENT, CANT_TELL = 0, 1, 6
 

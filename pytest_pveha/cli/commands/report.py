@@ -14,7 +14,7 @@ from pytest_pveha.terms.sealed import sealed_around
 from pytest_pveha.whole_files import write_whole
 
 if TYPE_CHECKING:
-    from pytest_pveha.judge.verdict import Verdict
+    from pytest_pveha.judge.stored_verdict import Verdict
 
 WRITTEN = 0
 

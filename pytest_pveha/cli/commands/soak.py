@@ -16,6 +16,7 @@ from typing import Any
 from pytest_pveha.cli.output import complain, row, say
 from pytest_pveha.cli.pytest_process import run_folders
 from pytest_pveha.errors import UsageError
+from pytest_pveha.terms.durations import elapsed
 from pytest_pveha.terms.purposes import NIGHT
 from pytest_pveha.whole_files import rewrite
 
@@ -38,9 +39,7 @@ class FinishedRun:
     @property
     def seconds(self) -> float:
         """Return the duration in seconds of the site's time."""
-        from pytest_pveha.results.report.words import between
-
-        return between(self.verdict.get("started"), self.verdict.get("finished")) or 0.0
+        return elapsed(self.verdict.get("started"), self.verdict.get("finished")) or 0.0
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -15,7 +15,7 @@ from pytest_pveha.terms.pasting import shell_word
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory import InventoryFile
-    from pytest_pveha.judge.verdict import Verdict
+    from pytest_pveha.judge.stored_verdict import Verdict
     from pytest_pveha.run.result_files import ResultFiles
     from pytest_pveha.run.run import Run
     from pytest_pveha.run.user_command import UserCommand

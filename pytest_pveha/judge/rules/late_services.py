@@ -12,7 +12,6 @@ from pytest_pveha.judge.measures.services import OVERWHELMED, overwhelmed, perio
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import NoSubject, rule
 from pytest_pveha.logbook.kinds import ClaimLine
-from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import define
 
 TOO_FEW_LEFT: Final = define(
@@ -47,6 +46,6 @@ def _as_warning(result: ClaimVerdict) -> ClaimVerdict:
     if result.verdict == "accepted":
         return result
     if result.verdict == "rejected":
-        missed = TOO_FEW_LEFT(result.subject, f"its downtime is {figures.statement(result.to_json())}")
+        missed = TOO_FEW_LEFT(result.subject, f"its downtime is {result.as_claim().statement()}")
         return replace(result, findings=(missed,))
     return replace(result, findings=tuple(finding.at("warning") for finding in result.findings))

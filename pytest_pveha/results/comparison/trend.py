@@ -11,7 +11,7 @@ from typing import Any, Final
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.report.key_figures import figures
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
+from pytest_pveha.results.report.values import read_verdict
 
 _RUNS: Final = 10
 
@@ -34,7 +34,7 @@ def trend(site: Path, earlier: Sequence[HistoryEntry], now: HistoryEntry) -> lis
         if entry is not now:
             with suppress(OSError, ValueError, KeyError, TypeError):  # removed since the run began
                 stored = json.loads((site / entry.folder / "verdict.json").read_bytes())
-                row["figures"] = figures(StoredVerdict.read(stored))
+                row["figures"] = figures(read_verdict(stored))
         rows.append({**row, "updates": updates(previous_software, entry.software) if previous_software else []})
         previous_software = entry.software
     return rows

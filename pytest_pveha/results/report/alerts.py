@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from pytest_pveha.judge.stored_verdict import AlertedFault, Alerts
 from pytest_pveha.results.report import badges, words
-from pytest_pveha.results.report.stored_verdict import AlertedFault, Alerts
 from pytest_pveha.terms import durations
 
 _ORDER: Final = ("rejected", "inconclusive", "warning", "not proven", "accepted", "not applicable")

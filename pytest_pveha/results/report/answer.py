@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge import slow_phase
+from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
-from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.values import Claim, Forecast, InTime
+from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT

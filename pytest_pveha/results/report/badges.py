@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.stored_verdict import JudgedTest
 
 
 @dataclass(frozen=True, slots=True)

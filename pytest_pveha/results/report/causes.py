@@ -8,9 +8,8 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge.classic import CLASSICS, named_like
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import GATE, WORST_FIRST

@@ -7,10 +7,11 @@ from math import ceil
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
+from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.values import Forecast, InTime, Outcome
+from pytest_pveha.results.report.values import Forecast, Outcome
 from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT

@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pytest_pveha.judge.statements import is_named
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report.badges import badge, of_test
 from pytest_pveha.results.report.statements import statement
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +61,7 @@ def _frozen(value: Any) -> Any:
     return tuple(value) if isinstance(value, list) else value
 
 
-def supported(verdict: StoredVerdict, chosen: str | None) -> list[dict[str, Any]]:
+def supported(verdict: Verdict, chosen: str | None) -> list[dict[str, Any]]:
     """Return the chosen framework for the page, with its requirements and the results that support them.
 
     Args:
@@ -86,7 +87,7 @@ class _Support(NamedTuple):
     tests: Sequence[JudgedTest] = ()
 
 
-def _control(control: Control, verdict: StoredVerdict) -> dict[str, Any]:
+def _control(control: Control, verdict: Verdict) -> dict[str, Any]:
     """Return the template's variables for one requirement, with the results that support it."""
     supports = list(_supports(control, verdict))
     counts = Counter(support.word for support in supports)
@@ -100,7 +101,7 @@ def _control(control: Control, verdict: StoredVerdict) -> dict[str, Any]:
     }
 
 
-def _supports(control: Control, verdict: StoredVerdict) -> Iterator[_Support]:
+def _supports(control: Control, verdict: Verdict) -> Iterator[_Support]:
     """Yield the run's result for each statement and test that the control names."""
     tests = {test.id: test for test in verdict.tests}
     rows = {row.id: row for row in verdict.requirements}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pytest_pveha.results.report.stored_verdict import CoverageCell, CoverageMap
+from pytest_pveha.judge.stored_verdict import CoverageCell, CoverageMap
 
 DAY = 86400
 

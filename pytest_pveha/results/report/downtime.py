@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall, StopCounts, Verdict
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.stored_verdict import GuestStops, Outage, Stall, StopCounts, StoredVerdict
 from pytest_pveha.terms import durations
 
 _NAMED: Final = 5
@@ -28,7 +28,7 @@ _SEEN_BY: Final = {
 }
 
 
-def table(verdict: StoredVerdict, names: Mapping[str, str]) -> dict[str, Any] | None:
+def table(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any] | None:
     """Return the report's section, with the worst guests first; None if no guest was down and no fault injected."""
     outages_by_guest = _by_guest(verdict.downtime)
     stops = {row.guest: row for row in verdict.stops}
@@ -52,7 +52,7 @@ def table(verdict: StoredVerdict, names: Mapping[str, str]) -> dict[str, Any] | 
     }
 
 
-def lines(verdict: StoredVerdict) -> list[str]:
+def lines(verdict: Verdict) -> list[str]:
     """Return the terminal's line about the guests' downtime; none if no guest was down."""
     guests = _by_guest(verdict.downtime)
     told = [_in_short(sid, outages) for sid, outages in list(guests.items())[:_NAMED]]

@@ -9,10 +9,11 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.badges import WARNING, Badge, badge
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms.finding import Finding, some
 from pytest_pveha.terms.left_out import WAIVED
@@ -67,7 +68,7 @@ def findings(run: StoredRun) -> list[Problem]:
     return sorted(found, key=lambda finding: ("high", "medium", "low").index(finding.severity))
 
 
-def _site(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
+def _site(verdict: Verdict, owner: str, due: str) -> Iterator[Problem]:
     """Yield a problem if the site wasn't left as it was found, and one if the run as a whole isn't proven."""
     differences = set(verdict.left.differences)
     for test in verdict.tests:
@@ -84,7 +85,7 @@ def _site(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
             yield Problem("medium", badge("not proven"), title, item.reason, impact, remedy, owner, due)
 
 
-def _gate(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
+def _gate(verdict: Verdict, owner: str, due: str) -> Iterator[Problem]:
     """Yield what the readiness checks before the first fault found."""
     impact = "The faults that this concerns were refused, so their tests prove nothing."
     for finding in verdict.gate_findings:
@@ -150,7 +151,7 @@ def _warnings(run: StoredRun, owner: str) -> Iterator[Problem]:
         )
 
 
-def _impact(test_verdict: str, tests: Sequence[str], verdict: StoredVerdict) -> str:
+def _impact(test_verdict: str, tests: Sequence[str], verdict: Verdict) -> str:
     """Return what that verdict of the tests means, and name the statements that it fails or leaves open."""
     skipped_verdicts = ["accepted", "warning", "not applicable"]
     if test_verdict == "rejected":

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from markupsafe import Markup
 
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report.picture import FONT_SIZE, PAINTS, WIDTH, Rule
 from pytest_pveha.results.report.power_cut import LossTimeline
-from pytest_pveha.results.report.values import Claim
 
 
 def bar(claim: Claim | None) -> Markup:

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from pytest_pveha.judge.stored_tests import GuestForecast, JudgedTest
 from pytest_pveha.results.report import badges
-from pytest_pveha.results.report.stored_verdict import GuestForecast, JudgedTest
 from pytest_pveha.terms import durations
 
 _BADGES: Final = {"missed": "warning", "not checked": "not proven", "held": "accepted"}

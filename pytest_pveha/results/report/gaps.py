@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.verdicts import RUN
 
 
-def gaps(verdict: StoredVerdict) -> list[str]:
+def gaps(verdict: Verdict) -> list[str]:
     """Return each gap with the way to close it, the most important first."""
     lines = [words.joined(words.as_sentence(gap), words.as_sentence(remedy)) for gap, remedy in _gaps(verdict)]
     if further := further_tests(verdict):
@@ -21,7 +21,7 @@ def gaps(verdict: StoredVerdict) -> list[str]:
     return lines
 
 
-def further_tests(verdict: StoredVerdict) -> str:
+def further_tests(verdict: Verdict) -> str:
     """Return one line about the tests that this run wasn't asked for, with their commonest reason; empty if none."""
     unasked = [item for item in verdict.not_proven if item.code in left_out.UNASKED]
     if not unasked or verdict.is_steered:  # an update selects its tests itself
@@ -35,7 +35,7 @@ def further_tests(verdict: StoredVerdict) -> str:
     return words.joined(line, words.as_sentence(first.remedy))
 
 
-def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
+def _gaps(verdict: Verdict) -> Iterator[tuple[str, str]]:
     """Yield each gap with its remedy: skipped nodes, unselected tests, ungranted trials, and missing measurements."""
     reported_elsewhere = {RUN, *(test.id for test in verdict.counted_tests)}
     unselected: Counter[tuple[str, str]] = Counter()
@@ -59,7 +59,7 @@ def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
         yield _not_measured(unmeasured, verdict), ""
 
 
-def _gaps_of_selection(verdict: StoredVerdict, unselected: Counter[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+def _gaps_of_selection(verdict: Verdict, unselected: Counter[tuple[str, str]]) -> Iterator[tuple[str, str]]:
     """Yield each reason for which tests weren't selected, with its remedy. ``unselected`` counts them by both."""
     for (why, remedy), count in unselected.items():
         yield f"{counted(count, 'test')} {why}", remedy
@@ -68,7 +68,7 @@ def _gaps_of_selection(verdict: StoredVerdict, unselected: Counter[tuple[str, st
         yield "Tests that may reset the whole site didn't run", reset.remedy
 
 
-def _not_measured(measures: Sequence[str], verdict: StoredVerdict) -> str:
+def _not_measured(measures: Sequence[str], verdict: Verdict) -> str:
     """Return one line that names the measures without a figure, each kind once."""
     measured: set[str] = set()
     for test in verdict.counted_tests:

@@ -20,6 +20,8 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import CoverageMap, SiteAtEnd, Verdict
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.logbook.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
 from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
@@ -47,7 +49,6 @@ from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.single_test import details, has_details
 from pytest_pveha.results.report.statements import Statement, further, statements
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import CoverageMap, JudgedTest, SiteAtEnd, StoredVerdict
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, OPTIONAL, summarise
 from pytest_pveha.results.report.trend_chart import trend_chart
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
@@ -298,7 +299,7 @@ def _coverage(coverage_map: CoverageMap) -> dict[str, Any] | None:
     return {"rows": rows, "uncounted": coverage_map.uncounted}
 
 
-def _gate(verdict: StoredVerdict) -> dict[str, Any]:
+def _gate(verdict: Verdict) -> dict[str, Any]:
     """Return the template's variables for the readiness checks. One that only warned gets the warning's badge."""
     warning_codes = {finding.code for finding in verdict.gate_findings if not finding.counts}
     checks = []
@@ -341,7 +342,7 @@ def _second_signature(approval: RecordedApproval | None) -> str:
     return f"{approval.approved_by}, key {approval.key}, under the plan {approval.plan_digest}"
 
 
-def _drawn(verdict: StoredVerdict) -> str:
+def _drawn(verdict: Verdict) -> str:
     """Return the options that repeat the draw of the tests; empty if they weren't drawn."""
     campaign = verdict.campaign
     if campaign is None or not 0 < len(campaign.steps) < (campaign.scenarios or 0):

@@ -6,8 +6,10 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 from xml.etree import ElementTree
 
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, Unproven
+from pytest_pveha.results.report.values import read_test
 from pytest_pveha.terms.completeness import Completeness, State
 from pytest_pveha.terms.updates import HARMFUL, PROVEN, STATES, UNPROVEN
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, is_test, worst
@@ -49,7 +51,7 @@ def message(test: JudgedTest) -> str:
     return said
 
 
-def entries(verdict: StoredVerdict, failed_tests: Collection[str]) -> Iterator[Entry]:
+def entries(verdict: Verdict, failed_tests: Collection[str]) -> Iterator[Entry]:
     """Yield what pytest's own reports lack: above all, a failure for whatever rejects the site or leaves it dirty.
 
     Args:
@@ -68,15 +70,15 @@ def entries(verdict: StoredVerdict, failed_tests: Collection[str]) -> Iterator[E
             yield Entry(f"update[{row.node}]", "\n".join(lines))
 
 
-def entries_of_record(verdict: StoredVerdict, completeness: Completeness) -> Iterator[Entry]:
+def entries_of_record(verdict: Verdict, completeness: Completeness) -> Iterator[Entry]:
     """Yield a failure if the acceptance record rejects the site, although this run doesn't."""
     failed = [needed for needed in completeness.requirements if needed.state is State.FAILED]
     if failed and not _has_failed(verdict.verdict):
         reason = " ".join(f"{needed.label}: {needed.why}" for needed in failed)
-        yield _entry(JudgedTest.read({"id": "record", "verdict": "rejected", "reason": reason}), verdict)
+        yield _entry(read_test({"id": "record", "verdict": "rejected", "reason": reason}), verdict)
 
 
-def of_crashed_run(verdict: StoredVerdict) -> bytes:
+def of_crashed_run(verdict: Verdict) -> bytes:
     """Return the JUnit file that pytest couldn't write. The tests that weren't proven are skipped."""
     suites = ElementTree.Element("testsuites")
     suite = ElementTree.SubElement(suites, "testsuite", name="pytest")
@@ -107,16 +109,16 @@ def _needs_entry(test: JudgedTest) -> bool:
     return not test.is_accepted or test.id in (ALERTS, COME_BACK, END)  # these three exist only with a finding
 
 
-def _entry(test: JudgedTest, verdict: StoredVerdict) -> Entry:
+def _entry(test: JudgedTest, verdict: Verdict) -> Entry:
     failure = None if test.is_accepted else message(test)
     return Entry(test.id, failure, properties(test, simulated=verdict.simulated))
 
 
-def _reasons_of_run(verdict: StoredVerdict) -> list[Unproven]:
+def _reasons_of_run(verdict: Verdict) -> list[Unproven]:
     return [reason for reason in verdict.not_proven if reason.id == RUN]
 
 
-def _entry_of_run(verdict: StoredVerdict) -> Entry:
+def _entry_of_run(verdict: Verdict) -> Entry:
     """Return the failure for the findings that belong to no test or step."""
     reasons = _reasons_of_run(verdict)
     findings = [reason.finding for reason in reasons if reason.finding]

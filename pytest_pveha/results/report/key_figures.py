@@ -9,11 +9,12 @@ from typing import Final
 
 from pytest_pveha.judge.classic import NOT_TESTED
 from pytest_pveha.judge.rules import RULES
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.compared import day
 from pytest_pveha.results.report.stored_run import Baseline, StoredComparison, StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
-from pytest_pveha.results.report.values import Claim, worst_claims
+from pytest_pveha.results.report.values import worst_claims
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.pytest_ids import target_of
 from pytest_pveha.terms.updates import UPDATE
@@ -61,12 +62,12 @@ def key_figures(run: StoredRun) -> list[KeyFigure]:
     return [_with_past(figure, comparison) for figure in measured if figure.verdict != NOT_TESTED]
 
 
-def figures(verdict: StoredVerdict) -> dict[str, float]:
+def figures(verdict: Verdict) -> dict[str, float]:
     """Return the values of those figures by their names."""
     return {figure.name: figure.value for figure in _measured(verdict, {}) if figure.value is not None}
 
 
-def _measured(verdict: StoredVerdict, names: Mapping[str, str]) -> Iterator[KeyFigure]:
+def _measured(verdict: Verdict, names: Mapping[str, str]) -> Iterator[KeyFigure]:
     """Yield the run's key figures. A watched update has other ones than a run of tests."""
     tests = verdict.counted_tests
     if verdict.is_watched:

@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from pytest_pveha.results.report.values import Claim
+from pytest_pveha.judge.stored_tests import Claim
 
 _RANK: Final = {"accepted": 0, "rejected": 2}
 """Accepted claims come before all others, rejected ones after them."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.judge.stored_tests import JudgedTest
 
 _SENTENCES: Final = {
     "bmc": "Power was cut at the BMC.",

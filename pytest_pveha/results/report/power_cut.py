@@ -7,11 +7,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from pytest_pveha.judge.stored_tests import Claim, Phase
 from pytest_pveha.results.report import picture
 from pytest_pveha.results.report.answer import Answer
 from pytest_pveha.results.report.causes import GuestNames
 from pytest_pveha.results.report.picture import Bar, Lane, Mark, Picture
-from pytest_pveha.results.report.values import Claim, ClassicTest, Outcome, Phase
+from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.terms import durations
 
 _MOST_GUESTS: Final = 4

@@ -9,9 +9,9 @@ from markupsafe import Markup
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import LoadLine
 from pytest_pveha.results.report import svg, words
-from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.terms import durations, figures
 
 _PHASES: Final = {BEFORE: "Before the fault", DEGRADED: "OSD down, not yet out", REBUILDING: "During the rebuild"}

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from pytest_pveha.judge.measures.restores import MIB
+from pytest_pveha.judge.stored_verdict import GuestRestore, Restores, TierRestore
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import badge
-from pytest_pveha.results.report.stored_verdict import GuestRestore, Restores, TierRestore
 from pytest_pveha.terms import durations
 
 

@@ -14,9 +14,9 @@ from typing import Final
 from pytest_pveha.judge import classic, stand_ins
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.values import Claim, ClassicTest, Outcome, worst_claims
+from pytest_pveha.results.report.values import ClassicTest, Outcome, worst_claims
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.completeness import Completeness, State
 from pytest_pveha.terms.pytest_ids import target_of, without_target
@@ -208,7 +208,7 @@ def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
     test has failed without a figure that shows it.
     """
     result_word, claim, note = word_of_classic(row, progress), row.claim, _own_note(row)
-    if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
+    if claim and claim.verdict == Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure
     requirement = progress.classic(row.id) if progress else None
     if requirement:

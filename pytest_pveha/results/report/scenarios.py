@@ -15,11 +15,10 @@ from typing import Final
 from markupsafe import Markup
 
 from pytest_pveha.judge.slow_phase import only_late
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
 from pytest_pveha.results.report import margins, results, svg, words
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_test, worst
-from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import without_target
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall, Verdict
 from pytest_pveha.results.report import come_back, downtime, results, stalls, words
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import GuestStops, Outage, Stall, StoredVerdict
 from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
@@ -51,7 +51,7 @@ class Harm:
     """How many runs of earlier versions hit production without counting its stops."""
 
     @classmethod
-    def of(cls, verdict: StoredVerdict) -> Harm:
+    def of(cls, verdict: Verdict) -> Harm:
         return cls(verdict.stops, verdict.downtime, verdict.stalls)
 
 

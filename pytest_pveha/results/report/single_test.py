@@ -10,12 +10,11 @@ from typing import Any, Final, NamedTuple
 
 from markupsafe import Markup
 
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
 from pytest_pveha.results.report import badges, forecasts, margins, means, rebuild, results, svg, words
 from pytest_pveha.results.report.paths import matrix
-from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.timeline import AnswerGap, gaps, worst_probes
-from pytest_pveha.results.report.values import Claim, Phase
 from pytest_pveha.terms import durations
 
 _ANSWERING: Final = "application"

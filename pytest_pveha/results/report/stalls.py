@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.downtime import lasted, middle
-from pytest_pveha.results.report.stored_verdict import Stall
 from pytest_pveha.terms.durations import between
 
 BRIEF: Final = 5

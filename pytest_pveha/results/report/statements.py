@@ -8,8 +8,9 @@ from typing import Final
 
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, REQUIREMENTS, WARNING, Core, is_named
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import JudgedStatement, Verdict
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.stored_verdict import JudgedStatement, JudgedTest, StoredVerdict
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.left_out import RULED_OUT, UNASKED
 from pytest_pveha.terms.lists import listed
@@ -33,7 +34,7 @@ class Statement:
     """Whether the run has anything to say about it."""
 
 
-def statements(verdict: StoredVerdict) -> list[Statement]:
+def statements(verdict: Verdict) -> list[Statement]:
     """Return the statements: the worst first, and last those that the run didn't test."""
     tests = {test.id: test for test in verdict.tests}
     rows = [statement(row, tests) for row in verdict.requirements]

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_pveha.judge import classic
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
-from pytest_pveha.results.report.values import ClassicTest, Forecast, forecasts_of
+from pytest_pveha.results.report.values import ClassicTest, Forecast, forecasts_of, read_verdict
 from pytest_pveha.terms.completeness import Completeness, NextStep
 
 Json = Mapping[str, Any]
@@ -104,7 +104,7 @@ class Environment(Shape):
 class StoredRun:
     """All texts in it are printable."""
 
-    verdict: StoredVerdict
+    verdict: Verdict
     environment: Environment
     classics: Sequence[ClassicTest]
     forecasts: Sequence[Forecast]
@@ -117,7 +117,7 @@ class StoredRun:
         verdict = words.clean(verdict)
         known = Environment.from_json(words.clean(environment or {}))
         return cls(
-            verdict=StoredVerdict.read(verdict),
+            verdict=read_verdict(verdict),
             environment=known,
             classics=[ClassicTest.of(result) for result in classic.of_run(verdict)],
             forecasts=forecasts_of(verdict),

@@ -11,6 +11,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.judge import endings
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
 from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update, words
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
@@ -19,7 +21,6 @@ from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.results import ResultRow
 from pytest_pveha.results.report.stored_run import Environment, StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, Unproven
 from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
@@ -182,7 +183,7 @@ def _can_be_continued(steps: Sequence[NextStep]) -> bool:
     return any("--pveha-continue" in " ".join(step.commands) for step in steps)
 
 
-def _words_of_tests(verdict: StoredVerdict) -> list[str]:
+def _words_of_tests(verdict: Verdict) -> list[str]:
     if verdict.is_watched:
         return []
     return [results.word_of_test(test) for test in verdict.counted_tests if is_test(test.id)]
@@ -322,7 +323,7 @@ def _accepted(run: StoredRun, rows: Sequence[ClassicTest], tests: Sequence[str])
     return _passed(which, tests.count(results.PROVEN), len(tests), (), test_guests=on_test_guests)
 
 
-def _measured_test_guests(verdict: StoredVerdict) -> bool:
+def _measured_test_guests(verdict: Verdict) -> bool:
     """Return whether test guests stood in for production."""
     if not never_crashes(verdict.production.mode):
         return False
@@ -332,7 +333,7 @@ def _measured_test_guests(verdict: StoredVerdict) -> bool:
     return not measured.isdisjoint(verdict.production.test_guests)
 
 
-def _not_accepted(verdict: StoredVerdict, reasons: Sequence[VerdictReason]) -> str:
+def _not_accepted(verdict: Verdict, reasons: Sequence[VerdictReason]) -> str:
     """Return the sentence that explains a run that wasn't accepted: why it broke nothing, or its first cause."""
     tests = [test for test in verdict.counted_tests if is_test(test.id)]
     is_update = verdict.is_watched or verdict.is_steered
@@ -363,7 +364,7 @@ def _is_unfinished(test: JudgedTest) -> bool:
     return test.cause is not None and test.cause.code in _UNFINISHED
 
 
-def _causes(verdict: StoredVerdict, names: GuestNames) -> list[VerdictReason]:
+def _causes(verdict: Verdict, names: GuestNames) -> list[VerdictReason]:
     """Return the verdict's causes, the deciding one first: what is left broken, the whole run's, or a test's."""
     of_tests = causes([test for test in verdict.counted_tests if not _is_unfinished(test)], names)
     of_run = [_of_whole_run(item, names) for item in verdict.not_proven if item.id == RUN]
@@ -426,7 +427,7 @@ def _watched(run: StoredRun) -> Iterator[results.ResultRow]:
         yield results.ResultRow(key.name, results.word(key.verdict), key.figure, key.objective, f"Guests: {key.about}.")
 
 
-def _notes_of_own_tests(verdict: StoredVerdict) -> Iterator[str]:
+def _notes_of_own_tests(verdict: Verdict) -> Iterator[str]:
     """Yield what the site's own accepted tests didn't show, each sentence once."""
     tests_by_note: dict[str, set[str]] = {}
     for test in verdict.tests:
@@ -469,7 +470,7 @@ def warning_notes(main: Sequence[str], count: int) -> Iterator[str]:
         yield f"The following pages have {counted(more, 'more warning')}. Warnings don't change the result."
 
 
-def _facts(verdict: StoredVerdict, environment: Environment) -> dict[str, str]:
+def _facts(verdict: Verdict, environment: Environment) -> dict[str, str]:
     """Return label → value for page one's facts about the run, without the empty ones."""
     # the report is written before the seal, so it can't vouch for it
     signature = f"expected from {environment.signer}" if environment.signer else "none"
@@ -486,7 +487,7 @@ def _facts(verdict: StoredVerdict, environment: Environment) -> dict[str, str]:
     return {name: value for name, value in facts.items() if value}
 
 
-def _afterwards(verdict: StoredVerdict) -> str:
+def _afterwards(verdict: Verdict) -> str:
     if verdict.is_watched and verdict.left.differences:
         return "changed by the update"
     if verdict.left.differences or verdict.verdict == "dirty":

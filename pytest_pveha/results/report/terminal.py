@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.open_runs import open_changes, open_faults
 from pytest_pveha.results.report import (
@@ -19,7 +20,6 @@ from pytest_pveha.results.report.causes import VerdictReason
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.results.report.summary import OPTIONAL, Summary, summarise
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
@@ -231,7 +231,7 @@ def by_hand(lines: Iterable[Line], inventory: str) -> list[str]:
     return [*steps, words.clean(f"  then, before any other run: pveha heal --inventory {shell_word(inventory)}")]
 
 
-def _simulated(verdict: StoredVerdict) -> str:
+def _simulated(verdict: Verdict) -> str:
     return " (SIMULATED)" if verdict.simulated else ""
 
 

@@ -1,4 +1,4 @@
-"""The claims, forecasts and classic tests of a stored verdict as typed values, for page one and for the record."""
+"""A stored verdict as page one and the record read it: printable, and with its forecasts and classic tests."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ from typing import Any
 from pytest_pveha.judge import caveats, shown_on_nodes
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.classic import ClassicOutcome
+from pytest_pveha.judge.stored_come_back import GuestComeBack, InTime
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.logbook.shape import Omitted, Shape, model
-from pytest_pveha.terms import figures
+from pytest_pveha.results.report import words
 
 Json = Mapping[str, Any]
 
@@ -51,88 +53,16 @@ class Outcome(StrEnum):
         return self in (Outcome.NOT_APPLICABLE, Outcome.WAIVED)
 
 
-@model
-class Bounds(Shape):
-    """A measured value. It lies between ``low`` and ``high``; ``censored`` means that no end was seen."""
-
-    value: float | None = None
-    low: float | None = None
-    high: float | None = None
-    censored: bool = False
+def read_verdict(stored: Json) -> Verdict:
+    """Return the content of a verdict.json of any version, with printable texts and with its tests' caveats."""
+    others = dict(stored)
+    tests = [read_test(test) for test in others.pop("tests", ())]
+    return replace(Verdict.from_json(words.clean(others)), tests=tests)
 
 
-@model
-class Claim(Shape):
-    """A measurement with its bounds and its objective."""
-
-    measure: str = ""
-    subject: str = ""
-    value: float | None = None
-    low: float | None = None
-    high: float | None = None
-    unit: str = ""
-    censored: bool = False
-    op: Omitted[str] = ""
-    objective: float | None = None
-    verdict: str = Outcome.INCONCLUSIVE.value
-    downtime: Omitted[Bounds | None] = None
-    test_guest: Omitted[bool] = False
-    observed: Omitted[str] = ""
-    """What its probes saw, such as ``port``. Only report.html knows this, from the journal."""
-
-    @property
-    def outcome(self) -> Outcome:
-        return Outcome.of(self.verdict)
-
-    @property
-    def stored(self) -> Json:
-        """Its object in verdict.json, which ``terms.figures`` puts into words."""
-        return self.to_json()
-
-    @property
-    def of_test_guest(self) -> bool:
-        return self.test_guest
-
-    @property
-    def figure(self) -> str:
-        return figures.figure(self.stored)
-
-    @property
-    def error(self) -> str:
-        return figures.error(self.stored)
-
-    @property
-    def objective_text(self) -> str:
-        return figures.objective(self.stored)
-
-    def statement(self, *, exact: bool = False) -> str:
-        """Return its value, error bounds and objective in words."""
-        return figures.statement(self.stored, exact=exact)
-
-    @property
-    def strain(self) -> tuple[int, float]:
-        """A sort key that grows with the distance past the objective."""
-        return figures.strain(self.stored)
-
-    @property
-    def felt(self) -> Claim | None:
-        """How long its guest was down for its users; None if that is unknown."""
-        downtime = figures.felt(self.stored)
-        return Claim.from_json(downtime) if downtime else None
-
-    @property
-    def is_minimum(self) -> bool:
-        return figures.direction(self.stored) == "at_least"
-
-    @property
-    def at_worst(self) -> float:
-        return float("inf") if self.high is None else self.high
-
-    def may_miss(self, limit: float) -> bool:
-        """Return whether any part of the measured interval lies beyond the limit."""
-        if self.is_minimum:
-            return self.low is None or self.low < limit
-        return self.at_worst > limit
+def read_test(stored: Json) -> JudgedTest:
+    """Return a test of verdict.json with printable texts and with its caveats."""
+    return replace(JudgedTest.from_json(words.clean(stored)), caveats=caveats.caveats_of(stored))
 
 
 def worst_claims(claims: Iterable[Claim]) -> list[tuple[Claim, int]]:
@@ -147,28 +77,9 @@ def worst_claims(claims: Iterable[Claim]) -> list[tuple[Claim, int]]:
     return [(max(group, key=lambda claim: claim.strain), len(group)) for group in by_measure.values()]
 
 
-@model
-class Phase(Shape):
-    """A moment of a recovery, in seconds after the fault. The true value lies between ``low`` and ``high``."""
-
-    name: str = ""
-    start: float = 0.0
-    low: float = 0.0
-    high: float = 0.0
-    source: str = ""
-
-
-class InTime(StrEnum):
-    YES = "yes"
-    NO = "no"
-    MAYBE = "maybe"
-    ONLY_AGENT = "agent"
-    UNKNOWN = "unknown"
-
-
 @dataclass(frozen=True, slots=True)
 class Forecast:
-    """A run's answer to "Would it come back?" for one guest."""
+    """A run's answer to "Would it come back?" for one guest, which a record may restate. See ``GuestComeBack``."""
 
     sid: str
     name: str
@@ -176,22 +87,16 @@ class Forecast:
     outcome: Outcome
     in_time: InTime
     nodes: tuple[str, ...]
-    """Where HA would start it."""
     why: str
-    """Why it would or may stay down, as a clause."""
     doubt: str
-    """A failure of that run that concerns the guest."""
     shown: Mapping[str, str]
-    """What it needs on those nodes → whether that was seen to work."""
     boot: Timed | None
     expected: tuple[float, float] | None
-    """The least and the most seconds until it would respond; None if it would stay down."""
     rto: float | None
     uses: tuple[str, ...]
     hosts: tuple[str, ...]
     settings: Mapping[str, str]
     waits: float | None
-    """These four are as in ``GuestOutlook``; each is empty if the run didn't record it."""
     stored: Json = field(compare=False, repr=False)
     stale: str | None = None
     """In a record: why it no longer holds."""
@@ -200,39 +105,38 @@ class Forecast:
     start_unseen: bool = False
     late_mounts: int = 0
     lacks_memory: int = 0
-    """The bytes that its recovery node lacks, unless the guest was seen to come back there."""
     came_back_lacking: int = 0
-    """The bytes that its recovery node lacked, if the guest came back there all the same."""
 
     @classmethod
-    def from_json(cls, row: Json) -> Forecast:
-        boot = Timed.from_json(row["boot"]) if row["boot"] else None
-        outcome, in_time = Outcome.of(row["result"]), InTime(row["in_time"])
-        if in_time is InTime.YES and boot is not None and not boot.ended:  # before 0.6, an agent's response was enough
+    def from_json(cls, stored: Json) -> Forecast:
+        row = GuestComeBack.from_json(stored)
+        outcome, in_time = Outcome.of(row.result), InTime(row.in_time)
+        # before 0.6, an agent's response was enough
+        if in_time is InTime.YES and row.boot is not None and not row.boot.ended:
             in_time = InTime.ONLY_AGENT
             outcome = Outcome.IN_PART if outcome is Outcome.ACCEPTED else outcome
         return cls(
-            sid=row["guest"],
-            name=row["name"],
-            ha=row["ha"],
+            sid=row.guest,
+            name=row.name,
+            ha=row.ha,
             outcome=outcome,
             in_time=in_time,
-            nodes=tuple(row["nodes"]),
-            why=row["why"],
-            doubt=row["doubt"],
-            shown=row["shown"],
-            boot=boot,
-            expected=(row["expected"][0], row["expected"][1]) if row["expected"] else None,
-            rto=row["rto"],
-            uses=tuple(row.get("uses", ())),
-            hosts=tuple(row.get("hosts", ())),
-            settings=row.get("settings", {}),
-            waits=row.get("waits"),
-            late_mounts=row.get("late_mounts", 0),
-            start_unseen=row.get("start_unseen", False),
-            lacks_memory=row.get("lacks_memory", 0),
-            came_back_lacking=row.get("came_back_lacking", 0),
-            stored=row,
+            nodes=tuple(row.nodes),
+            why=row.why,
+            doubt=row.doubt,
+            shown=row.shown,
+            boot=row.boot,
+            expected=(row.expected[0], row.expected[1]) if row.expected else None,
+            rto=row.rto,
+            uses=tuple(row.uses),
+            hosts=tuple(row.hosts),
+            settings=row.settings or {},
+            waits=row.waits,
+            late_mounts=row.late_mounts,
+            start_unseen=row.start_unseen,
+            lacks_memory=row.lacks_memory,
+            came_back_lacking=row.came_back_lacking,
+            stored=stored,
         )
 
     def to_json(self) -> dict[str, Any]:

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
+from pytest_pveha.judge.stored_verdict import TimeSpent, Verdict
 from pytest_pveha.results.report import badges, coverage, means, results, words
 from pytest_pveha.results.report.statements import further, statements
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, TimeSpent
-from pytest_pveha.results.report.values import Claim, worst_claims
+from pytest_pveha.results.report.values import worst_claims
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.left_out import UNASKED
 from pytest_pveha.terms.pytest_ids import target_of
@@ -18,11 +19,11 @@ _COLUMN: Final = 14
 _SHOWN: Final = 5
 
 
-def detail_lines(verdict: StoredVerdict) -> list[str]:
+def detail_lines(verdict: Verdict) -> list[str]:
     return [line.replace("\n", " ").rstrip() for line in _details(verdict)]
 
 
-def _details(verdict: StoredVerdict) -> Iterator[str]:
+def _details(verdict: Verdict) -> Iterator[str]:
     """Yield the lines of the verbose report: the time spent, the gate, each test, and what is proven or left out."""
     if verdict.time:
         yield _time_spent(verdict.time)
@@ -50,7 +51,7 @@ def _time_spent(spent: TimeSpent) -> str:
     return f"{text} ({spent.tool_added_percent:g} % of the time spent waiting and watching)"
 
 
-def _gate(verdict: StoredVerdict) -> Iterator[str]:
+def _gate(verdict: Verdict) -> Iterator[str]:
     """Yield the gate's result, and each readiness check that didn't pass, unless it only warns."""
     yield _row(results.word(verdict.gate.verdict), "readiness checks before the first fault")
     counting = {finding.code for finding in verdict.gate_findings if finding.counts}
@@ -97,7 +98,7 @@ def _claim(claim: Claim) -> str:
     return f"{words.measure(claim.measure)} of {words.subject(claim, {})} {claim.statement()}"
 
 
-def _not_proven(verdict: StoredVerdict) -> Iterator[str]:
+def _not_proven(verdict: Verdict) -> Iterator[str]:
     """Yield what else isn't proven, apart from tests that have their own lines or weren't asked for."""
     listed_tests = {test.id for test in verdict.tests if test.id != GATE}
     left = [item for item in verdict.not_proven if item.id not in listed_tests and item.code not in UNASKED]
@@ -107,7 +108,7 @@ def _not_proven(verdict: StoredVerdict) -> Iterator[str]:
         yield f"  {'the run as a whole' if item.id == RUN else item.id}: {item.reason}"
 
 
-def _statements(verdict: StoredVerdict) -> Iterator[str]:
+def _statements(verdict: Verdict) -> Iterator[str]:
     """Yield the statements with their results. Those without any share a line."""
     rows = statements(verdict)
     if rows:
@@ -127,7 +128,7 @@ def _statements(verdict: StoredVerdict) -> Iterator[str]:
         yield f"  {sentence}"
 
 
-def _coverage(verdict: StoredVerdict) -> Iterator[str]:
+def _coverage(verdict: Verdict) -> Iterator[str]:
     """Yield the faults that were tried so far, and the runs that don't count, under one heading."""
     lines = coverage.lines(verdict.coverage)
     if lines or verdict.coverage.uncounted:
@@ -138,7 +139,7 @@ def _coverage(verdict: StoredVerdict) -> Iterator[str]:
         yield f"  not counted: {run.run}: {run.reason}"
 
 
-def _simulated(verdict: StoredVerdict) -> str:
+def _simulated(verdict: Verdict) -> str:
     return " (SIMULATED)" if verdict.simulated else ""
 
 

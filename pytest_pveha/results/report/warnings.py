@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.verdicts import GATE
 
@@ -44,7 +44,7 @@ class _Warned(NamedTuple):
     finding: Finding
 
 
-def warnings(verdict: StoredVerdict, names: Mapping[str, str]) -> list[WarningGroup]:
+def warnings(verdict: Verdict, names: Mapping[str, str]) -> list[WarningGroup]:
     """Return the warnings by their codes, the most telling first."""
     found = []
     for test in verdict.tests:

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from pytest_pveha.judge.stored_verdict import UpdateMove, UpdateReboot, Verdict, WatchedUpdate
 from pytest_pveha.logbook.kinds import NodeUpdate
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.stored_verdict import Move, Reboot, StoredVerdict, WatchedUpdate
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.updates import CLEAN, DONE, MAIN_PARTS, PROVEN, RESET, STATES
@@ -43,7 +43,7 @@ class UpdatedNode:
         return ", ".join([*counts, *(item for item in self.proof if " (" not in item)])
 
 
-def updated_nodes(verdict: StoredVerdict) -> list[UpdatedNode]:
+def updated_nodes(verdict: Verdict) -> list[UpdatedNode]:
     """Return a row for each node; none if the run steered no update."""
     nodes = []
     for row in verdict.updated_nodes:
@@ -60,7 +60,7 @@ def result_of(row: NodeUpdate) -> str:
     return state
 
 
-def finished(verdict: StoredVerdict) -> str:
+def finished(verdict: Verdict) -> str:
     """Return the sentence of an accepted run of ``pveha update``."""
     nodes: dict[str, list[str]] = {}
     for row in updated_nodes(verdict):
@@ -77,7 +77,7 @@ def _versions(before: Mapping[str, str], after: Mapping[str, str] | None) -> tup
     return tuple(map(told, sorted(before, key=lambda part: part not in MAIN_PARTS)))
 
 
-def steps(verdict: StoredVerdict, names: Mapping[str, str]) -> tuple[UpdateStep, ...]:
+def steps(verdict: Verdict, names: Mapping[str, str]) -> tuple[UpdateStep, ...]:
     """Return the update's reboots and moves in their order; none if the run watched no update."""
     update = verdict.update or WatchedUpdate()
     timed_texts = [(row.at or "", _reboot(row)) for row in update.reboots]
@@ -85,7 +85,7 @@ def steps(verdict: StoredVerdict, names: Mapping[str, str]) -> tuple[UpdateStep,
     return tuple(UpdateStep(at.partition("T")[2].removesuffix("Z"), text) for at, text in sorted(timed_texts))
 
 
-def _reboot(row: Reboot) -> str:
+def _reboot(row: UpdateReboot) -> str:
     node = f"{row.node} (CRM master)" if row.role == "crm-master" else row.node
     how = _HOW.get(row.shutdown, "rebooted or was reset")
     if not row.low:
@@ -93,7 +93,7 @@ def _reboot(row: Reboot) -> str:
     return f"{node} {how}, and was away for {durations.between(row.low, row.high)}"
 
 
-def _move(row: Move) -> str:
+def _move(row: UpdateMove) -> str:
     """Return one move of a guest during the update, as a clause."""
     guest, source, target = row.guest, row.from_, row.to
     took = "" if row.seconds is None else f" in {durations.length(row.seconds)}"

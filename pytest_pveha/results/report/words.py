@@ -13,7 +13,7 @@ from pytest_pveha.terms.pytest_ids import file_of, without_target
 
 if TYPE_CHECKING:
     from pytest_pveha.judge.registry import Definition
-    from pytest_pveha.results.report.values import Claim
+    from pytest_pveha.judge.stored_tests import Claim
 
 GUEST = re.compile(r"\b(vm|ct):\d+\b")
 """A guest's id in a text."""
@@ -93,14 +93,6 @@ def moment(text: str | None) -> str:
 def on_site_clock(text: str | None, *, simulated: bool) -> str:
     """Return a moment of the journal. A simulated site has its own date, which differs from that of the record."""
     return f"{moment(text)} (virtual time)" if simulated else moment(text)
-
-
-def between(started: str | None, finished: str | None) -> float | None:
-    """Return the seconds between two UTC moments; None if one is missing or invalid."""
-    try:
-        return (datetime.fromisoformat(finished or "") - datetime.fromisoformat(started or "")).total_seconds()
-    except (ValueError, TypeError):  # TypeError: one with a zone, one without
-        return None
 
 
 def capital(text: str) -> str:

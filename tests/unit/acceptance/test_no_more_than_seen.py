@@ -14,8 +14,9 @@ from pytest_pveha.acceptance.page_one import page_one
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
 from pytest_pveha.judge.classic import RESTORE
+from pytest_pveha.judge.stored_tests import Phase
 from pytest_pveha.logbook.kinds import RecordedConsent, Timed
-from pytest_pveha.results.report.values import Outcome, Phase
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.opening import recorded_consent
 from pytest_pveha.run.plan import proves
 from pytest_pveha.terms.finding import Code

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 from pytest_pveha.acceptance.document import document
+from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.results.report.stalls import in_short
-from pytest_pveha.results.report.stored_verdict import Stall
 
 
 def test_a_long_stall_is_on_the_first_page_and_in_a_table(lab) -> None:

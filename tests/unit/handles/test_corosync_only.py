@@ -87,5 +87,5 @@ def test_the_gate_is_said_to_be_open_only_by_what_was_asked(others: list[str], g
     """Checks about Proxmox are listed as not proven, and alone they open no gate."""
     checks = [{"id": "x", "title": "HA is armed", "answer": each, "saw": "."} for each in ("not_there", *others)]
     verdict = judge([Line(1, 0, "", 0, 0, "gate", None, {"checks": checks})])
-    assert verdict.gate == gate
-    assert ("HA is armed", ".") in verdict.not_proven
+    assert verdict.gate.verdict == gate
+    assert ("HA is armed", ".") in [(part.id, part.reason) for part in verdict.not_proven]

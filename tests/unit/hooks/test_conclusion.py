@@ -10,7 +10,7 @@ import pytest
 
 from pytest_pveha.errors import Interrupted
 from pytest_pveha.hooks.conclusion import how_to_boot_old_kernel, site_afterwards
-from pytest_pveha.judge.verdict import SiteAtEnd
+from pytest_pveha.judge.stored_verdict import SiteAtEnd
 from pytest_pveha.logbook.kinds import NodeUpdate
 from pytest_pveha.run.ending import Ending
 from tests.support.journal_builder import accepted_run, chained

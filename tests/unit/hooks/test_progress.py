@@ -12,11 +12,12 @@ import pytest
 
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.judge.caveats import Caveat
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import GateCheck, GateLine
 from pytest_pveha.results.report.junit import PROPERTY, properties
 from pytest_pveha.results.report.plan import rejection_lines
-from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import read_test
 from pytest_pveha.terms.finding import Finding
 
 
@@ -101,7 +102,7 @@ def judged(verdict: str, *claims: tuple[str, float, str]) -> JudgedTest:
         {**same, "measure": name, "verdict": word, **dict.fromkeys(("value", "low", "high"), value)}
         for name, value, word in claims
     ]
-    return JudgedTest.read({"id": "a.py::test_power_loss[other-1]", "verdict": verdict, "claims": rows})
+    return read_test({"id": "a.py::test_power_loss[other-1]", "verdict": verdict, "claims": rows})
 
 
 def test_each_finished_test_keeps_a_line_with_its_main_figure() -> None:

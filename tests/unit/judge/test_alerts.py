@@ -19,7 +19,8 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles.monitoring import Alert, Monitoring
 from pytest_pveha.handles.wire.alertmanager import alerts_in
-from pytest_pveha.judge.verdict import Verdict, judge
+from pytest_pveha.judge.stored_verdict import Verdict
+from pytest_pveha.judge.verdict import judge
 from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
@@ -174,7 +175,7 @@ def test_planned_work_needs_no_alert_unless_the_site_expects_one() -> None:
 def test_a_short_fault_is_not_proven_and_decides_nothing() -> None:
     verdict = judged(lasts=30)
     assert (result(verdict), verdict.exit_code) == (SHORT, 0)
-    assert [name for name, _ in verdict.unproven] == ["the alert for power cut"]
+    assert [part.id for part in verdict.not_proven] == ["the alert for power cut"]
     assert verdict.requirements[-1].verdict == "not proven"
     assert result(judged(DOWN, lasts=30)) == ACCEPTED
     assert result(judged(replace(DOWN, since=80), lasts=30)) == SHORT

@@ -13,6 +13,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.records import TestFacts
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.levels import Levels
@@ -64,7 +65,7 @@ def unplugged(begin: float, end: float, *more: Entry, saw: str = "no answer") ->
     return facts(*probed(VICTIM, *victim), *probed(BYSTANDER, (begin, end)), *nodes, *more)
 
 
-def judged(test: TestFacts) -> one_test.TestVerdict:
+def judged(test: TestFacts) -> JudgedTest:
     return one_test.judged(test, RULES, Levels())
 
 

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from pytest_pveha.judge.come_back import _recovered_on
-from pytest_pveha.judge.forecasts import ForecastCheck, GuestCheck
+from pytest_pveha.judge.forecasts import result_of_guest
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured, updated
+from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.judge.stored_tests import FaultForecast, GuestForecast, JudgedTest
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import (
     BootLine,
@@ -27,7 +28,7 @@ from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.values import InTime, Outcome, forecasts_of
+from pytest_pveha.results.report.values import Outcome, forecasts_of
 from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from tests.support.journal_builder import (
     TEST,
@@ -445,6 +446,6 @@ def test_a_lack_of_memory_neither_proves_a_guest_nor_rejects_the_run() -> None:
 
 @pytest.mark.parametrize(("responded", "nodes"), [((150, 151), {DB: {"pve2"}}), ((150, None), {}), (None, {})])
 def test_only_a_response_shows_that_a_guest_came_back(responded: Any, nodes: dict[str, set[str]]) -> None:
-    guest = GuestCheck(DB, ["pve2"], (120, 155), None, "pve2", (130, 131), responded)
-    tests: Any = [SimpleNamespace(forecasts=[ForecastCheck("f1", ["pve1"], [guest])])]
+    guest = GuestForecast(DB, ["pve2"], (120, 155), None, "pve2", (130, 131), responded)
+    tests = [JudgedTest(forecasts=[FaultForecast("f1", ["pve1"], [replace(guest, result=result_of_guest(guest))])])]
     assert _recovered_on(tests) == nodes

@@ -8,7 +8,8 @@ import pytest
 
 from pytest_pveha.judge.claims import ClaimVerdict
 from pytest_pveha.judge.measured import Measured
-from pytest_pveha.judge.one_test import VAGUE, TestVerdict, _was_never_seen_down, _without_moot
+from pytest_pveha.judge.one_test import VAGUE, _was_never_seen_down, _without_moot, verdict_on
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.verdict import EMPTY, dump, judge
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
@@ -35,7 +36,7 @@ def audit(*findings: Finding) -> Entry:
     return Entry("audit", data, TEST)
 
 
-def the_test(entries: list[Entry]) -> TestVerdict:
+def the_test(entries: list[Entry]) -> JudgedTest:
     (found,) = (test for test in judge(chained(entries)).tests if test.id == TEST)
     return found
 
@@ -44,7 +45,7 @@ def the_test(entries: list[Entry]) -> TestVerdict:
     ("findings", "verdict"), [([DIRTY], "dirty"), ([REJECTED], "rejected"), ([REJECTED, DIRTY], "dirty")]
 )
 def test_a_dirty_site_outranks_a_rejection_but_does_not_hide_it(findings: list[Finding], verdict: str) -> None:
-    test = TestVerdict.of(TEST, "", findings)
+    test = verdict_on(TEST, "", findings)
     assert test.verdict == verdict
     assert [test.reason.count(finding.headline) for finding in findings] == [1] * len(findings)
     assert ("also found" in test.reason) == (len(findings) == 2)
@@ -67,7 +68,7 @@ def test_the_gate_is_a_result_only_if_the_sites_design_rules_a_test_out(why: Fin
     is_ruled_out = why.code == left_out.RULED_OUT.name
     test = the_test(entries)
     assert (test.verdict, WARNING.code in [found.code for found in test.findings]) == ("not applicable", is_ruled_out)
-    assert (EMPTY.name in [found.code for _, found in judge(chained(entries)).unproven]) is not is_ruled_out
+    assert (EMPTY.name in [part.code for part in judge(chained(entries)).not_proven]) is not is_ruled_out
 
 
 PAUSE = ClaimVerdict("downtime", "vm:101", Measured(1, 0, VAGUE, "s"), "s", "at_most", 1, "inconclusive")

@@ -5,7 +5,6 @@ import pytest
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.results.report import downtime
-from pytest_pveha.results.report.stored_verdict import Outage
 from pytest_pveha.terms.move_harm import SILENCED
 from tests.support.journal_builder import (
     HOME,
@@ -45,9 +44,9 @@ def test_the_outage_has_the_boot_or_says_that_it_was_longer(watched, bounds, sai
     evacuation = step("evacuation[pve2]", ON_PVE2, *stay, read_processes("pve2", -20, 60), shutdown)
     start = step("start[pve2]", *runs(SID, "pve2", 640), *(seen(RESPONDS, *look) for look in watched))
     (row,) = guest_outages(gather(chained([run_open(), *evacuation, *start])))
-    assert (row["low"], row["high"]) == bounds
-    assert downtime.lasted(Outage.from_json(row)) == said
-    assert downtime.length([Outage.from_json(row)]).startswith("at least") == said.startswith("at least")
+    assert (row.low, row.high) == bounds
+    assert downtime.lasted(row) == said
+    assert downtime.length([row]).startswith("at least") == said.startswith("at least")
 
 
 def left_open(kind: str) -> Entry:
@@ -70,7 +69,7 @@ def test_the_time_in_which_the_site_was_unreachable_is_no_certain_downtime(stop,
     looks = [read_processes("pve2", -20, 60), unreachable(70, 3600)]
     evacuation = step("evacuation[pve2]", ON_PVE2, *stop, *looks, silenced)
     (row,) = guest_outages(gather(chained([run_open(), *evacuation, *left])))
-    assert (row["low"], row["high"]) == (20, None)
+    assert (row.low, row.high) == (20, None)
 
 
 @pytest.mark.parametrize(
@@ -87,4 +86,4 @@ def test_a_guest_that_is_left_down_counts_as_down_while_we_see_that(kind, proces
     evacuation = step("evacuation[pve2]", ON_PVE2, *runs(SID, "pve2", -20, 40), read_processes("pve2", -20, 60))
     start = step("start[pve2]", *runs(SID, "pve2", *process), read_processes("pve2", 600, 900), unreachable(910, 3600))
     (row,) = guest_outages(gather(chained([run_open(), *evacuation, *start, left_open(kind)])))
-    assert (row["low"], row["high"]) == bounds
+    assert (row.low, row.high) == bounds

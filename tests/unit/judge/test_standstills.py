@@ -53,5 +53,5 @@ def test_an_outage_may_have_been_longer_by_the_lost_time() -> None:
     (awake,) = judge(chained(accepted_run())).downtime
     verdict = judge(asleep(accepted_run()))
     (outage,) = verdict.downtime
-    assert (outage["low"], outage["high"]) == (awake["low"], pytest.approx(awake["high"] + 55.5))
-    assert not any(row["complete"] for row in verdict.stops)
+    assert (outage.low, outage.high) == (awake.low, pytest.approx(awake.high + 55.5))
+    assert not any(row.complete for row in verdict.stops)

@@ -13,7 +13,8 @@ import pytest
 from pytest_pveha.cli.named_tests import suite_tests
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.rules import SINCE
-from pytest_pveha.judge.statements import REQUIREMENTS, Answered, Requirement, answers, is_named
+from pytest_pveha.judge.statements import REQUIREMENTS, Requirement, answers, is_named
+from pytest_pveha.judge.stored_verdict import JudgedStatement, ListedResult
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import ClaimLine, GateCheck, HistoryLine, PathLine, RunOpen
 from pytest_pveha.logbook.rules import RULES
@@ -63,7 +64,7 @@ WHOLE = Requirement("x", "Does x hold?", ("a/test_x.py",))
 BOTH = Requirement("x", "Does x hold?", ("a/test_x.py::test_one", "a/test_x.py::test_two"))
 
 
-def asked(one: Requirement, *tests: Had, facts: RunFacts | None = None) -> Answered:
+def asked(one: Requirement, *tests: Had, facts: RunFacts | None = None) -> JudgedStatement:
     """The answer to that one question."""
     (answer,) = answers(tests, facts or RunFacts(), (one,))
     return answer
@@ -138,7 +139,7 @@ EACH_NODE = Requirement("n", "Each node?", ("a/test_x.py",), "nodes", ("a/test_x
 
 def tried(
     one: Requirement, *subjects: str, earlier: Sequence[object] = (), rules: int = RULES, **found: Any
-) -> Answered:
+) -> JudgedStatement:
     """The answer after accepted tests with a fault of each of these nodes or guests."""
     tests = {}
     for name in subjects:
@@ -250,7 +251,7 @@ def test_the_answers_come_from_the_journal_alone() -> None:
     verdict = judge(chained(accepted_run()))
     rows = {row.id: row for row in verdict.requirements}
     assert list(rows) == [one.id for one in REQUIREMENTS if not one.newer]
-    assert rows["hard-failure"].tests == ((TEST, "accepted"),)
+    assert rows["hard-failure"].tests == (ListedResult(TEST, "accepted"),)
     assert rows["hard-failure"].verdict == "not proven"  # a crash and a hang were not in it
     assert rows["watchdog"].tests == ()
 

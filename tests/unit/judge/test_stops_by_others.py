@@ -5,7 +5,7 @@ import pytest
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.results.report import downtime
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
+from pytest_pveha.results.report.values import read_verdict
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, seen, task
 
 WORKER = "vm:902"
@@ -57,6 +57,6 @@ def test_people_read_only_what_the_run_cost():
         "stops": [{"guest": WORKER, "crashes": 2, "restarts": 1, "by_others": {"crashes": 1, "restarts": 1}}],
         "downtime": [{"low": 200, "by_others": True}, {"low": 30}],
     }
-    stored = StoredVerdict.read(verdict)
+    stored = read_verdict(verdict)
     assert [(row.ours.crashes, row.ours.restarts) for row in stored.stops] == [(1, 0)]
     assert [outage.low for outage in downtime.ours(stored.downtime)] == [30]

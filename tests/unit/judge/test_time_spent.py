@@ -58,5 +58,5 @@ def test_shares_are_never_negative(whole: float, waited: int, watched: int) -> N
     """Whatever a journal claims, the tool's part is no credit."""
     found = spent(facts(whole, waited=waited, watched=watched))
     assert found is not None
-    assert found.added >= 0
-    assert (found.percent is None) == (waited + watched == 0)
+    assert found.tool_added >= 0
+    assert (found.tool_added_percent is None) == (waited + watched == 0)

@@ -108,7 +108,7 @@ def test_an_agent_on_an_isolated_node_shows_no_certain_outage_before_the_reset(m
     gathered.tests[TEST].faults[0].means = means
     gathered.tests[TEST].faults[0].healed_at = ns(150)
     (row,) = guest_outages(gathered)
-    assert (row["low"], row["high"]) == pytest.approx((low, 140), abs=1.5)
+    assert (row.low, row.high) == pytest.approx((low, 140), abs=1.5)
     measured = judge_downtime(gathered.tests[TEST], SID, {})
     assert (measured.low, measured.high) == pytest.approx((low, 140), abs=1.5)
 
@@ -121,6 +121,6 @@ def test_an_agent_behind_a_frozen_api_shows_no_certain_outage_before_the_reset(u
     gathered.tests[TEST].faults[0].params = {"node": "pve1", "units": ["watchdog-mux", unit]}
     gathered.tests[TEST].faults[0].healed_at = ns(150)
     (row,) = guest_outages(gathered)
-    assert (row["low"], row["high"]) == pytest.approx((low, 140), abs=1.5)
+    assert (row.low, row.high) == pytest.approx((low, 140), abs=1.5)
     measured = judge_downtime(gathered.tests[TEST], SID, {})
     assert (measured.low, measured.high) == pytest.approx((low, 140), abs=1.5)

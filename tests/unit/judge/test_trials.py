@@ -34,9 +34,10 @@ def test_only_a_failure_counts_against_the_site(outcomes, verdict, codes):
 
 
 def test_trials_alone_prove_no_run():
-    assert EMPTY.name in [why.code for _, why in judged("passed").unproven]
+    assert EMPTY.name in [part.code for part in judged("passed").not_proven]
 
 
 def test_trial_without_consent_is_named():
     row = left_out.row(STEP, "", left_out.NOT_GRANTED(kind="guest-trials"))
-    assert dict(judge(chained([run_open(not_asked=[row])])).unproven)[STEP].code == left_out.NOT_GRANTED.name
+    codes = {part.id: part.code for part in judge(chained([run_open(not_asked=[row])])).not_proven}
+    assert codes[STEP] == left_out.NOT_GRANTED.name

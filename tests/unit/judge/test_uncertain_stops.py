@@ -33,9 +33,7 @@ def test_only_a_guests_own_task_proves_a_clean_restart_if_the_watchdog_cut_the_s
     gathered = gather(journals.journal("defects/reboot-trips-watchdog"))
 
     def counts():
-        return next(
-            (row["restarts"], row["complete"]) for row in guest_stops.guest_stops(gathered) if row["guest"] == SID
-        )
+        return next((row.restarts, row.complete) for row in guest_stops.guest_stops(gathered) if row.guest == SID)
 
     assert counts() == (1, True)
     for test in guest_outages.broken_tests(gathered).values():

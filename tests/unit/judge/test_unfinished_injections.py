@@ -13,6 +13,6 @@ def test_crashes_and_outages_count_without_the_line_of_the_injection():
     lines, unwritten = journals.journal("defects/slow-recovery"), (FaultInject.KIND, FaultEffect.KIND)
     whole = gather(lines)
     cut = gather([replace(line, kind=Note.KIND, data={}) if line.kind in unwritten else line for line in lines])
-    assert any(row["crashes"] for row in guest_stops(whole))
+    assert any(row.crashes for row in guest_stops(whole))
     assert guest_stops(cut) == guest_stops(whole)
-    assert {row["cause"] for row in guest_outages(cut)} == {row["cause"] for row in guest_outages(whole)} >= {"fault"}
+    assert {row.cause for row in guest_outages(cut)} == {row.cause for row in guest_outages(whole)} >= {"fault"}

@@ -9,11 +9,14 @@ from typing import Any
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
+from jsonschema import ValidationError
 
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.timeline import timelines
-from pytest_pveha.judge.verdict import Verdict, dump, exit_code, judge
-from pytest_pveha.logbook.kinds import KINDS, TakeoverTurn
+from pytest_pveha.judge.verdict import dump, judge
+from pytest_pveha.logbook.kinds import KINDS, ProductionLine, TakeoverTurn
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.verdicts import exit_code
 from tests.support.journal_builder import (
     TEST,
     Entry,
@@ -380,8 +383,8 @@ def test_a_run_that_was_cut_off_is_not_accepted() -> None:
     verdict = judged(accepted_run()[:-1])
     assert the_test(verdict)[0] == "accepted"
     assert verdict.verdict == "not proven"
-    assert verdict.not_proven[0][0] == "run"
-    assert "cut off" in verdict.not_proven[0][1]
+    assert verdict.not_proven[0].id == "run"
+    assert "cut off" in verdict.not_proven[0].reason
 
 
 @pytest.mark.parametrize("reason", ["interrupted", "internal error", "stopped", ""])
@@ -400,13 +403,13 @@ def test_selected_tests_that_never_opened_are_not_proven() -> None:
     found = {test.id: (test.verdict, test.reason) for test in verdict.tests}
     assert found["b"] == ("not proven", "the test didn't run, because the run was stopped")
     assert found["c"][0] == "not proven"
-    assert {"b", "c"} <= {name for name, _ in verdict.not_proven}
+    assert {"b", "c"} <= {part.id for part in verdict.not_proven}
 
 
 def test_a_run_that_ended_early_says_why() -> None:
     opened = run_open(selected=[{"id": TEST, "title": ""}, {"id": "b", "title": "B"}])
     entries = changed([opened, *accepted_run()[1:]], "run.close", exit_reason="stopped", why="the operator said no")
-    reasons = dict(judged(entries).not_proven)
+    reasons = {part.id: part.reason for part in judged(entries).not_proven}
     assert [name for name in ("run", "b") if "the operator said no" in reasons[name]] == ["run", "b"]
     assert "stopped" not in " ".join(reasons.values())
 
@@ -416,7 +419,7 @@ def test_a_blocking_gate_is_rejected_and_names_why_nothing_ran() -> None:
     verdict = judged(
         [run_open(), gate("no", saw="2 of 3"), Entry("run.close", {"exit_reason": "finished", "not_run": []})]
     )
-    assert verdict.gate == "rejected"
+    assert verdict.gate.verdict == "rejected"
     assert verdict.exit_code == 1
     assert the_test(verdict)[0] == "not proven"
     assert [finding.code for finding in findings(verdict)] == ["did-not-run"]
@@ -435,7 +438,7 @@ def test_faults_without_a_gate_are_not_proven() -> None:
     assert judged(without(accepted_run(), "gate")).verdict == "not proven"
     entries = [entry for entry in accepted_run() if entry.kind != "gate" and not entry.kind.startswith("fault.")]
     entries = [entry for entry in entries if entry.kind != "claim" or entry.data["measure"] == "violations"]
-    assert judged(entries).gate == "not applicable"
+    assert judged(entries).gate.verdict == "not applicable"
     assert judged(entries).verdict == "accepted (simulated)"
 
 
@@ -454,7 +457,7 @@ def test_missing_redundancy_is_not_proven() -> None:
     """A selected test that the site can't pass without more redundancy counts, and the gate stays as it is."""
     rows = [{"id": "link", "title": "A link fails", "reason": "corosync has one link; add a second one"}]
     verdict = judged([run_open(unprovable=rows), *accepted_run()[1:]])
-    assert (verdict.verdict, verdict.gate) == ("not proven", "accepted")
+    assert (verdict.verdict, verdict.gate.verdict) == ("not proven", "accepted")
     assert [(test.verdict, test.reason) for test in verdict.tests if test.id == "link"] == [
         ("not proven", "corosync has one link; add a second one")
     ]
@@ -485,7 +488,7 @@ def test_a_run_that_somebody_stopped_says_so() -> None:
     entries = changed(changed(entries, "test.close", reason=why), "run.close", exit_reason="stopped", why=why)
     verdict = judged(entries)
     assert the_test(verdict) == ("not proven", why)
-    assert verdict.not_proven[0] == ("run", f"the run did not finish: {why}")
+    assert (verdict.not_proven[0].id, verdict.not_proven[0].reason) == ("run", f"the run did not finish: {why}")
 
 
 @pytest.mark.parametrize(
@@ -668,3 +671,27 @@ def test_a_drills_verdict_fits_the_schema() -> None:
     closing = next(place for place, entry in enumerate(entries) if (entry.kind, entry.test) == ("test.close", TEST))
     entries.insert(closing, Entry("takeover", TakeoverTurn("vm:101", "pve1").to_json(), TEST))
     assert any(test.takeovers for test in judged(entries).tests)
+
+
+def test_a_run_that_may_restart_production_guests_fits_the_schema() -> None:
+    opening, *rest = accepted_run()
+    production = Entry("production", ProductionLine(test_guests=["vm:9100"], granted_restarts=["vm:101"]).to_json())
+    assert judged([opening, production, *rest]).production.granted_restarts == ["vm:101"]
+
+
+def test_readers_load_what_the_judge_has_written() -> None:
+    dumped = dump(judged(accepted_run()))
+    assert dump(Verdict.from_json(json.loads(dumped))) == dumped
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [{"verdict": "fine"}, {"value": "5"}, {"downtime": None}, {"findings": []}, {"observed": "port"}],
+    ids=["unknown word", "wrong type", "null for an omitted key", "only the judge's", "only the report's"],
+)
+def test_the_schema_rejects_a_claim_that_no_version_writes(damage: dict[str, object]) -> None:
+    stored = judged(accepted_run()).to_json()
+    claim = next(test["claims"][0] for test in stored["tests"] if test["claims"])
+    claim.update(damage)
+    with pytest.raises(ValidationError):
+        validate_verdict(stored)

@@ -386,7 +386,7 @@ def test_a_site_without_canaries_claims_nothing_of_writes() -> None:
     verdict = judge(chained([*run[:at], entry, *run[at:]]))
     assert verdict.verdict == "accepted (simulated)"
     assert verdict.tests[1].claims[0].verdict == "not proven"
-    assert ("lost_writes", measure.params["unwatched"]) in verdict.not_proven
+    assert ("lost_writes", measure.params["unwatched"]) in [(part.id, part.reason) for part in verdict.not_proven]
     alone = judge(chained(changed(run, "claim", **entry.data)))
     assert alone.tests[1].verdict == "not proven"
 

@@ -9,8 +9,8 @@ import pytest
 
 from pytest_pveha import api
 from pytest_pveha.judge.measures.harm import RESET_AUDITS
-from pytest_pveha.judge.phases import NAMES
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.judge.stored_tests import PHASES
 from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.logbook.volatile import VOLATILE_KEYS
 
@@ -37,5 +37,5 @@ def test_control_kinds_and_volatile_keys_are_documented() -> None:
 def test_measures_phases_and_audits_are_documented() -> None:
     """A page or a docstring defines every measure. The pages have every phase, and the audits that count."""
     assert [name for name in MEASURES if f"**`{name}`**" not in METHOD and not getattr(api, name).__doc__] == []
-    assert all(f"*{name}*" in METHOD for name in NAMES)
+    assert all(f"*{name}*" in METHOD for name in PHASES)
     assert all(f"`{audit}`" in JOURNAL for audit in RESET_AUDITS)

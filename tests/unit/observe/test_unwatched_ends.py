@@ -42,7 +42,7 @@ def test_only_an_end_before_between_or_after_the_watches_is_unwatched(monkeypatc
 
 
 def complete(facts):
-    return {row["guest"] for row in guest_stops(facts) if row["complete"]}
+    return {row.guest for row in guest_stops(facts) if row.complete}
 
 
 def test_the_counts_of_such_a_guest_are_incomplete():

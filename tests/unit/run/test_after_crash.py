@@ -69,7 +69,7 @@ def verdicts(entries: Sequence[Entry]) -> dict[str, str]:
 def test_a_finished_test_counts_and_the_run_does_not() -> None:
     verdict = judge(chained([*FIRST_TEST, *by_heal(why="it crashed")]))
     assert [test.verdict for test in verdict.tests if "::" in test.id] == ["accepted", "not proven"]
-    assert (verdict.verdict, verdict.not_proven[0][1]) == ("not proven", "the run did not finish: it crashed")
+    assert (verdict.verdict, verdict.not_proven[0].reason) == ("not proven", "the run did not finish: it crashed")
 
 
 @pytest.mark.parametrize("length", range(len(until(FIRST_TEST, "fault.inject")), len(FIRST_TEST)))

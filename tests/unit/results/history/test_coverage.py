@@ -11,12 +11,12 @@ import pytest
 
 from pytest_pveha.faults.rooms import SwitchLoss
 from pytest_pveha.faults.storage import StorageCut
-from pytest_pveha.judge.verdict import Verdict, dump, judge
+from pytest_pveha.judge.stored_verdict import UncountedRun, Verdict
+from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history import History, history, plain
 from pytest_pveha.results.report.coverage import lines
-from pytest_pveha.results.report.stored_verdict import CoverageMap
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, fault, replaced, run_open
 
 WANTED = [
@@ -35,7 +35,7 @@ def a_run(*, earlier: object = None, wanted: object = WANTED, **opened: Any) -> 
 
 
 def in_words(verdict: Verdict) -> Sequence[str]:
-    return lines(CoverageMap.from_json(verdict.coverage.to_json()))
+    return lines(verdict.coverage)
 
 
 def squares(verdict: Verdict) -> dict[tuple[str, str, str], tuple[str | None, str | None]]:
@@ -75,7 +75,7 @@ def test_earlier_proofs_count_with_their_age() -> None:
     assert squares(verdict)["power-cut", "crm-master", "pve2"] == ("r0", None)
     assert squares(verdict)["power-cut", "crm-master", "pve3"] == (None, None)
     assert "pve2 30 days ago" in in_words(verdict)[0]
-    assert verdict.coverage.uncounted == (("x", ""),)
+    assert verdict.coverage.uncounted == [UncountedRun("x", "")]
 
 
 def test_a_role_that_changes_nothing_is_anybodys() -> None:

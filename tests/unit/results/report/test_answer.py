@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report.answer import KnownSite, SlowGuest, answer
 from pytest_pveha.results.report.causes import GuestNames
-from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.values import Claim, Forecast
+from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from tests.support import report_samples as samples
 

@@ -11,7 +11,7 @@ from pytest_pveha.results.report import compared, files
 from pytest_pveha.results.report.before_and_after import before_and_after
 from pytest_pveha.results.report.key_figures import figures
 from pytest_pveha.results.report.stored_run import ComparedFigure, StoredRun
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
+from pytest_pveha.results.report.values import read_verdict
 from tests.support import report_samples as samples
 from tests.unit.results.report.test_summary import comparison, slower
 
@@ -21,7 +21,7 @@ PACKAGES = [f"package-{number}: 1 → 2" for number in range(9)]
 def updated(state: str, *, rejected: bool = False) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return verdict and environment of a run whose guests start more slowly after an update."""
     verdict, _, environment = samples.run(rejected=rejected)
-    before = figures(StoredVerdict.read(samples.run()[0]))
+    before = figures(read_verdict(samples.run()[0]))
     environment["comparison"] = comparison(before, slower(state), changes=PACKAGES)
     environment["next"] = [{"text": "Run this:", "commands": ["pveha run prod.yml"]}]
     return verdict, environment

@@ -10,7 +10,7 @@ from pytest_pveha.cli.commands.report import FRAMEWORKS
 from pytest_pveha.judge.statements import REQUIREMENTS
 from pytest_pveha.results.report.badges import badge
 from pytest_pveha.results.report.controls import frameworks, supported
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
+from pytest_pveha.results.report.values import read_verdict
 from tests.support import report_samples as samples
 from tests.support.report_samples import report_html
 from tests.unit.judge.test_statements import there
@@ -55,7 +55,7 @@ def test_results_are_ordered_by_requirement() -> None:
             }
         ],
     }
-    (dora,) = supported(StoredVerdict.read(verdict), "dora")
+    (dora,) = supported(read_verdict(verdict), "dora")
     controls = {control["id"]: control for control in dora["controls"]}
     question, scenario = controls["2024/1774 Art. 25(2)(a)"]["results"]
     assert (question["text"], question["badge"]) == ("Survived?", badge("not proven"))

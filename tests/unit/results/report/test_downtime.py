@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from pytest_pveha.judge.stored_verdict import GuestStops, Outage
 from pytest_pveha.results.report import downtime, scope
-from pytest_pveha.results.report.stored_verdict import GuestStops, Outage, StoredVerdict
+from pytest_pveha.results.report.values import read_verdict
 
 
 def outage(guest, cause, low, high, observed="port"):
@@ -22,13 +23,13 @@ VERDICT = {
 
 
 def test_the_terminal_names_the_worst_guest_first() -> None:
-    assert downtime.lines(StoredVerdict.read(VERDICT)) == [
+    assert downtime.lines(read_verdict(VERDICT)) == [
         "downtime: vm:105 at least 5 min; ct:103 80.0 s (by healing: 20.0 s); vm:101 live migration only"
     ]
 
 
 def test_the_report_has_each_outage_with_its_bounds() -> None:
-    table = downtime.table(StoredVerdict.read(VERDICT), {})
+    table = downtime.table(read_verdict(VERDICT), {})
     uncounted = dict.fromkeys(("crashes", "restarts", "migrations"), "can't tell")
     assert table["guests"][1] == {"guest": "ct:103", **uncounted, "downtime": "80.0 s", "healing": "20.0 s"}
     lengths = [row["lasted"] for row in table["outages"]]
@@ -45,7 +46,7 @@ def stops(guest, crashes, restarts, migrations, *, complete=True):
 
 def test_the_table_begins_with_most_crashes_and_counts_the_spared_guests() -> None:
     counted = [stops("ct:103", 2, 1, 0), stops("vm:101", 0, 0, 1), stops("vm:102", 0, 0, 0), stops("vm:105", 1, 0, 0)]
-    table = downtime.table(StoredVerdict.read({**VERDICT, "stops": counted}), {})
+    table = downtime.table(read_verdict({**VERDICT, "stops": counted}), {})
     assert [list(row.values()) for row in (*table["guests"], table["total"])] == [
         ["ct:103", "2", "1", "0", "80.0 s", "20.0 s"],
         ["vm:105", "1", "0", "0", "at least 5 min", ""],
@@ -57,11 +58,11 @@ def test_the_table_begins_with_most_crashes_and_counts_the_spared_guests() -> No
 
 def test_what_was_not_watched_is_never_0() -> None:
     verdict = {"stops": [stops("vm:101", 1, 0, 0, complete=False)]}
-    (row,) = downtime.table(StoredVerdict.read(verdict), {})["guests"]
+    (row,) = downtime.table(read_verdict(verdict), {})["guests"]
     assert (row["crashes"], row["restarts"], row["downtime"]) == ("at least 1", "can't tell", "can't tell")
     (fact,) = scope.production(scope.Harm([GuestStops("vm:101", complete=False)]), {"vm:101": "mail"})
     assert fact == ("Production", "no crash seen", "We couldn't watch mail all the time.")
 
 
 def test_a_verdict_of_an_earlier_version_shows_nothing() -> None:
-    assert (downtime.lines(StoredVerdict.read({})), downtime.table(StoredVerdict.read({}), {})) == ([], None)
+    assert (downtime.lines(read_verdict({})), downtime.table(read_verdict({}), {})) == ([], None)

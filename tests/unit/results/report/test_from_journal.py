@@ -20,8 +20,8 @@ from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.results.report import junit
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.terminal import summary_lines
+from pytest_pveha.results.report.values import read_test
 from tests.support.journal_builder import Entry, accepted_run, chained, changed, without
 from tests.support.report_samples import report_html
 from tests.unit.judge.test_verdict import any_entry
@@ -37,8 +37,8 @@ def shown(entries: list[Entry]) -> tuple[dict[str, Any], str]:
     Page(page).words()
     assert all(line.isprintable() for line in summary_lines(StoredRun.read(verdict)))
     for test in verdict["tests"]:
-        assert junit.message(JudgedTest.read(test)).startswith(test["verdict"])
-        junit.properties(JudgedTest.read(test), simulated=verdict["simulated"])
+        assert junit.message(read_test(test)).startswith(test["verdict"])
+        junit.properties(read_test(test), simulated=verdict["simulated"])
     return verdict, page
 
 

@@ -2,9 +2,10 @@
 
 import pytest
 
+from pytest_pveha.judge.stored_verdict import Outage
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.report import downtime, results, scenarios
-from pytest_pveha.results.report.stored_verdict import Outage, StoredVerdict
+from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.terms import figures
 from tests.corpus import journals
 
@@ -27,7 +28,7 @@ def test_claims_and_outages_show_distant_bounds(low, high, text):
 @pytest.fixture(scope="module")
 def real_tests():
     """A real quick run, in which QEMU paused vm:102 for 56 ms, and two questions to its agent were lost."""
-    return StoredVerdict.read(judge(journals.journal("real/326ffc19")).to_json()).tests
+    return read_verdict(judge(journals.journal("real/326ffc19")).to_json()).tests
 
 
 @pytest.mark.slow

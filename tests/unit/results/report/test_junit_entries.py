@@ -5,7 +5,7 @@ from xml.etree import ElementTree
 import pytest
 
 from pytest_pveha.results.report import junit
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
+from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.updates import UNPROVEN
@@ -16,7 +16,7 @@ STEPS = ["gate", "end", "alerts", "come-back", "evacuation[pve1]", "return[pve1]
 
 def stored(verdict, tests=None, **more):
     rows = [{"id": name, "verdict": word, "claims": [], "findings": []} for name, word in (tests or {}).items()]
-    return StoredVerdict.read({"verdict": verdict, "tests": rows, **more})
+    return read_verdict({"verdict": verdict, "tests": rows, **more})
 
 
 def of_run(verdict):

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_pveha.judge.stored_verdict import GuestStops, Outage
 from pytest_pveha.results.report import scope
-from pytest_pveha.results.report.stored_verdict import GuestStops, Outage
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 
 WEB = AcceptanceCriterion(Kind.GUEST, "vm:101", "web", State.PROVEN)

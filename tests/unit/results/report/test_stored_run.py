@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha.judge.stored_tests import Claim
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report import markdown
 from pytest_pveha.results.report.html import render
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.values import Claim
 from pytest_pveha.results.report.verbose import detail_lines
 
 ARCHIVES = sorted((Path(__file__).parents[3] / "released").glob("*/run.tar.xz"))
@@ -38,6 +38,6 @@ def test_the_verdict_of_each_release_keeps_its_results_and_can_be_rendered(archi
 
 
 def test_a_damaged_result_is_no_pass():
-    verdict = StoredVerdict.from_json({"verdict": 1, "tests": [{"id": "a", "verdict": None}], "left": "?"})
+    verdict = Verdict.from_json({"verdict": 1, "tests": [{"id": "a", "verdict": None}], "left": "?"})
     assert (verdict.is_accepted, verdict.tests[0].is_accepted, verdict.left.compared) == (False, False, False)
-    assert Claim.from_json({"low": "5"}).outcome == "inconclusive"
+    assert Claim.from_json({"low": "5"}).verdict == "inconclusive"

@@ -21,10 +21,9 @@ from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.key_figures import KeyFigure, figures, key_figures
 from pytest_pveha.results.report.statements import statements
 from pytest_pveha.results.report.stored_run import StoredComparison, StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 from pytest_pveha.results.report.summary import Summary, classics_passed, summarise
 from pytest_pveha.results.report.terminal import summary_lines
-from pytest_pveha.results.report.values import ClassicTest, Outcome
+from pytest_pveha.results.report.values import ClassicTest, Outcome, read_test, read_verdict
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, NextStep, State
 from pytest_pveha.terms.finding import Code
@@ -101,7 +100,7 @@ def test_tests_that_nobody_asked_for_are_no_blemish() -> None:
     verdict = samples.run()[0]
     assert summary(verdict).headline == "Accepted. Both tests passed."
     assert "not selected" not in report_html(verdict, [], {}).partition("</header>")[0]
-    assert gaps(StoredVerdict.read(verdict)) == [
+    assert gaps(read_verdict(verdict)) == [
         "1 further test wasn't part of this run: the run keeps to the scope one-per-role. Run with --pveha-scope all."
     ]
 
@@ -177,8 +176,8 @@ def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> 
     test["claims"][0] |= {"value": 300.0, "low": 299.0, "high": 301.0, "verdict": "warning"}
     short = summary(verdict)
     said = {
-        of_test(JudgedTest.read(test)).text,
-        dict(junit.properties(JudgedTest.read(test), simulated=True))[junit.RESULT],
+        of_test(read_test(test)).text,
+        dict(junit.properties(read_test(test), simulated=True))[junit.RESULT],
         short.results[0].word,
     }
     assert (said, short.scope[0].value) == ({results.OPEN}, "1 not proven yet")
@@ -265,9 +264,9 @@ def test_statements_that_failed_come_first_and_untested_ones_are_left_out() -> N
     """A statement that the run didn't test is no mark against it."""
     verdict = samples.run(rejected=True)[0]
     verdict["requirements"].reverse()
-    assert [row.word for row in statements(StoredVerdict.read(verdict)) if row.tested] == ["failed"]
+    assert [row.word for row in statements(read_verdict(verdict)) if row.tested] == ["failed"]
     verdict["requirements"][0]["tests"] = [{"id": "x", "verdict": "not proven"}]
-    assert [row.word for row in statements(StoredVerdict.read(verdict)) if row.tested] == ["failed", "not proven yet"]
+    assert [row.word for row in statements(read_verdict(verdict)) if row.tested] == ["failed", "not proven yet"]
 
 
 def test_a_gate_that_refused_only_some_faults_is_the_cause() -> None:
@@ -330,14 +329,14 @@ def test_tests_of_a_later_night_need_no_other_command() -> None:
     """``--pveha-within`` goes on with them by itself."""
     verdict, _, _ = samples.run()
     verdict["not_proven"] = [samples.not_selected("x", left_out.LATER(within="8 h", number=2))]
-    assert gaps(StoredVerdict.read(verdict))[0].endswith(f"{left_out.LATER.remedy}.")
+    assert gaps(read_verdict(verdict))[0].endswith(f"{left_out.LATER.remedy}.")
 
 
 def test_what_only_some_tests_measured_is_marked() -> None:
     """A measure that other tests have a value for is not listed as missing altogether."""
     verdict, _, _ = samples.run()
     verdict["not_proven"] = [samples.unproven(name, NO_CANARY) for name in ("recovery_time", "lost_writes")]
-    assert gaps(StoredVerdict.read(verdict)) == ["Not measured: recovery time (in some tests); lost writes."]
+    assert gaps(read_verdict(verdict)) == ["Not measured: recovery time (in some tests); lost writes."]
 
 
 def test_the_slowest_recovery_counts() -> None:
@@ -405,7 +404,7 @@ def test_the_change_since_an_earlier_run() -> None:
     """Figures that both runs measured are compared; without an earlier run nothing is said."""
     verdict, _, _ = samples.run()
     assert {(each.change, each.trend) for each in key_figures(StoredRun.read(verdict))} == {("", ())}
-    before = figures(StoredVerdict.read(verdict))
+    before = figures(read_verdict(verdict))
     assert headline(verdict, "CRM master", comparison=comparison(before)).change == "as on 2 January 2026"
     for test in verdict["tests"]:
         for claim in test["claims"]:
@@ -453,9 +452,7 @@ def test_only_an_accepted_run_is_called_no_worse(verdict: str, state: str) -> No
 def test_no_regression_is_one_line() -> None:
     """A run that is no worse says so, and says nothing of updates."""
     verdict, _, environment = samples.run()
-    environment["comparison"] = comparison(
-        figures(StoredVerdict.read(verdict)), slower("same"), changes=["kernel: 1 → 2"]
-    )
+    environment["comparison"] = comparison(figures(read_verdict(verdict)), slower("same"), changes=["kernel: 1 → 2"])
     lines = summary_lines(StoredRun.read(verdict, environment))
     assert lines[-4] == "No worse than run r0 of 2 January 2026 in 1 of 1 figures (guest start)."
     assert not any("kernel" in line for line in lines)

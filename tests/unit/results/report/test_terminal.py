@@ -11,12 +11,12 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.hooks.progress import Progress
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report import junit, words
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import by_hand, ending, summary_lines
-from pytest_pveha.results.report.values import Claim, worst_claims
+from pytest_pveha.results.report.values import read_test, read_verdict, worst_claims
 from pytest_pveha.results.report.verbose import detail_lines
 from pytest_pveha.results.report.warnings import WarningGroup, main_warnings
 from pytest_pveha.terms import durations, figures, left_out
@@ -90,7 +90,7 @@ def test_the_progress_line_uses_the_whole_terminal(monkeypatch: pytest.MonkeyPat
 
 def test_details_have_a_line_for_each_test() -> None:
     """With -v, each test has a line, followed by its worst figures."""
-    lines = detail_lines(StoredVerdict.read(samples.run()[0]))
+    lines = detail_lines(read_verdict(samples.run()[0]))
     assert lines[0].split(maxsplit=1) == ["PROVEN", f"{samples.TITLE} [crm-master]"]
     assert lines[1].strip().endswith("3 min 12 s (± 1.2 s), objective at most 4 min; the worst of 6")
     assert "  not applicable: A lost OSD costs no acknowledged write.: the inventory has no ceph block" in lines
@@ -102,13 +102,13 @@ def test_a_test_that_does_not_apply_is_listed_once() -> None:
     verdict, _, _ = samples.run()
     (outside,) = (test for test in verdict["tests"] if test["verdict"] == "not applicable")
     verdict["tests"].append({**outside, "id": f"{outside['id']}[other-1]"})
-    assert sum("A lost OSD costs no" in line for line in detail_lines(StoredVerdict.read(verdict))) == 1
+    assert sum("A lost OSD costs no" in line for line in detail_lines(read_verdict(verdict))) == 1
 
 
 def test_the_summary_of_a_rejected_run_shows_each_miss() -> None:
     """A rejected test shows its reason and every claim that missed, before those that met."""
     verdict, _, _ = samples.run(rejected=True)
-    text = "\n".join(detail_lines(StoredVerdict.read(verdict)))
+    text = "\n".join(detail_lines(read_verdict(verdict)))
     assert "FAILED" in text
     assert "not met: recovery time of vm:105 more than 10 min, objective at most 4 min" in text
 
@@ -116,7 +116,7 @@ def test_the_summary_of_a_rejected_run_shows_each_miss() -> None:
 def test_details_list_questions_and_coverage() -> None:
     """Each question has its answer, untested ones share a line, and the coverage names its gaps."""
     verdict, _, _ = samples.run(rejected=True)
-    lines = detail_lines(StoredVerdict.read(verdict))
+    lines = detail_lines(read_verdict(verdict))
     at = lines.index("what this run proves (SIMULATED):")
     assert lines[at + 1 : at + 3] == [
         "  FAILED         The cluster survives the sudden loss of a node: 2 tests accepted, none worse",
@@ -134,7 +134,7 @@ def test_a_gate_that_is_not_accepted_is_shown_with_its_advice() -> None:
     """When the gate blocks, the summary says which check, what was seen and what to do."""
     verdict, _, _ = samples.run()
     verdict["gate"]["verdict"] = "inconclusive"
-    text = "\n".join(detail_lines(StoredVerdict.read(verdict)))
+    text = "\n".join(detail_lines(read_verdict(verdict)))
     assert "Every node has an armed watchdog: no answer from pve3. Look at systemctl" in text
 
 
@@ -146,7 +146,7 @@ def test_what_did_not_run_is_said_once() -> None:
         {"id": verdict["tests"][1]["id"], "reason": "skipped: no BMC"},
         {"id": "run", "reason": "the run was cut off"},
     ]
-    lines = detail_lines(StoredVerdict.read(verdict))
+    lines = detail_lines(read_verdict(verdict))
     assert sum("no BMC" in line for line in lines) == 1
     assert "  the run as a whole: the run was cut off" in lines
 
@@ -155,7 +155,7 @@ def test_many_misses_are_counted_not_listed() -> None:
     """Five misses are shown, the others counted."""
     verdict, _, _ = samples.run()
     verdict["tests"][1]["claims"] = [samples.claim(f"vm:{n}", 300, 299, 301, "rejected") for n in range(9)]
-    assert any("and 4 more, see the report" in line for line in detail_lines(StoredVerdict.read(verdict)))
+    assert any("and 4 more, see the report" in line for line in detail_lines(read_verdict(verdict)))
 
 
 def test_no_line_can_move_the_cursor() -> None:
@@ -163,8 +163,7 @@ def test_no_line_can_move_the_cursor() -> None:
     verdict, _, _ = samples.run()
     verdict["tests"][1] |= {"verdict": "rejected", "reason": "first\nsecond\x1b[2J"}
     assert all(
-        line.isprintable()
-        for line in [*detail_lines(StoredVerdict.read(verdict)), *summary_lines(StoredRun.read(verdict))]
+        line.isprintable() for line in [*detail_lines(read_verdict(verdict)), *summary_lines(StoredRun.read(verdict))]
     )
 
 
@@ -180,12 +179,12 @@ def test_junit_messages_begin_with_the_verdict() -> None:
     """A JUnit message is one line that begins with the verdict's word; the property carries it for machines."""
     test, _ = samples.one_test("other-1", slow="rejected")
     test |= samples.ended(samples.found("too slow\nby far\x00", remedy="hurry"))
-    assert junit.message(JudgedTest.read(test)) == "rejected: too slow by far\\x00. Hurry."
-    found = dict(junit.properties(JudgedTest.read(test), simulated=True))
+    assert junit.message(read_test(test)) == "rejected: too slow by far\\x00. Hurry."
+    found = dict(junit.properties(read_test(test), simulated=True))
     assert found["pveha.verdict"] == "rejected"
     assert found["pveha.simulated"] == "true"
     assert found["pveha.recovery_time.vm:105"] == "more than 600.0 s, objective at most 240 s: rejected"
-    assert junit.message(JudgedTest.read(test | {"reason": None, "findings": []})) == "rejected"
+    assert junit.message(read_test(test | {"reason": None, "findings": []})) == "rejected"
 
 
 @pytest.mark.parametrize(
@@ -237,12 +236,10 @@ def test_lengths_in_words() -> None:
 def test_what_was_not_left_as_found_is_shown() -> None:
     """Each difference has a row of its own; a verdict without the comparison has none."""
     verdict, _, _ = samples.run()
-    assert any(
-        line.split()[0] == "CHANGED" and "HA rule pin" in line for line in detail_lines(StoredVerdict.read(verdict))
-    )
+    assert any(line.split()[0] == "CHANGED" and "HA rule pin" in line for line in detail_lines(read_verdict(verdict)))
     assert not any(
         "CHANGED" in line
-        for line in detail_lines(StoredVerdict.read({key: verdict[key] for key in verdict if key != "left"}))
+        for line in detail_lines(read_verdict({key: verdict[key] for key in verdict if key != "left"}))
     )
 
 

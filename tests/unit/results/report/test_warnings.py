@@ -1,14 +1,15 @@
 """Warnings with one code are summed up, and the remedy fits the text that is shown."""
 
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.readiness.unseen import UNDECLARED
-from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms.finding import Code
 
 
 def summed_up(*findings):
     tests = [JudgedTest(f"test_{number}", findings=[finding]) for number, finding in enumerate(findings)]
-    (warned,) = warnings(StoredVerdict(tests=tests), {})
+    (warned,) = warnings(Verdict(tests=tests), {})
     return warned
 
 
@@ -34,4 +35,4 @@ def test_what_the_inventory_does_not_say_comes_last():
         Code("old", "", "", "warning")(),
     ]
     tests = [JudgedTest("test", findings=found)]
-    assert [warned.code for warned in warnings(StoredVerdict(tests=tests), {})] == ["old", "slow", "not-in-inventory"]
+    assert [warned.code for warned in warnings(Verdict(tests=tests), {})] == ["old", "slow", "not-in-inventory"]

@@ -13,6 +13,8 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.html_page import seconds_of
 from pytest_pveha.judge.caveats import Caveat
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import JudgedStatement, ListedResult
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.report import junit, markdown, results
@@ -20,9 +22,9 @@ from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.statements import further, statement, statements
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedStatement, JudgedTest, ListedResult, StoredVerdict
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
+from pytest_pveha.results.report.values import read_test, read_verdict
 from pytest_pveha.results.report.verbose import detail_lines
 from tests.corpus.journals import journal
 from tests.support.report_samples import report_html
@@ -64,7 +66,7 @@ def test_a_quick_run_leads_with_the_classic_tests_and_counts_no_combinations() -
 
 
 def test_a_statement_claims_what_the_run_was_asked_to_show_and_no_more() -> None:
-    rows = statements(StoredVerdict.read(stored(QUICK)))
+    rows = statements(read_verdict(stored(QUICK)))
     results_of = {row.text: row.word for row in rows if row.tested}
     assert results_of["The cluster survives the sudden loss of a node"] == results.PROVEN
     assert results_of["The cluster survives when a node is cut off from the others"] == results.PROVEN
@@ -74,7 +76,7 @@ def test_a_statement_claims_what_the_run_was_asked_to_show_and_no_more() -> None
 
 
 def test_a_statement_stays_open_if_a_test_that_was_asked_for_did_not_run() -> None:
-    verdict = StoredVerdict.read(stored(QUICK))
+    verdict = read_verdict(stored(QUICK))
     (row,) = (row for row in verdict.requirements if row.id == "hard-failure")
     refused = JudgedTest("suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-2]", verdict="not proven")
     row = replace(row, tests=[*row.tests, ListedResult(refused.id, refused.verdict)])
@@ -85,11 +87,11 @@ def test_a_statement_stays_open_if_a_test_that_was_asked_for_did_not_run() -> No
 def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
     verdict = stored(QUICK)
     (test,) = (test for test in verdict["tests"] if "test_guests_move_before" in test["id"])
-    (line,) = (line for line in detail_lines(StoredVerdict.read(verdict)) if test["title"] in line)
-    in_junit = dict(junit.properties(JudgedTest.read(test), simulated=True))
+    (line,) = (line for line in detail_lines(read_verdict(verdict)) if test["title"] in line)
+    in_junit = dict(junit.properties(read_test(test), simulated=True))
     summary = summarise(StoredRun.read(verdict))
     said = {
-        of_test(JudgedTest.read(test)).text,
+        of_test(read_test(test)).text,
         in_junit[junit.RESULT],
         line[:16].strip().lower(),
         summary.results[0].word,
@@ -112,8 +114,8 @@ def test_the_reports_row_of_a_reboot_has_that_time_too() -> None:
 def test_a_statement_is_not_proven_if_its_warning_says_that_guests_did_not_move() -> None:
     (test,) = (test for test in stored(QUICK)["tests"] if "test_guests_move_before" in test["id"])
     row = JudgedStatement.from_json({"question": "Guests move", "verdict": "warning", "tests": [test]})
-    assert statement(row, {test["id"]: JudgedTest.read(test)}).word == results.OPEN
-    assert statement(row, {test["id"]: JudgedTest.read(test | {"claims": []})}).word == results.PROVEN
+    assert statement(row, {test["id"]: read_test(test)}).word == results.OPEN
+    assert statement(row, {test["id"]: read_test(test | {"claims": []})}).word == results.PROVEN
 
 
 @pytest.mark.slow
@@ -126,7 +128,7 @@ def test_the_end_of_an_update_is_no_cause_beside_its_reason() -> None:
 @pytest.mark.slow
 def test_a_restore_without_a_look_at_the_content_is_not_proven_yet() -> None:
     verdict = stored("real/057dd527")
-    (statement,) = (row for row in statements(StoredVerdict.read(verdict)) if row.text.startswith("Backups restore"))
+    (statement,) = (row for row in statements(read_verdict(verdict)) if row.text.startswith("Backups restore"))
     (classic,) = (row for row in summarise(StoredRun.read(verdict)).results if row.name == "Restore from backup")
     assert (statement.word, classic.word, classic.note) == (results.OPEN, results.OPEN, Caveat.NO_CONTENT.sentence)
     assert Caveat.NO_CONTENT.sentence in statement.note

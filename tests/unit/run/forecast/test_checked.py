@@ -11,7 +11,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.history import History, HistoryEntry
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import forecasts
-from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import read_test
 from pytest_pveha.run.forecast.track_record import TrackRecord, measured, track_record
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, seen
 from tests.support.verdict_schema import validate_verdict
@@ -67,7 +67,7 @@ def test_guest_that_waits_on_its_lost_node_beyond_the_forecast_is_a_miss() -> No
 def test_verdict_and_report_have_both_side_by_side() -> None:
     whole = verdict(journal())
     validate_verdict(whole)
-    (row,) = forecasts.rows(JudgedTest.read(whole["tests"][-1]), {"vm:101": "erp"})
+    (row,) = forecasts.rows(read_test(whole["tests"][-1]), {"vm:101": "erp"})
     assert (row["guest"], row["forecast"], row["measured"]) == (
         "erp",
         "starts on pve2 after 2 min to 2 min 35 s, responds after 2 min 15 s to 3 min 10 s",

@@ -1,0 +1,71 @@
+"""The part of verdict.json that says whether production would come back. ``stored_verdict.py`` has the rest."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import field
+from enum import StrEnum
+from typing import Annotated
+
+from pytest_pveha.judge.stored_tests import CANT_TELL
+from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.logbook.shape import AnyObject, Omitted, Published, Shape, model
+
+Amount = Annotated[int, Published(type="number")]
+
+
+class InTime(StrEnum):
+    """Whether a guest would be back within its RTO."""
+
+    YES = "yes"
+    NO = "no"
+    MAYBE = "maybe"
+    ONLY_AGENT = "agent"
+    """Its agent or its address would respond in time, and the end of its boot wasn't seen."""
+    UNKNOWN = "unknown"
+
+
+@model
+class GuestComeBack(Shape):
+    """Whether a production guest would come back after the loss of its node."""
+
+    guest: str = ""
+    name: str = ""
+    ha: bool = False
+    result: str = CANT_TELL
+    in_time: Annotated[str, Published(enum=[answer.value for answer in InTime])] = InTime.UNKNOWN.value
+    nodes: Sequence[str] = ()
+    """Where HA would start it."""
+    why: str = ""
+    """Why it would or may stay down, as a clause."""
+    doubt: str = ""
+    """A failure of the run that concerns the guest."""
+    shown: AnyObject[Mapping[str, str]] = field(default_factory=dict)
+    """What it needs on those nodes → whether that was seen to work."""
+    boot: AnyObject[Timed] | None = None
+    expected: Sequence[float] | None = None
+    """The least and the most seconds until it would respond; None if it would stay down."""
+    rto: float | None = None
+    uses: Omitted[Sequence[str]] = ()
+    hosts: Omitted[Sequence[str]] = ()
+    settings: Omitted[AnyObject[Mapping[str, str]] | None] = None
+    waits: Omitted[float | None] = None
+    late_mounts: Omitted[Amount] = 0
+    start_unseen: Omitted[bool] = False
+    """These six are as in ``GuestOutlook``; each is empty if the run didn't record it."""
+    lacks_memory: Omitted[Amount] = 0
+    """The bytes that its recovery node lacks, unless the guest was seen to come back there."""
+    came_back_lacking: Omitted[Amount] = 0
+    """The bytes that its recovery node lacked, if the guest came back there all the same."""
+
+
+@model
+class MeasuredFailovers(Shape):
+    """The part of ``ComeBack`` that is the same for all guests, and quick to read."""
+
+    failovers: AnyObject[Mapping[str, Timed]] = field(default_factory=dict)
+
+
+@model
+class ComeBack(MeasuredFailovers):
+    guests: Sequence[GuestComeBack] = ()
