@@ -36,6 +36,7 @@ from pytest_pveha.run.planning.codes import check_levels
 from pytest_pveha.run.planning.planner import only_plans
 from pytest_pveha.run.read_only import one_reading
 from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.given import is_bare
 from pytest_pveha.run.selection.suite_files import SUITES, default_paths
 from pytest_pveha.run.selection.suite_test import INVENTORY
 from pytest_pveha.run.update.request import UpdateRequest
@@ -86,7 +87,7 @@ def _with_guests(config: pytest.Config, inventory: InventoryFile) -> InventoryFi
 
 def _takes_preset_of_consent(config: pytest.Config, inventory: InventoryFile) -> bool:
     """Return whether the consent chooses the tests. A plan for a new consent doesn't inherit that choice."""
-    return acceptance.has_consent(inventory) and acceptance.is_bare(config) and not config.option.pveha_plan_consent
+    return acceptance.has_consent(inventory) and is_bare(config) and not config.option.pveha_plan_consent
 
 
 def _collect_update_steps(config: pytest.Config) -> None:

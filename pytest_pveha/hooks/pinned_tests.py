@@ -30,7 +30,9 @@ from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_s
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials, without_needless
 from pytest_pveha.run.planning.unseen_needs import left_out_by_trials, tried_without_loss, untried_hardware
-from pytest_pveha.run.selection import acceptance, preset, rest
+from pytest_pveha.run.selection import preset, rest
+from pytest_pveha.run.selection.acceptance import is_update
+from pytest_pveha.run.selection.given import preset_of
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest
 from pytest_pveha.run.update import due, renewal, turns
@@ -105,6 +107,10 @@ class PinnedTests:
         self.staging = with_trials(staging, inventory, new_consent=self._new_consent)
 
     @property
+    def _preset(self) -> preset.Preset:
+        return preset_of(self._config)
+
+    @property
     def _may_break(self) -> bool:
         """Whether the session may plan or run faults: it neither only lists nor only reads, and it may connect."""
         option = self._config.option
@@ -114,7 +120,7 @@ class PinnedTests:
     @property
     def _completes_record(self) -> bool:
         """Whether the run is to answer "Would it come back?" for the record. That answer needs this run's trials."""
-        if self.only_what_is_due or acceptance.is_chosen(self._config):
+        if self.only_what_is_due or self._preset.follows_record:
             return True
         return any(map(self._config.getoption, (preset.RESTORE_ALL, rest.OPTION)))
 
@@ -185,12 +191,12 @@ class PinnedTests:
             emptied=tuple(pins.emptied),
             later_turns=tuple(pins.later_turns),
             without_turn=self._without_turn(pins),
-            reuses_trials=acceptance.is_chosen(self._config),
+            reuses_trials=self._preset.follows_record,
         )
 
     def _note_tried_nodes(self, site: Site, pins: Pins) -> None:
         """Set ``tried_nodes`` while all tests are selected. The node that stands for them must become CRM master."""
-        if acceptance.is_whole(self._config) and not self.only_what_is_due and pins.why_master_stays() is None:
+        if self._preset.ends_with_record and not self.only_what_is_due and pins.why_master_stays() is None:
             self.tried_nodes = tried_without_loss(ClusterState.of_pass(site), self.inventory, self.staging)
 
     def _without_turn(self, pins: Pins) -> tuple[Finding, ...]:
@@ -270,7 +276,7 @@ class PinnedTests:
         """Return the acceptance's tests that can't spare production, or that the consent lacks, each with why."""
         reasons = {}
         for test in tests:
-            if turns.is_update(test):
+            if is_update(test):
                 continue
             if why := without_network(test, self.staging.guests):
                 reasons[test] = why
@@ -299,8 +305,8 @@ class PinnedTests:
         """
         test_guests = self.staging.guests
         asks_for_shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
-        is_acceptance = acceptance.is_chosen(self._config) and self._update is None
-        follows_the_record = is_acceptance or self._config.getoption("--pveha-if-due")
+        chosen = self._preset if self._update is None else preset.NONE  # an update chooses its nodes itself
+        follows_the_record = chosen.follows_record or self._config.getoption("--pveha-if-due")
         evacuations = Evacuations(
             self.inventory,
             site,
@@ -316,7 +322,7 @@ class PinnedTests:
             partial(homes_on, site, test_guests),
             consent_is_unwritten,
             asks_for_shutdowns=asks_for_shutdowns,
-            master_last=is_acceptance,
+            master_last=chosen.loses_every_node,
         )
 
     def _to_restart(self, agenda: Agenda) -> frozenset[str]:

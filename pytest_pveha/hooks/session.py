@@ -27,7 +27,8 @@ from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
-from pytest_pveha.hooks.selected_tests import SelectedTests, mistakes_of_own_tests, suite_tests
+from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
+from pytest_pveha.hooks.selection_notices import mistakes_of_own_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.verdict_entries import VerdictEntries
 from pytest_pveha.inventory import InventoryFile
@@ -58,8 +59,8 @@ from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.preview import Preview
 from pytest_pveha.run.run import Run
-from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.covering import EVENT
+from pytest_pveha.run.selection.due import nodes_to_lose
 from pytest_pveha.run.selection.rest import CONSENT_FILE
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import left_out
@@ -241,15 +242,15 @@ class RunSession:
         """End the session if no consent is in force, instead of opening a run that would refuse each test."""
         if inventory.simulated or not asked.destructive:
             return
-        is_acceptance, consent = acceptance.is_chosen(self._config), inventory.model.consent
-        if not is_acceptance and any(test.only_looks for test in tests):  # those were asked for, and need none
+        follows_record, consent = self._selected.preset.follows_record, inventory.model.consent
+        if not follows_record and any(test.only_looks for test in tests):  # those were asked for, and need none
             return
         steps, now = NextSteps(self._config, inventory, asked.purpose), LiveClock().utc()
         if consent is None:
             why = f"{self._progress.path(inventory.path)} has no consent, so nothing may be broken on this cluster."
             self._refuse(inventory, why, "next: Read the plan, and have it approved:", f"  {steps.first_consent()}")
         refused = consent_refusal(inventory, now=now, cluster_name=None, node_names=None, fault=None, target=None)
-        if refused and is_acceptance:
+        if refused and follows_record:
             advice = steps.after_refusal([refused], now, unsigned=False, hindered=False)
             self._refuse(inventory, refused, f"next: {advice}")
 
@@ -281,17 +282,17 @@ class RunSession:
 
     def _due(self, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
         """Return what is due, and print why. If nothing is, exit as not proven unless the site is known to be fine."""
-        due = self._tell_due(self._selected.status, tests)
+        due = self._tell_due(self._selected.look.status, tests)
         if not due.reasons:
             self._end_without_run(due, inventory)
         return due
 
     def _tell_due(self, status: Status, tests: list[SuiteTest]) -> DueRun:
         """Return what these tests would add to that status, and print why it is due."""
-        nodes = self._selected.nodes_to_lose(tests)
+        nodes = nodes_to_lose(tests, self._selected.given)
         ids = [test.id for test in tests]
         refused = [test.id for test in tests if test.pin.refused]
-        if acceptance.is_whole(self._config):
+        if self._selected.preset.ends_with_record:
             losses = [test.id for test in tests if EVENT in test.fixtures]
             due = due_steps(status, ids, losses, nodes, refused, self._selected.tried_nodes)
         else:
@@ -302,7 +303,7 @@ class RunSession:
 
     def _end_without_run(self, due: DueRun, inventory: InventoryFile) -> None:
         """Say that nothing is due. Exit as not proven if the site lacks a proof that no run can give now."""
-        present = self._selected.status.evidence.present
+        present = self._selected.look.status.evidence.present
         # earlier runs have tried it in vain
         if due.given_up:
             self._not_proven(
@@ -315,7 +316,8 @@ class RunSession:
         if present.unchecked:
             self._not_proven(inventory, f"can't tell whether a run is due. {' '.join(present.unchecked)}")
         incomplete_note = "This job can't add what the acceptance still lacks; `pveha acceptance` says what does."
-        if not due.is_finished and acceptance.is_whole(self._config):  # a smaller job answers only for its own tests
+        # a smaller job answers only for its own tests
+        if not due.is_finished and self._selected.preset.ends_with_record:
             self._not_proven(inventory, f"nothing was touched. {incomplete_note}")
         self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")
         mark_end_of_job(reports(self._config) / inventory.name)
@@ -343,7 +345,7 @@ class RunSession:
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
         """Print what the tests would break, and note for the exit code whether the plan would be refused."""
-        gaps = partial(foresee_record, self._selected.status, tried=self._selected.tried_nodes)
+        gaps = partial(foresee_record, self._selected.look.status, tried=self._selected.tried_nodes)
         with self._progress.busy("running the readiness checks, and the safety check of each test"):
             preview = Preview(self._config, inventory, self._selected.plan(session, tests), tests)
         if self._config.option.pveha_if_due and preview.may_narrow:
@@ -361,7 +363,7 @@ class RunSession:
 
     def _narrow_to_due(self, preview: Preview, session: pytest.Session, tests: list[SuiteTest]) -> None:
         """Let the plan show only the tests that a run with ``--pveha-if-due`` would keep."""
-        status = self._selected.status
+        status = self._selected.look.status
         due = self._tell_due(with_new_consent(status) if self._config.option.pveha_plan_consent else status, tests)
         if not due.reasons:
             self._progress.prose("Nothing is due now. The plan shows the whole acceptance.")
@@ -376,7 +378,7 @@ class RunSession:
         planner = Planner(self._config, inventory)
         run = Run(inventory, run_folder.root, self._tell, self._prompt)
         self._interruptions.catch()
-        if acceptance.is_whole(self._config) and not inventory.updating:
+        if self._selected.preset.ends_with_record and not inventory.updating:
             self._progress.prose(f"preset {ACCEPTANCE}: {PURPOSES[ACCEPTANCE]}; then the record", "bold")
         self._warn(inventory)
         self._warn_of_mistakes(tests)
@@ -432,7 +434,7 @@ class RunSession:
         """Say whether nobody can answer the run's question, what is left out, and what the consent doesn't grant."""
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
             self._progress.prose(f"warning: {notice}", "yellow")
-        if left_out(inventory, self._selected.scope) and not self._config.getoption("--pveha-preset"):
+        if left_out(inventory, self._selected.given.scope) and not self._selected.preset.name:
             self._progress.prose(
                 "This run doesn't repeat every test for every node and guest; guests take turns from run to run. "
                 "To repeat them all, add --pveha-scope all."
@@ -542,7 +544,7 @@ class RunSession:
         if run.declared.updating and not conclusion.has_finished_update(run, verdict):
             return False
         is_orderly = self._exit_reason == "finished" and verdict.exit_code != conclusion.DIRTY
-        return is_orderly and acceptance.is_whole(self._config)
+        return is_orderly and self._selected.preset.ends_with_record
 
     def _notify(
         self, inventory: InventoryFile, verdict: str, exit_code: int, summary: list[str], folder: Path | None = None

@@ -14,14 +14,14 @@ from pytest_pveha.hooks.selected_tests import suite_tests
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.results.report.watched_update import result_of
 from pytest_pveha.run.current import OPEN_RUN, open_run
+from pytest_pveha.run.selection.acceptance import is_reset, is_update
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.run.steering import Steering, without_scheduling
 from pytest_pveha.run.update import command_check
 from pytest_pveha.run.update.node_steps import NodeSteps
-from pytest_pveha.run.update.renewal import is_reset
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.run.update.rollout import Rollout
-from pytest_pveha.run.update.turns import POWER_LOSS, Turns, is_update
+from pytest_pveha.run.update.turns import POWER_LOSS, Turns
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.terms.durations import length

@@ -14,7 +14,7 @@ from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.observe.site_facts.renewals import renewals
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.observe.state import configuration, settings, software
@@ -33,6 +33,7 @@ from pytest_pveha.run.read_only import one_connection, unrecorded_observer, visi
 from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
 from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.system import identities
 from pytest_pveha.terms.verdicts import INTERLOCK
 
 _ARRIVES: Final = 60.0

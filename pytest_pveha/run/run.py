@@ -34,7 +34,7 @@ from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact, Terminal
-from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.observe.site_facts.reachable import try_api_ports
 from pytest_pveha.observe.site_facts.renewals import require_lasting_token
 from pytest_pveha.observe.site_facts.routes import software_at_opening
@@ -77,6 +77,7 @@ from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.refusals import LEFT_OVER, RUN_ENDED, refusal
 from pytest_pveha.terms.run_plan import Price
 from pytest_pveha.terms.sealed import CHANGES
+from pytest_pveha.terms.system import identities
 from pytest_pveha.terms.updates import WATCH
 
 FINAL_HEALS = 2

@@ -12,7 +12,7 @@ from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.observe.state import same_guest
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.unobserved import note_unobserved
@@ -24,6 +24,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.system import identities
 
 STARTS = 120.0
 """Seconds that guests get together until their applications and clocks are right."""

@@ -30,6 +30,7 @@ _ALSO_ALLOWED: Final[dict[str, tuple[str, ...]]] = {
 Scope = Literal["one-per-role", "covering", "one-per-room", "all"]
 SCOPES: Final[tuple[str, ...]] = get_args(Scope)
 """From the smallest to the largest."""
+SMALL_SCOPES: Final = SCOPES[:2]
 SCOPE_MEANINGS: Final = {
     "one-per-role": "one node of each role",
     "covering": "every node once",

@@ -22,3 +22,7 @@ def identity_of(config: Mapping[str, str]) -> str:
     """Return the ``System.identity`` in a guest's configuration; empty if it has none."""
     key, option = ("net0", "hwaddr") if "rootfs" in config else ("smbios1", "uuid")
     return options_of(config.get(key, "")).get(option, "").lower()
+
+
+def identities(systems: Mapping[str, System]) -> dict[str, str]:
+    return {sid: system.identity for sid, system in systems.items() if system.identity}

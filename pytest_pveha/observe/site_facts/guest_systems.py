@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from contextlib import suppress
 
 from pytest_pveha.errors import SiteError
@@ -19,7 +19,3 @@ def guest_systems(site: Site, sids: Collection[str]) -> dict[str, System]:
             homes = {sid: row.node for sid, row in rows.items() if sid in sids and row.status == "running"}
             return {sid: found.system for sid, found in site.cluster.hardware_of(homes).items()}
     return {}
-
-
-def identities(systems: Mapping[str, System]) -> dict[str, str]:
-    return {sid: system.identity for sid, system in systems.items() if system.identity}

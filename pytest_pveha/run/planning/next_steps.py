@@ -18,6 +18,7 @@ from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.permission_options import given_guests
 from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.given import is_bare, preset_of
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.run.selection.rest import OPTION as CONTINUE
 from pytest_pveha.run.selection.rest import TYPED
@@ -95,7 +96,7 @@ class NextSteps:
 
     def first_consent(self) -> str:
         """Return the command that proposes a consent. Whoever hasn't chosen any tests gets that of an acceptance."""
-        if self._purpose not in OF_UPDATES and acceptance.is_bare(self._config):
+        if self._purpose not in OF_UPDATES and is_bare(self._config):
             return self._plan_command(ACCEPTANCE, ["--consent"])
         return self._consent_command()
 
@@ -196,7 +197,7 @@ class NextSteps:
         config, words = self._config, list[str]()
         if config.args_source is config.ArgsSource.ARGS:
             words += [self._short(Path(word)) for word in config.args]
-        if config.getoption("--pveha-if-due") and acceptance.is_whole(config):
+        if config.getoption("--pveha-if-due") and preset_of(config).ends_with_record:
             words.append("--pveha-if-due")
         for name in ("--pveha-within", "--pveha-campaign", "--pveha-seed", CONTINUE):
             if (value := config.getoption(name)) is not None:

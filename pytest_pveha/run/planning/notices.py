@@ -6,8 +6,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from math import ceil
 
-import pytest
-
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.catalogue import by_kind
@@ -23,7 +21,7 @@ from pytest_pveha.run.planning import watchdogs
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.planned_tests import has_work
 from pytest_pveha.run.planning.proposed_consent import ProposedConsent, families_asked
-from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.preset import Preset
 from pytest_pveha.run.selection.suite_test import SuiteTest, event_of
 from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.scenario.footprint import loses_a_node
@@ -120,7 +118,7 @@ def guest_remarks(inventory: InventoryFile, guests_before: Found | None) -> Iter
 
 
 def short_window(
-    config: pytest.Config, inventory: InventoryFile, seconds: float, proposed: ProposedConsent | None = None
+    preset: Preset, inventory: InventoryFile, seconds: float, proposed: ProposedConsent | None = None
 ) -> str | None:
     """Return a warning if tests of so many seconds don't fit into the window of the proposed or present consent."""
     consent = inventory.model.consent
@@ -138,7 +136,7 @@ def short_window(
         remedy = "ask for a longer window"
     elif inventory.updating:
         remedy = "the update then ends between two nodes, and --continue goes on in the next window"
-    elif acceptance.is_chosen(config):
+    elif preset.follows_record:
         remedy = "the run then ends between two steps, and --if-due does the rest in the next window"
     else:
         remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'

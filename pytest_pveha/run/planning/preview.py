@@ -59,6 +59,7 @@ from pytest_pveha.run.planning.proposed_consent import (
 )
 from pytest_pveha.run.planning.survey import PlanFindings, PlanSurvey
 from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.given import preset_of
 from pytest_pveha.run.selection.next_step import notice_of_next_node
 from pytest_pveha.run.selection.rest import CONSENT_FILE
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
@@ -387,7 +388,8 @@ class Preview:
         return estimate(self._running, self._asked.history.seconds, findings.pace, findings.scene, document)
 
     def _short_window(self, document: RunPlan, proposed: ProposedConsent | None) -> str | None:
-        return short_window(self._config, self._inventory, longest(self._estimate(document).seconds), proposed)
+        seconds = longest(self._estimate(document).seconds)
+        return short_window(preset_of(self._config), self._inventory, seconds, proposed)
 
     def _notices(self, document: RunPlan, consent_check: _ConsentCheck) -> Iterator[str]:
         """Yield the plan's practical notes, such as fencing e-mails, or a question during the run."""

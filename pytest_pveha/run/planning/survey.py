@@ -47,7 +47,7 @@ from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.run.planning.room import room_for_drill
 from pytest_pveha.run.planning.trials import risks_of
 from pytest_pveha.run.read_only import unrecorded_observer, visited
-from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.given import preset_of
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.staging.moves.liveness import unseen
 from pytest_pveha.staging.moves.ring_watch import shared_link
@@ -108,6 +108,7 @@ class PlanSurvey:
     ) -> None:
         """Prepare to gather the facts for a plan of these tests. ``asked`` is the selection, with its staging."""
         self._config = config
+        self._preset = preset_of(config)
         self._inventory = inventory
         self._asked = asked
         self._staging = asked.staging
@@ -222,7 +223,7 @@ class PlanSurvey:
             document, tests, facts, findings.pace, findings.decisions, self._staging
         )
         # a full acceptance run also says what it will leave unproven; after an update, that depends on its packages
-        if acceptance.is_whole(self._config) and not self._inventory.updating:
+        if self._preset.ends_with_record and not self._inventory.updating:
             findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)
             findings.kernel_change = kernel_change(observer.site, document, running_tests(tests, findings.decisions))
 
@@ -247,7 +248,7 @@ class PlanSurvey:
         )
         findings.offers += offers.to_empty_nodes()
         findings.shortages += offers.shortages()
-        if acceptance.is_whole(self._config) and never_crashes(self._inventory.production):
+        if self._preset.ends_with_record and never_crashes(self._inventory.production):
             restarts = offers.to_time_boots(running_tests(self._tests, findings.decisions))
             findings.offers += restarts.offers
             findings.withheld_restarts = restarts.withheld
@@ -267,7 +268,7 @@ class PlanSurvey:
             fits = {subject.fit(node) for node in self._inventory.model.nodes}
             if len(fits) > 1:
                 return True
-        return bool(self._config.getoption("--pveha-preset"))
+        return bool(self._preset.name)
 
     def _add_untested_nodes(self, findings: PlanFindings) -> None:
         """Add a notice about the nodes that no run can empty and test, with reason and remedy for each."""

@@ -11,18 +11,6 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.terms.run_plan import RunPlan
 
 
-def to_come_first(selected: Sequence[SuiteTest], others: Sequence[SuiteTest]) -> list[SuiteTest]:
-    """Return the watchdog tests among ``others`` that must run first, because selected tests rely on a watchdog."""
-    roles = {test.role for test in selected if test.footprint.waits_for_watchdog}
-    if not roles:
-        return []
-    trying = [test for test in others if test.footprint.tries_watchdog]
-    # tests that hit only one node need only that node's watchdog
-    if roles == {"other-1"}:
-        return [test for test in trying if test.role == "other-1"]
-    return trying
-
-
 def counted_on(tests: Sequence[SuiteTest], inventory: InventoryFile) -> list[SuiteTest]:
     """Return the tests without those of a watchdog that the consent will refuse."""
     return [test for test in tests if not test.footprint.tries_watchdog or granted(test, inventory)]

@@ -16,7 +16,7 @@ from pytest_pveha.logbook.kinds import ChangeLine, FaultInject, Note, OutlookLin
 from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.observe.failover.evacuation import NO_ALLOWANCE, Allowance, Evacuation
 from pytest_pveha.observe.observer import View
-from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
 from pytest_pveha.passes import one_pass
@@ -45,6 +45,7 @@ from pytest_pveha.terms.finding import carrying, in_words
 from pytest_pveha.terms.refusals import ALREADY_DOWN, DOWNTIME_SPENT, NOT_EMPTIED, PRODUCTION_THERE, RUN_ENDED, refusal
 from pytest_pveha.terms.replaced_guests import is_replaced
 from pytest_pveha.terms.run_plan import Price
+from pytest_pveha.terms.system import identities
 
 BETWEEN_MOVES = 300.0
 """Seconds between two checks of a moved guest while further guests move."""

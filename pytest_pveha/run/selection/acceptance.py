@@ -1,57 +1,41 @@
-"""The preset ``acceptance``: all that a complete record needs, in one run.
+"""The preset ``acceptance``: all that a complete record needs, in one run. This file says which tests that are.
 
-The first node gets the classic tests. Each further node only loses its power, and the last one is CRM master then.
+* The six classic tests, once each, as in the preset ``quick``.
+* The loss of each node's power. The last of these nodes is CRM master then.
+* A restore of each guest, unless a permitted restart times its boot, or a budget limits the restores.
+* The site's own tests. One that adds a fault must be listed in the consent.
+* One readiness test, that of the BMCs.
+* In an update, also each node's update, and its reset by the watchdog.
+
+A restore whose copy doesn't fit is left out. So are the tests that ``rules.py`` leaves out of any run.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from typing import Final
 
-import pytest
-
+from pytest_pveha.faults.crash import MUX
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection import preset
-from pytest_pveha.run.selection.covering import EVENT
+from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
+from pytest_pveha.run.selection.hazards import restore_required
+from pytest_pveha.run.selection.preset import Preset, Restores
+from pytest_pveha.run.selection.result import Reasons
 from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import place_of
+from pytest_pveha.terms.left_out import OWN_TEST_NOT_GRANTED
 from pytest_pveha.terms.purposes import ACCEPTANCE, OF_ACCEPTANCES
+from pytest_pveha.terms.updates import STEPS
 
 _FENCE_PATHS: Final = "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"
-"""The only readiness test that the preset needs. The gate and the record ask the other checks themselves."""
-
-
-def is_chosen(config: pytest.Config) -> bool:
-    return bool(config.option.pveha_preset == ACCEPTANCE)
-
-
-def is_whole(config: pytest.Config) -> bool:
-    """Return whether the session has the preset without a further choice, and so ends with the record."""
-    return is_chosen(config) and not _chooses_tests(config)
-
-
-def is_bare(config: pytest.Config) -> bool:
-    """Return whether the command line asks for the destructive tests, and doesn't choose among them."""
-    return not config.option.pveha_preset and not _chooses_tests(config)
-
-
-def _chooses_tests(config: pytest.Config) -> bool:
-    option = config.option
-    if option.markexpr != "destructive" or config.args_source is config.ArgsSource.ARGS:
-        return True
-    return any((option.keyword, option.pveha_scope, option.pveha_node, option.pveha_campaign))
-
-
-def has_consent(inventory: InventoryFile) -> bool:
-    """Return whether the inventory's consent was written for this preset."""
-    consent = inventory.model.consent
-    return consent is not None and consent.purpose in OF_ACCEPTANCES
 
 
 def outside(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
-    """Return the destructive tests that the preset ``acceptance`` leaves out, among the selected ones that apply.
+    """Return the destructive tests that the preset leaves out, among the selected ones that apply.
 
     Beyond the tests of ``quick``, it keeps all power losses, all restores, and the site's own tests.
     """
@@ -60,9 +44,69 @@ def outside(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     return [test for test in preset.outside(shipped, restore_all=True) if test.event not in power_losses]
 
 
-def asked_elsewhere(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
-    """Return the readiness tests that the preset can do without."""
-    return [test for test in tests if test.only_looks and not is_own(test) and test.place != _FENCE_PATHS]
+def _outside_of_an_update(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
+    return [test for test in outside(tests) if not is_added_by_update(test)]
+
+
+def _needs_readiness_test(test: SuiteTest) -> bool:
+    """The gate and the record ask the checks of our other readiness tests themselves."""
+    return is_own(test) or test.place == _FENCE_PATHS
+
+
+WHOLE: Final = Preset(
+    ACCEPTANCE,
+    outside,
+    scope="covering",
+    needs_readiness_test=_needs_readiness_test,
+    restores=Restores.EVERY_GUEST,
+    restores_last=True,
+    loses_every_node=True,
+    follows_record=True,
+    ends_with_record=True,
+)
+IN_AN_UPDATE: Final = replace(WHOLE, outside=_outside_of_an_update)
+
+
+def is_update(test: SuiteTest) -> bool:
+    """Return whether it is the step that updates a node."""
+    return test.place.startswith(STEPS)
+
+
+def is_reset(test: SuiteTest) -> bool:
+    """Return whether it is the test in which a node's watchdog resets it."""
+    is_ours = test.place.endswith(f"::{WATCHDOG}") and not is_own(test)
+    return is_ours and test.params.get("daemon") == MUX and place_of(test.role) > 0
+
+
+def is_added_by_update(test: SuiteTest) -> bool:
+    return is_update(test) or is_reset(test)
+
+
+def unlisted(tests: Sequence[SuiteTest], inventory: InventoryFile) -> Reasons:
+    """Return the site's own tests that the approver of an acceptance hasn't seen."""
+    consent = inventory.model.consent
+    if consent is None or consent.purpose not in OF_ACCEPTANCES:
+        return {}
+    unseen = [test for test in with_own_faults(tests) if own_name(test) not in consent.own_tests]
+    return {test: OWN_TEST_NOT_GRANTED(test=own_name(test)) for test in unseen}
+
+
+def without_room(
+    tests: Sequence[SuiteTest], inventory: InventoryFile, lacking_room: Callable[[Sequence[SuiteTest]], Reasons]
+) -> Reasons:
+    """Return the restores to leave out because their copies don't fit. ``lacking_room`` asks the site."""
+    restores = [test for test in tests if test.footprint.risk is Risk.RESTORE and test.footprint.guest]
+    if not restores or inventory.model.standby is not None:
+        return {}
+    reasons = lacking_room(restores)
+    # if a restore is required and none fits, they all stay, so that they refuse the run
+    return {} if len(reasons) == len(restores) and restore_required(inventory) else reasons
+
+
+def has_consent(inventory: InventoryFile) -> bool:
+    """Return whether the inventory's consent was written for this preset."""
+    consent = inventory.model.consent
+    return consent is not None and consent.purpose in OF_ACCEPTANCES
 
 
 def covers(asked: Sequence[SuiteTest], every: Sequence[SuiteTest]) -> bool:
@@ -112,13 +156,13 @@ def _power_losses(tests: Sequence[SuiteTest]) -> list[str]:
 
 
 def restores_last(
-    tests: Sequence[SuiteTest], takes: Callable[[SuiteTest], float], *, one_first: bool
+    tests: Sequence[SuiteTest], takes: Callable[[SuiteTest], float], inventory: InventoryFile
 ) -> list[SuiteTest]:
     """Move the restores to the end, the longest last, and pin them so that production is at home by then.
 
-    Args:
-        one_first: the shortest restore keeps its place, because no node may be lost before a restore has passed.
+    The shortest keeps its place if no node may be lost before a restore has passed.
     """
+    one_first = restore_required(inventory) and not inventory.updating  # there it would try the old software
     restores = sorted((test for test in tests if test.footprint.risk is Risk.RESTORE), key=takes)
     late = restores[1:] if one_first else restores
     for test in late:

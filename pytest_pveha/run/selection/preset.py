@@ -1,15 +1,51 @@
-"""The preset ``quick``: the six classic tests, once each."""
+"""What a preset decides, and the preset ``quick``: the six classic tests, once each."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
+from enum import Enum, auto
+from typing import Final
 
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.terms import purposes
 
 RESTORE_ALL = "--pveha-restore-all"
+
+
+class Restores(Enum):
+    """Which guests a restore test gets."""
+
+    ONE_GUEST = auto()
+    EACH_TIER = auto()
+    """One VM and one container of each tier, or as many guests as a budget allows."""
+    EVERY_GUEST = auto()
+    """All whose boot no restart times, as far as a budget allows."""
+
+
+@dataclass(frozen=True, slots=True)
+class Preset:
+    """A choice of tests with a name, and what it means for the run. The defaults are those of a run without one."""
+
+    name: str
+    outside: Callable[[Sequence[SuiteTest]], Sequence[SuiteTest]]
+    """Returns the destructive tests that it leaves out."""
+    _: KW_ONLY
+    scope: str | None = None
+    """Its scope, unless the command line names one."""
+    needs_readiness_test: Callable[[SuiteTest], bool] | None = None
+    """Says which readiness tests run too, although ``-m destructive`` doesn't select them."""
+    restores: Restores = Restores.EACH_TIER
+    restores_last: bool = False
+    loses_every_node: bool = False
+    """Whether each node gets the event ``power_loss``, even if another test cuts its power, and the CRM master last."""
+    follows_record: bool = False
+    """Whether the run is to complete the record: it makes the trials that the record needs, and reuses its results."""
+    ends_with_record: bool = False
+    """Whether the run answers for the whole record, and writes it. It doesn't if the command line narrows its tests."""
 
 
 def outside(tests: Sequence[SuiteTest], *, restore_all: bool = False) -> list[SuiteTest]:
@@ -21,6 +57,10 @@ def outside(tests: Sequence[SuiteTest], *, restore_all: bool = False) -> list[Su
     taken = _inside(tests, restore_all=restore_all)
     events = {test.event for test in taken if test.event}
     return [test for test in tests if test.declared is not None and test not in taken and test.event not in events]
+
+
+NONE: Final = Preset("", lambda tests: ())
+QUICK: Final = Preset(purposes.QUICK, outside, restores=Restores.ONE_GUEST)
 
 
 def _inside(tests: Sequence[SuiteTest], *, restore_all: bool) -> set[SuiteTest]:

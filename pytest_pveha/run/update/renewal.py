@@ -9,19 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
-from typing import Final
 
-from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
+from pytest_pveha.run.selection.acceptance import is_added_by_update, is_own, is_reset, is_update
+from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.update.request import UpdateRequest
-from pytest_pveha.run.update.turns import Turns, is_update
+from pytest_pveha.run.update.turns import Turns
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.updates import DONE, EVERY, RecordNeeds
-
-_MULTIPLEXER: Final = "watchdog-mux"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,17 +31,6 @@ class Renewal:
     """The tests that follow when production is back on the last node."""
     later_faults: frozenset[str] = frozenset()
     """The families of the faults that are left to the run which finishes the update."""
-
-
-def is_reset(test: SuiteTest) -> bool:
-    """Return whether it is the test in which a node's watchdog resets it."""
-    is_ours = test.place.endswith(f"::{WATCHDOG}") and not acceptance.is_own(test)
-    return is_ours and test.params.get("daemon") == _MULTIPLEXER and place_of(test.role) > 0
-
-
-def is_added(test: SuiteTest) -> bool:
-    """Return whether an update needs the test, although the preset ``acceptance`` doesn't have it."""
-    return is_update(test) or is_reset(test)
 
 
 def arrange(tests: Sequence[SuiteTest], turns: Turns, request: UpdateRequest, needs: RecordNeeds) -> Renewal:
@@ -90,7 +76,7 @@ def _needs_own_loss(node: str, turns: Turns, request: UpdateRequest, needs: Reco
 def _of_last_node(tests: Sequence[SuiteTest], node: str) -> Iterator[SuiteTest]:
     """Yield the tests that hit a node. Of the power losses only the CRM master's, which stands for the others."""
     for test in tests:
-        if is_added(test) or not test.footprint.hits_a_node or test.footprint.node not in ("", node):
+        if is_added_by_update(test) or not test.footprint.hits_a_node or test.footprint.node not in ("", node):
             continue
         is_another_power_loss = EVENT in test.fixtures and place_of(test.role) > 0
         if not is_another_power_loss and place_of(test.role) <= 1:
@@ -99,7 +85,7 @@ def _of_last_node(tests: Sequence[SuiteTest], node: str) -> Iterator[SuiteTest]:
 
 def _afterwards(tests: Sequence[SuiteTest], needs: RecordNeeds) -> list[SuiteTest]:
     """Return the tests that hit no node, with the needed restores last. The classic test needs one restore."""
-    restores = [test for test in tests if test.footprint.risk is Risk.RESTORE and not acceptance.is_own(test)]
+    restores = [test for test in tests if test.footprint.risk is Risk.RESTORE and not is_own(test)]
     others = [test for test in tests if not test.footprint.hits_a_node and test not in restores]
     needed = [test for test in restores if test.footprint.guest in needs.restores]
     return [*others, *(needed or restores[:1])]

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import InventoryFile, parse_duration
-from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.given import preset_of
 from pytest_pveha.run.update.record import UpdateRecord
 from pytest_pveha.terms.updates import FIRST, WAIT
 
@@ -43,4 +43,4 @@ class UpdateRequest:
             raise UsageError(f"--wait: {error}") from None
         earlier = UpdateRecord.read(Path(option.pveha_update)) if option.pveha_update else UpdateRecord()
         fence = option.pveha_update_fence or FIRST
-        return cls(earlier, nodes, option.pveha_update_if_due, fence, wait, renews=acceptance.is_chosen(config))
+        return cls(earlier, nodes, option.pveha_update_if_due, fence, wait, renews=preset_of(config).follows_record)

@@ -12,6 +12,7 @@ from pytest_pveha.inventory import grants
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.planning.decision import DecisionFacts
+from pytest_pveha.run.selection.acceptance import is_update
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.update.due import NodeSoftware, is_due
@@ -57,10 +58,6 @@ class Turns:
     """The nodes that ``--if-due`` skips."""
     later: tuple[str, ...] = ()
     """The nodes that stay for ``--continue``."""
-
-
-def is_update(test: SuiteTest) -> bool:
-    return test.place.startswith(STEPS)
 
 
 def require_trials(staging: Staging) -> None:

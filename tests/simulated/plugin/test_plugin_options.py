@@ -407,7 +407,7 @@ def test_a_terminal_counts_many_tests_that_cannot_run(
     inside: Inside, monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...], listed: bool
 ) -> None:
     monkeypatch.setattr("pytest_pveha.hooks.progress.Progress.width", 80)
-    monkeypatch.setattr("pytest_pveha.hooks.selected_tests._MOST_LISTED", 1)
+    monkeypatch.setattr("pytest_pveha.hooks.selection_notices._MOST_LISTED", 1)
     Path("suites/test_it.py").write_text(HEAD + TARGETS)
     printed = inside("--inventory", "a.yml", "-k", "many or ceph", *words).stdout.str()
     assert ("it needs 9 nodes" in printed) is listed

@@ -10,9 +10,12 @@ from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.hooks import session
 from pytest_pveha.hooks.pinned_tests import PinnedTests
-from pytest_pveha.hooks.selected_tests import SelectedTests
+from pytest_pveha.hooks.schedule import Schedule
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.planning.preview import ToldPlan
+from pytest_pveha.run.selection import acceptance, preset
+from pytest_pveha.run.selection.given import Given, Request
+from pytest_pveha.run.selection.result import Selection
 from pytest_pveha.terms.left_out import NODE_NOT_GRANTED
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, commands, spared, turn, turns
@@ -65,11 +68,11 @@ def test_the_plan_before_that_command_is_for_what_is_due(lab: Lab) -> None:
 def test_a_plan_keeps_what_its_run_will_find_due(lab: Lab, monkeypatch, new_consent: bool, lost: list[object]) -> None:
     turn(lab, "pve1", "no")
     turn(lab, "pve1", "no")  # the job has given up, until a new consent changes the inventory
-    config, selected = MagicMock(), MagicMock(status=lab.status(), nodes_to_lose=lambda tests: set(NODES))
+    config, selected = MagicMock(), MagicMock(look=MagicMock(status=lab.status()), preset=acceptance.WHOLE)
     config.option.pveha_plan_consent = new_consent
     preview = MagicMock(tell=lambda width, gaps: ToldPlan([], can_run=True, handover=None))
     monkeypatch.setattr(session, "Preview", lambda *arguments: preview)
-    monkeypatch.setattr(session.acceptance, "is_whole", lambda config: True)
+    monkeypatch.setattr(session, "nodes_to_lose", lambda tests, given: set(NODES))
     plan = session.RunSession(config, None, MagicMock(), selected, *[MagicMock()] * 5)
     plan._tell_plan(MagicMock(), [MagicMock(id=test, fixtures=[session.EVENT]) for test in LOSSES], lab.inventory())
     assert [call.args[2] for call in selected.keep_due.call_args_list] == lost
@@ -81,18 +84,20 @@ def test_a_due_run_that_leaves_out_no_test_still_records_the_obstacles_of_the_ot
     pinned = PinnedTests(config, lab.inventory())
     obstacles = (NODE_NOT_GRANTED("pve1", node="pve1"),)
     pinned.staging = Staging(without_turn=obstacles)
-    SelectedTests(config, pinned, MagicMock())._keep_only([], ids=())
+    given = Given(Request(), pinned.inventory, MagicMock())
+    Schedule(given, MagicMock(), pinned, MagicMock()).narrowed(Selection(), due=())
     pinned._stage(MagicMock(without_turn=[]))  # the new pins consider only the nodes that are due
     assert pinned.staging.without_turn == obstacles
 
 
 def test_only_the_job_of_a_whole_acceptance_fails_for_what_it_cannot_add(lab: Lab, monkeypatch) -> None:
     turn(lab, "pve1")
-    selected = MagicMock(status=lab.status(), nodes_to_lose=lambda tests: set())
+    selected = MagicMock(look=MagicMock(status=lab.status()))
+    monkeypatch.setattr(session, "nodes_to_lose", lambda tests, given: set())
     job = session.RunSession(MagicMock(), None, MagicMock(), selected, *[MagicMock()] * 5)
 
     def ask(*, is_whole: bool) -> DueRun:
-        monkeypatch.setattr(session.acceptance, "is_whole", lambda config: is_whole)
+        selected.preset = acceptance.WHOLE if is_whole else preset.NONE
         return job._due([], lab.inventory())
 
     assert ask(is_whole=False) == DueRun(is_finished=False)

@@ -9,6 +9,7 @@ from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.hooks.update import UpdateSession
 from pytest_pveha.logbook.kinds import NodeUpdate, UpdateBaseline
 from pytest_pveha.run.assignment import Staging
+from pytest_pveha.run.selection.acceptance import is_update
 from pytest_pveha.run.update import turns
 from pytest_pveha.run.update.due import NodeSoftware
 from pytest_pveha.run.update.record import UpdateRecord
@@ -84,7 +85,7 @@ def test_only_the_first_node_is_fenced_by_default(asked, fenced):
 
     tests = [*map(Test, NODES), *(Test() for _ in NODES)]
     given = turns.with_nodes(tests, NODES, KNOWN, UpdateRequest(**asked), new_consent=True)
-    assert [node for test, node in given.items() if not turns.is_update(test)] == fenced
+    assert [node for test, node in given.items() if not is_update(test)] == fenced
 
 
 def test_the_plan_names_pending_packages_and_the_role_for_the_next_release():

@@ -19,6 +19,7 @@ from pytest_pveha.run.planning.limits import exceeded_limits
 from pytest_pveha.run.planning.notices import next_backup, short_window
 from pytest_pveha.run.planning.pace import MARKED_RESTORE, Pace
 from pytest_pveha.run.planning.proposed_consent import ConsentRequest, proposed_consent
+from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.objectives import Objectives
@@ -28,7 +29,6 @@ from tests.support.moves_kit import INVENTORY
 HOUR = 3600
 RESTORE: Any = SimpleNamespace(fixtures=(), footprint=SimpleNamespace(targets={}, risk=Risk.RESTORE, guest="vm:101"))
 POWER_LOSS: Any = SimpleNamespace(fixtures=(EVENT,), footprint=SimpleNamespace(targets={}, risk=None))
-CONFIG: Any = SimpleNamespace(option=SimpleNamespace(pveha_preset="acceptance"))
 
 
 def site(**objectives: str) -> InventoryFile:
@@ -73,7 +73,7 @@ def test_a_proposed_window_that_is_too_short_is_named(hours: str | None, *, is_s
     standing = Window.parse(hours) if hours else None
     request = ConsentRequest("acceptance", HOUR, datetime(2026, 6, 1, tzinfo=UTC), standing=standing)
     proposed = proposed_consent(inventory, plan(inventory, scene, "covering", []), scene, request)
-    assert (short_window(CONFIG, inventory, 1.5 * HOUR, proposed) is not None) == is_short
+    assert (short_window(acceptance.WHOLE, inventory, 1.5 * HOUR, proposed) is not None) == is_short
 
 
 @pytest.mark.parametrize(

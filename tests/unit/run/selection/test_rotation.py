@@ -5,12 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import MagicMock
 
 import pytest
 
 from pytest_pveha.handles.guests.guest_devices import hardware
-from pytest_pveha.hooks.selected_tests import SelectedTests
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.logbook.kinds import LastRestore
@@ -19,7 +17,10 @@ from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.samples import RESTORE, Sample
 from pytest_pveha.run.opening import newest_restores
-from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.given import Given, Request
+from pytest_pveha.run.selection.parameters import to_restore
+from pytest_pveha.run.selection.preset import NONE, QUICK
 from pytest_pveha.run.selection.rotation import in_turn, of_each_tier, riskiest_first, with_typed
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_completeness import CONSENT
@@ -95,12 +96,11 @@ def restores(tmp_path: Path) -> Any:
         if restarting:
             consent = CONSENT | {"restart_once": restarting}
             lab.blocks |= {"test_guests": {"ids": [9100, 9139]}, "production": "spare", "consent": consent}
-        config = SimpleNamespace(getoption={"--pveha-preset": preset}.get, option=SimpleNamespace(pveha_preset=preset))
         inventory = lab.inventory()
-        pinned = SimpleNamespace(inventory=inventory, may_restart=inventory.may_restart)
-        selected = SelectedTests(config, pinned, MagicMock())
-        selected._pace = Pace(restores={large: 3600})
-        return selected._to_restore(GUESTS, TEST, history, "", lambda sid: sid != unsuited)
+        request = Request({None: NONE, "quick": QUICK, "acceptance": acceptance.WHOLE}[preset])
+        look: Any = SimpleNamespace(restore_seconds=lambda sid: 3600 if sid == large else 0)
+        given = Given(request, inventory, look, inventory.may_restart)
+        return to_restore(GUESTS, TEST, given, history, "", lambda sid: sid != unsuited)
 
     return chosen
 

@@ -13,10 +13,11 @@ from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.notices import also_approved
-from pytest_pveha.run.planning.watchdogs import counted_on, to_come_first, untried
+from pytest_pveha.run.planning.watchdogs import counted_on, untried
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.run.selection.granted import grants_more_tests
 from pytest_pveha.run.selection.hazards import UNSAFE_AFTER, EarlierResult
+from pytest_pveha.run.selection.rules import watchdog_tests_for
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import NodeChooser, cast
@@ -78,9 +79,9 @@ def test_a_hang_takes_the_node_whose_watchdog_the_run_has_tried(waits: bool, nod
 
 def test_only_a_test_that_waits_for_a_watchdog_brings_its_test_along() -> None:
     others = [FIRST, SECOND, breaking("hang", "daemons-frozen", victim="other-1")]
-    assert to_come_first([CUT], others) == [FIRST]
-    assert to_come_first([breaking("cut", "partition", victim="crm-master")], others) == [FIRST, SECOND]
-    assert to_come_first([breaking("off", "power-cut", victim="other-1")], others) == []
+    assert watchdog_tests_for([CUT], others) == [FIRST]
+    assert watchdog_tests_for([breaking("cut", "partition", victim="crm-master")], others) == [FIRST, SECOND]
+    assert watchdog_tests_for([breaking("off", "power-cut", victim="other-1")], others) == []
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,113 @@
+"""The one look at the site and its record that a session's choice of tests is based on."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import cached_property
+
+import pytest
+
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.whose_turn import with_agenda
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.hooks.pinned_tests import PinnedTests
+from pytest_pveha.hooks.progress import Progress
+from pytest_pveha.results.history import History, history
+from pytest_pveha.run.folder import reports
+from pytest_pveha.run.planning.estimate import seconds_of
+from pytest_pveha.run.planning.pace import Pace, read_pace
+from pytest_pveha.run.planning.room import restores_without_room
+from pytest_pveha.run.planning.targets import targets_asked
+from pytest_pveha.run.present import look
+from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.selection.given import Request
+from pytest_pveha.run.selection.result import Reasons
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.target_needs import ha_guests
+from pytest_pveha.terms.estimates import longest
+
+
+class SiteLook:
+    """Answers the questions of ``given.Look``, which describes them. It only reads, and decides nothing."""
+
+    def __init__(self, config: pytest.Config, request: Request, pinned: PinnedTests, progress: Progress) -> None:
+        self._config = config
+        self._request = request
+        self._inventory = pinned.inventory
+        self._test_guests = pinned.staging.guests
+        self._progress = progress
+        self.may_connect = not request.only_lists and not config.getoption("--pveha-no-connect")
+
+    @cached_property
+    def status(self) -> Status:
+        """The state of the site's acceptance before this run."""
+        _ = self._earlier_runs  # the first reading may take long, and shows its progress
+        present = None
+        if self.may_connect and self._status_needs_the_cluster:
+            with self._progress.busy("reading the cluster, to see what is due"):
+                present = look(self._inventory)
+        return read_status(reports(self._config), self._inventory, present, LiveClock().utc())
+
+    @property
+    def _status_needs_the_cluster(self) -> bool:
+        """Whether the acceptance's status needs the cluster's present state, and not only the stored runs.
+
+        It does for the plan of a whole acceptance, for ``--pveha-if-due`` and ``--pveha-continue``, for an update
+        that renews the record, and for the readiness test that checks whether earlier faults were repeated in time. The
+        stored runs suffice to choose whose turn it is.
+        """
+        request, option = self._request, self._config.option
+        if request.continued is not None or self._inventory.renewing:
+            return True
+        if request.only_plans:
+            return request.preset.ends_with_record
+        may_check_repetition = self._inventory.model.organisation is not None and option.markexpr != "destructive"
+        return option.pveha_if_due or (may_check_repetition and any(run.targets for run in self._earlier_runs.entries))
+
+    @cached_property
+    def history(self) -> History:
+        return with_agenda(self._earlier_runs, self.status)
+
+    @cached_property
+    def _earlier_runs(self) -> History:
+        model = self._inventory.model
+        earlier = history(
+            reports(self._config),
+            model.site.name,
+            model.cluster.name,
+            simulated=self._inventory.simulated,
+            tell=lambda done, of: self._progress.count("reading earlier runs", done, of),
+        )
+        self._progress.clear()
+        return earlier
+
+    @cached_property
+    def busy_nodes(self) -> set[str]:
+        nodes = self._inventory.model.nodes
+        if self.may_connect and not self._inventory.own:
+            with suppress(PvehaError), targets_asked(self._inventory, "node") as site:
+                return {node for node in nodes if site.has([ha_guests], node)}
+        return set(nodes)
+
+    def without_room(self, restores: Sequence[SuiteTest]) -> Reasons:
+        if self.may_connect:
+            with suppress(PvehaError):
+                return restores_without_room(self._inventory, restores, self._test_guests)
+        return {}
+
+    def restore_seconds(self, sid: str) -> float:
+        return self._pace.restores.get(sid, 0.0)
+
+    def longest(self, test: SuiteTest) -> float:
+        return longest(seconds_of(test, self.history.seconds, self._pace))
+
+    @cached_property
+    def _pace(self) -> Pace:
+        """How long boots, migrations and restores take on the site, if it may be asked."""
+        if self.may_connect:
+            with suppress(PvehaError), visited(self._inventory) as site:
+                return read_pace(site)
+        return Pace()
