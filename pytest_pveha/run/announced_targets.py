@@ -2,6 +2,7 @@
 
 A plan knows a test only by its marks and fixtures (``run/planning/strikes.py``). The test's body can ask for any node.
 Only a test with ``in_a_row`` is held to its price. For a site's other tests, the plan says that it has no limit.
+A test that the plan has read as a migration is always held to that, because a helper may hide another fault.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Callable, Collection, Sequence
 from typing import NoReturn
 
 from pytest_pveha.faults.fault import Effect, Fault, Reach
+from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario.footprint import Footprint
@@ -62,6 +64,8 @@ class AnnouncedTargets:
         Args:
             standing: what the test's active faults take away.
         """
+        if self._footprint.only_migrates and isinstance(fault, GuestMoved):
+            self._check_migration(fault)
         if not self._in_a_row or fault.spares_guests:  # 0 in a row means that the test's marker sets no limit
             return
         self._check_guest(fault)
@@ -84,6 +88,15 @@ class AnnouncedTargets:
             down_already = {node for reach in standing for node in reach.nodes}
             self._count_stops(fault, effect, self._production_of(nodes - down_already, fault.reach.guests.down))
         self._hit_nodes |= nodes
+
+    def _check_migration(self, fault: GuestMoved) -> None:
+        """Refuse a move that the plan didn't find in the test's source."""
+        correction = "call `faults.guest_moved` in the test itself, so that the plan can read it"
+        planned = self._footprint.guest
+        if not fault.alive:
+            _refuse(f"{fault.kind} would relocate {fault.sid}, but the plan announced only a migration", correction)
+        if planned and fault.sid != planned:
+            _refuse(f"{fault.kind} would hit {fault.sid}, but the plan announced only {planned}", correction)
 
     def _check_guest(self, fault: Fault) -> None:
         """Refuse a fault that is aimed at another guest than the announced one. A restore stops no guest."""

@@ -102,9 +102,9 @@ class Footprint:
     on_guests: frozenset[Effect] = frozenset()
     """What it does to single guests."""
     tours: bool = False
-    """Whether it migrates its guest to each other node."""
-    never_relocates: bool = False
-    """Whether each VM that it moves migrates live."""
+    """Whether it migrates its guest to each other node, and never relocates it."""
+    only_migrates: bool = False
+    """Whether its source shows no other fault than migrations. The run holds it to that, and to its guest."""
     loses_a_node: bool = False
     """Whether one of its faults cuts a node's power, or can make a watchdog reset it."""
     hits_a_node: bool = False
@@ -136,6 +136,11 @@ class Footprint:
     @property
     def storage(self) -> str:
         return self.targets.get("served", "")
+
+    @property
+    def never_relocates(self) -> bool:
+        """Whether each VM that it moves migrates live."""
+        return self.tours or self.only_migrates
 
     @property
     def crashes_a_node(self) -> bool:
@@ -213,7 +218,6 @@ def footprint_of(
         on_nodes=frozenset({Effect.CRASH}) if may_inject_any else _effects(node_faults, resets=resets),
         on_guests=_effects(guest_faults, resets=resets),
         tours=target_needs.other_nodes in needs,
-        never_relocates=target_needs.other_nodes in needs,
         loses_a_node=any_node_lost,
         hits_a_node=may_inject_any or bool(node_faults) or StorageCut in faults,
         spares_guests=not may_inject_any and not harmful,

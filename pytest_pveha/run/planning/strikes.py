@@ -107,7 +107,7 @@ class Strikes:
             nodes, count = list(model.nodes), len(model.nodes)
         guests = [footprint.guest] if footprint.guest else [guest.id for guest in model.ha_guests]
         if never_crashes(self.inventory.production) and not footprint.guest:  # the guard lets only live migrations pass
-            footprint = replace(footprint, on_guests=footprint.on_guests & {Effect.MOVE}, never_relocates=True)
+            footprint = replace(footprint, on_guests=footprint.on_guests & {Effect.MOVE}, only_migrates=True)
             guests = [sid for sid in guests if GuestId.of(sid).is_vm]
         if not footprint.on_guests:
             guests = []

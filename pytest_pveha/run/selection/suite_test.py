@@ -213,7 +213,7 @@ class SuiteTest:
         if migration is None or footprint.guest not in ("", migration.guest):
             return footprint
         named = {"guest": migration.guest} if migration.guest else {}
-        return replace(footprint, never_relocates=True, targets={**footprint.targets, **named})
+        return replace(footprint, only_migrates=True, targets={**footprint.targets, **named})
 
     @property
     def has_no_limit(self) -> bool:

@@ -84,3 +84,31 @@ def test_a_crash_of_a_spared_guest_says_what_it_needs():
     output, _ = planned(CUTS)
     assert "test_cut is left out: it would stop or freeze production guests, so it needs `--production all`" in output
     assert "never hits vm:101, so there is no recovery to time. That needs `--production all`" in output
+
+
+HIDDEN = """
+import pytest
+
+def helper(request, guests, name, alive):
+    guest = guests[name]
+    with request.getfixturevalue("faults").guest_moved(guest, guests.other_node_for(guest), alive=alive):
+        pass
+
+@pytest.mark.destructive(breaks=("guest-moved",))
+@pytest.mark.parametrize(("name", "alive"), [("shop-web", False), ("shop-db", True)])
+def test_move(request, guests, faults, name, alive):
+    helper(request, guests, name, alive)
+    with faults.guest_moved(guests["shop-web"], guests.other_node_for(guests["shop-web"])):
+        assert guests["shop-web"].is_running
+"""
+
+
+def test_the_run_refuses_the_moves_that_a_helper_hides_from_the_plan():
+    with whole_run.place() as here:
+        (here.folder / "shop.yml").write_text(SHOP)
+        (here.folder / "test_shop.py").write_text(HIDDEN)
+        done = here.type("run", "shop.yml", "test_shop.py")
+        journal = (here.latest / "journal.jsonl").read_text()
+    assert done.returncode == 6, done.output
+    assert '"kind":"fault.plan"' not in journal
+    assert ["would relocate vm:101" in journal, "would hit vm:102" in journal] == [True, True], done.output

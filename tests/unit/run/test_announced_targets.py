@@ -1,11 +1,13 @@
 """A test's faults cost the guests no more than its plan has announced."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, UsageError
 from pytest_pveha.faults.catalogue import Faults
+from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.run.announced_targets import AnnouncedTargets, target_nodes
@@ -126,3 +128,15 @@ def test_an_unannounced_fault_is_never_begun():
     with pytest.raises(PreflightRefused) as caught, Faults(run).clean_reboot(night.site.nodes[HOME]):
         pass
     assert (codes(caught), planned(night)) == ({"test-incomplete"}, [])
+
+
+@pytest.mark.parametrize(
+    ("sid", "alive", "refusal"), [("vm:102", True, "would hit vm:102"), ("vm:101", False, "would relocate")]
+)
+def test_a_test_that_was_read_as_a_migration_gets_no_other_move(sid, alive, refusal):
+    """It needs no ``in_a_row`` for that."""
+    footprint = replace(footprint_of(Declared(breaks=(GuestMoved.kind,)), {"guest": "vm:101"}), only_migrates=True)
+    announced = AnnouncedTargets(footprint, frozenset, lambda nodes, guests: guests)
+    announced.admit(GuestMoved("vm:101", "n1", "n2", alive=True), ())
+    with pytest.raises(PreflightRefused, match=refusal):
+        announced.admit(GuestMoved(sid, "n1", "n2", alive), ())
