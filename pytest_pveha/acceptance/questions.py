@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.acceptance.proving.gaps import as_sentence
 from pytest_pveha.acceptance.rows import Question
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
@@ -51,7 +50,7 @@ def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
     # a test that is waived or doesn't apply gives its reason instead
     for name, excused in site.tests.left_out.items():
         if is_named(test, name):
-            return replace(question, word=results.word(excused.outcome), note=as_sentence(excused.explanation))
+            return replace(question, word=results.word(excused.outcome), note=words.as_sentence(excused.explanation))
     counted = [result for result in site.tests.counted if is_named(test, result.id)]
     if not counted:
         return question
@@ -66,4 +65,4 @@ def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
 def _against(question: Question, finding: Finding) -> Question:
     """Return the question as answered by this finding. A mere warning leaves it not proven."""
     word = results.word(finding.verdict if finding.counts else Outcome.NOT_PROVEN)
-    return replace(question, word=word, note=as_sentence(finding.headline))
+    return replace(question, word=word, note=words.as_sentence(finding.headline))

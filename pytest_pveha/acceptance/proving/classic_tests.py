@@ -10,7 +10,7 @@ from typing import Final
 from pytest_pveha import __version__
 from pytest_pveha.acceptance.model import Requirement, oldest, worst_first
 from pytest_pveha.acceptance.proving import gaps
-from pytest_pveha.acceptance.proving.gaps import ProofGap, as_sentence
+from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.proving.restores import restorable
 from pytest_pveha.acceptance.sealed_runs import SourceRun
@@ -68,15 +68,15 @@ def _gap(site: Evidence, result: ClassicResult, *, has_figure: bool) -> ProofGap
     if result.outcome is Outcome.WAIVED:
         return gaps.WAIVED(result.note)
     if result.outcome.is_failure:
-        return gaps.REJECTED(as_sentence(result.note), result=result.sources[0])
+        return gaps.REJECTED(words.as_sentence(result.note), result=result.sources[0])
     if result.outcome in (Outcome.INVALID, Outcome.INCONCLUSIVE):
-        return gaps.UNCLEAR(as_sentence(result.note), result=result.sources[0])
+        return gaps.UNCLEAR(words.as_sentence(result.note), result=result.sources[0])
     # that check only warns, because failovers work all the same
     if result.taken.classic.id == "reboot" and (broken := site.findings("migration")):
         return gaps.RULED_OUT.because_of(broken[0])
     if result.outcome is not Outcome.ACCEPTED:
         was_selected = any(map(result.taken.classic.is_shown_by, site.tests.selected))
-        return gaps.UNTESTED(as_sentence(result.note) if was_selected else "")
+        return gaps.UNTESTED(words.as_sentence(result.note) if was_selected else "")
     return _gap_of_pass(site, result, has_figure=has_figure)
 
 
@@ -143,7 +143,7 @@ def _limit_of_design(site: Evidence, classic: Classic, nodes: Nodes) -> ProofGap
     policy = site.settings.get(Setting(Topic.SHUTDOWN_POLICY), "migrate") or "conditional"
     if classic.id == "reboot" and policy != "migrate":
         findings = site.findings("shutdown-policy")
-        remedy = as_sentence(findings[0].remedy if findings else set_to_migrate({}))
+        remedy = words.as_sentence(findings[0].remedy if findings else set_to_migrate({}))
         return gaps.POLICY_STOPS_GUESTS(remedy=remedy, policy=policy)
     if classic.id == "osd-failure" and site.findings("ceph-one-osd"):
         return gaps.NO_PLACE_TO_REBUILD()
@@ -159,7 +159,7 @@ def _obstacle_of_untested(site: Evidence, classic: Classic, nodes: Nodes) -> Pro
     if not nodes.cleared and (found := site.why_not_emptied(classic.is_shown_by)):
         # a run weighs the other causes for all nodes, but it finds a failed shutdown only on the node that it tries
         if found.code == refusals.NOT_SHUT_DOWN.name and nodes.testable - site.inventory.never_touch:
-            return gaps.NODE_NOT_EMPTIED(as_sentence(found.text), node=found.subject)
+            return gaps.NODE_NOT_EMPTIED(words.as_sentence(found.text), node=found.subject)
         return gaps.NO_NODE_EMPTIED.because_of(found)
     if classic.id == "restore" and site.inventory.model.ha_guests and not can_restore:
         return gaps.NOTHING_TO_RESTORE()

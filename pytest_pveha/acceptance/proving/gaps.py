@@ -13,14 +13,11 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.words import as_sentence
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
-
-
-def as_sentence(clause: str) -> str:
-    return words.sentence(words.capital(clause)) if clause else ""
 
 
 class Lack(Enum):

@@ -133,7 +133,7 @@ class BootTiming:
         gap = gaps.HOME_RULED_OUT(node=home, kind="VM" if self._may_restart else "container")
         refusal = guest.site.why_untestable(home)
         if refusal and refusal.remedy and guest.sid in refusal.fields.get("guests", ()):  # it would block any node
-            return replace(gap, remedy=gaps.as_sentence(refusal.remedy))
+            return replace(gap, remedy=words.as_sentence(refusal.remedy))
         return gap
 
     # --- by a restore

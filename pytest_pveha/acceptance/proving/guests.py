@@ -29,6 +29,7 @@ from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.results.report.answer import stayed_down
 from pytest_pveha.results.report.come_back import ONLY_AGENT
 from pytest_pveha.results.report.values import Forecast, Outcome
+from pytest_pveha.results.report.words import as_sentence
 from pytest_pveha.terms.come_back import SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.found_guests import WITHOUT_HA
@@ -164,7 +165,7 @@ class Guest:
         if rto is not None and (forecast.in_time is InTime.MAYBE or (misses_new_rto and not self.is_boot_outdated)):
             if self._is_surely_later_than(rto, answer):
                 return self._at_level_of_site(gaps.MISSES_NEW_RTO(rto=rto))
-            remedy = gaps.as_sentence(SHORTER_WAITS) if mostly_waits(forecast.waits, forecast.boot) else ""
+            remedy = as_sentence(SHORTER_WAITS) if mostly_waits(forecast.waits, forecast.boot) else ""
             return gaps.MAY_MISS_RTO(remedy=remedy, latest=ceil(forecast.latest), rto=rto)
         return gaps.RTO_ADDED() if forecast.rto is None else None
 

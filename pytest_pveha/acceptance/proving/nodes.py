@@ -14,7 +14,7 @@ from typing import Final
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Proof, Requirement, worst_first
 from pytest_pveha.acceptance.proving import gaps
-from pytest_pveha.acceptance.proving.gaps import ProofGap, as_sentence
+from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.refusal_codes import rules_out_a_node
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
@@ -134,7 +134,9 @@ class Nodes:
             return None
         if rules_out_a_node(found) and name not in self.foreseen:  # a plan's reason is newer than a run's
             return gaps.RULED_OUT.because_of(found)
-        return gaps.LOSS_PUT_OFF(words.joined(as_sentence(found.text), as_sentence(found.remedy)), cause=found.code)
+        return gaps.LOSS_PUT_OFF(
+            words.joined(words.as_sentence(found.text), words.as_sentence(found.remedy)), cause=found.code
+        )
 
 
 def _is_misdescribed(node: Requirement) -> bool:

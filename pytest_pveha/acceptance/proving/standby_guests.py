@@ -8,11 +8,11 @@ from typing import Final
 
 from pytest_pveha.acceptance.model import Proof, Requirement
 from pytest_pveha.acceptance.proving import gaps
-from pytest_pveha.acceptance.proving.gaps import as_sentence
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill, present_limit, why_time_is_stale
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
+from pytest_pveha.results.report.words import as_sentence
 from pytest_pveha.terms.completeness import Kind
 
 DRILL: Final = f"suites/backup/test_standby.py::test_{SCENARIO}[{ALL_TIERS}]"

@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 from pytest_pveha.acceptance.counting.objections import Objection
 from pytest_pveha.acceptance.model import READY, Requirement
 from pytest_pveha.acceptance.proving import gaps
-from pytest_pveha.acceptance.proving.gaps import as_sentence
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report import words
@@ -80,8 +79,8 @@ def _objected(requirement: Requirement, objections: Sequence[Objection]) -> Requ
         return requirement
     by_code = {objection.finding.code: objection.finding for objection in failures or objections}
     findings = list(by_code.values())[:3]
-    why = words.joined(*(as_sentence(words.short(finding.text, 240)) for finding in findings))
-    remedy = words.joined(*dict.fromkeys(as_sentence(finding.remedy) for finding in findings))
+    why = words.joined(*(words.as_sentence(words.short(finding.text, 240)) for finding in findings))
+    remedy = words.joined(*dict.fromkeys(words.as_sentence(finding.remedy) for finding in findings))
     if failures:
         return requirement.lacking(gaps.CHECK_FAILS(why, remedy, causes=sorted(by_code)))
     if refused := objections[0].restore:  # only another restore can see that the cause is gone
@@ -99,9 +98,9 @@ def other_tests(site: Evidence) -> Iterator[Requirement]:
         if result.id == verdicts.GATE and site.objections:  # the objections already tell its findings
             continue
         test = Requirement(Kind.OTHER, without_file(result.id), _name_of(result))
-        why = words.joined(as_sentence(result.reason), site.tests.counted[result])
+        why = words.joined(words.as_sentence(result.reason), site.tests.counted[result])
         if result.outcome is Outcome.NOT_PROVEN:  # such a result counts only if the site lacks the redundancy for it
-            yield test.lacking(gaps.NO_REDUNDANCY(why, as_sentence(left_out.UNPROVABLE.remedy)))
+            yield test.lacking(gaps.NO_REDUNDANCY(why, words.as_sentence(left_out.UNPROVABLE.remedy)))
         elif result.outcome.is_failure:
             yield test.lacking(gaps.REJECTED(why, result=result))
         else:

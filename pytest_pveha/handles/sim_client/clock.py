@@ -243,7 +243,6 @@ class SiteClock:
         """Holds each thread's own connection to the site's scheduler, as ``participant``."""
         self._main = _Participant(address, name)
         self._main.enter(MAIN_RANK)
-        self._main_thread = threading.current_thread()
         self._mine.participant = self._main
         self._interrupted = False
         self._waiting = False  # whether the main thread sleeps
