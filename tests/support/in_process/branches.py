@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import os
-import select
 import shutil
 import signal
 from pathlib import Path
@@ -28,7 +27,7 @@ def fork(folder: Path, seconds: float) -> int | None:
             site.announce()
         return None
     with os.fdopen(linux.pidfd_open(branch)) as ends:
-        if not select.select([ends], [], [], seconds)[0]:
+        if not descriptors.readable([ends.fileno()], seconds):
             os.kill(branch, signal.SIGKILL)
     _, status = os.waitpid(branch, 0)
     shutil.rmtree(folder)

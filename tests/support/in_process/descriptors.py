@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import select
 import stat
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -31,6 +32,14 @@ def let_go(kept: Collection[Path]) -> None:
         for descriptor, path, status in _open_files():
             if (stat.S_ISREG(status.st_mode) or stat.S_ISFIFO(status.st_mode)) and path.parent not in kept:
                 _replace(descriptor, nowhere.fileno())
+
+
+def readable(descriptors: Collection[int], seconds: float | None = None) -> list[int]:
+    """Wait until some can be read, and return those. ``select`` can't, once the taken numbers have reached 1024."""
+    watched = select.poll()
+    for descriptor in descriptors:
+        watched.register(descriptor, select.POLLIN)
+    return [descriptor for descriptor, _ in watched.poll(None if seconds is None else seconds * 1000)]
 
 
 def move_over(original: Path, copy: Path) -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import socket
 import sys
 from collections.abc import Mapping
@@ -88,11 +87,11 @@ def forget_tests(imported: set[str]) -> None:
 def _next_caller(listener: socket.socket) -> socket.socket:
     """Wait for the next command. End this process if none can come any more."""
     if HOST.owner is None:
-        ready, _, _ = select.select([listener], [], [], FORSAKEN)
+        ready = descriptors.readable([listener.fileno()], FORSAKEN)
     else:
         with os.fdopen(linux.pidfd_open(HOST.owner)) as owner_ends:
-            ready, _, _ = select.select([listener, owner_ends], [], [])
-    if listener not in ready:
+            ready = descriptors.readable([listener.fileno(), owner_ends.fileno()])
+    if listener.fileno() not in ready:
         os._exit(1)
     return listener.accept()[0]
 
