@@ -136,13 +136,19 @@ class Year(Owner):
         release = releases.draw(self.seed)[self._month - 1]
         self._log(" ".join(release))
         self.site.call(releases.publish, release)
-        self._awaits_renewal = True
         if not self.uses_update:
             self.site.call(releases.install_everywhere)
+            self._awaits_renewal = True
             return
+        if self._update().returncode != 0 and self.chores[-1] == NEW_CONTAINER:  # no job has seen it before
+            self._update()
+
+    def _update(self) -> Ended:
         ended = self.type_run("update", SITE, "--", *INSTALL)
         self.updates.append(self.runs[-1].spell)
+        self._awaits_renewal = ended.returncode == 0
         self._see_to(ended, ended)
+        return ended
 
     def weekly_job(self) -> None:
         ran = self.type_run(*_RUN)
