@@ -63,6 +63,10 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
         elif _shows_more(of_copy, boots[sid]):
             # the copy has timed the part of the boot that the restart didn't
             boots[sid] = _completed(boots[sid], of_copy)
+    for test in facts.tests.values():
+        for line in test.boots:
+            if line.afterwards and line.ended and line.guest in restarts_by_guest:
+                boots[line.guest] = replace(boots[line.guest], afterwards=line.services)
     for sid, services in _lost_by_restarts(facts).items():  # that counts even if the boot wasn't timed
         boot = boots.get(sid, Timed(high=0.0, run=facts.opened.run))
         boots[sid] = replace(boot, by=Timed.RESTART, services=services)
@@ -147,12 +151,13 @@ def _after_a_loss(lacking: Timed, new: Timed) -> Timed:
     """
     assert lacking.services is not None
     unchanged = replace(lacking, settings=new.settings or lacking.settings)
-    if new.services is None or not (new.by == Timed.RESTART or new.shows_services):
+    seen = new.services or new.afterwards
+    if seen is None or not (new.by == Timed.RESTART or new.shows_services):
         return unchanged
-    services = _with_earlier_losses(new.services, lacking.services)
-    if new.by != Timed.RESTART and services.missing:
-        return unchanged
-    return replace(new, services=services)
+    services = _with_earlier_losses(seen, lacking.services)
+    if not services.missing:
+        return new
+    return replace(new, services=services) if new.by == Timed.RESTART else unchanged
 
 
 def _with_earlier_losses(seen: Services, lost: Services) -> Services:
@@ -311,7 +316,8 @@ def _reports(test: TestFacts, sid: str, *, of_copy: bool) -> list[BootLine]:
     """Return how far the guest or its copy had booted. Before version 0.7, journals had only its system's state."""
     states = test.told(copy_state(sid) if of_copy else system_state(sid))
     former = [BootLine(sid, of_copy, state.high, ended=state.new == BOOTED) for state in states]
-    return former + [line for line in test.boots if (line.guest, line.of_copy) == (sid, of_copy)]
+    timed = [line for line in test.boots if not line.afterwards]
+    return former + [line for line in timed if (line.guest, line.of_copy) == (sid, of_copy)]
 
 
 def _is_cold_start(test: TestFacts, sid: str, stay: ValuePeriod) -> bool:

@@ -1128,6 +1128,8 @@ class BootLine(LineData):
     ended: bool = False
     """Whether its system had finished the boot. Otherwise it was still booting when we stopped waiting."""
     services: Omitted[Services | None] = None
+    afterwards: Omitted[bool] = False
+    """Whether we looked only at the end of a test that may have restarted it. Then ``at`` times no boot."""
 
 
 @model
@@ -1156,6 +1158,8 @@ class Timed(Shape):
     """The seconds by which a copy's start task took longer than a quick one."""
     services: Omitted[Services | None] = None
     """What it offered by ``high``; None if we saw none of its ports and units."""
+    afterwards: Omitted[Services | None] = None
+    """What it offered at the end of the test that restarted it, which says nothing about the time."""
 
     @property
     def missing(self) -> list[str]:

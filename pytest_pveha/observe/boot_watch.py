@@ -130,11 +130,11 @@ class BootWatch:
         self.answer = ask(BootWatch._ask, self)
         return self.answer
 
-    def record(self, guest: str, *, of_copy: bool) -> None:
+    def record(self, guest: str, *, of_copy: bool, afterwards: bool = False) -> None:
         """Write into the journal how far the boot has come, if we saw that."""
         if self.was_seen:
             at = self.at if self.has_ended else self._clock.now().mono
-            BootLine(guest, of_copy, at, self.has_ended, self.services).write_to(self._observer.write)
+            BootLine(guest, of_copy, at, self.has_ended, self.services, afterwards).write_to(self._observer.write)
 
     def _ask(self) -> Answer:
         if not self._why_mute:

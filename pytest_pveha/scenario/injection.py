@@ -30,6 +30,7 @@ from pytest_pveha.observe.site_facts.agent_locks import FREE_WITHIN, nodes_can_s
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs
 from pytest_pveha.observe.watchers.explained import Explained
 from pytest_pveha.observe.watchers.milestones import note_fences
+from pytest_pveha.scenario.restarted_guests import RestartedGuests
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import define
@@ -153,6 +154,7 @@ class Injection:
         """A node's name → its id in corosync, once we have read it."""
         self.victims: set[str] = set()
         """The targets that the test's faults were allowed to take down."""
+        self.restarted = RestartedGuests(observer)
         self.journals = Journals(observer)
         self.explained = Explained(observer)
         """The lines in the nodes' logs that the test's faults explain."""
@@ -216,6 +218,8 @@ class Injection:
         """
         fault, victims = pending.fault, pending.request.victims
         self._wait_for_earlier_recoveries(pending)
+        if not pending.active_faults:
+            self.restarted.before(fault)
         bmc_logs = self._mark_bmc_logs(pending)
         self.journals.mark()
         self._guard.announce(fault)

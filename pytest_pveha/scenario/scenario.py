@@ -554,6 +554,7 @@ class Scenario:
                     self._observer.questions.clear()  # withdraws all requests to operators
                     self._register.closed()  # this test leaves nothing for `pveha heal`
                     self._run_audits()
+                    self._injection.restarted.compare()
         finally:
             self._stop_watching()
 

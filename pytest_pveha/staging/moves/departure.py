@@ -154,7 +154,7 @@ def _start_position(move: PlannedMove) -> float:
 def _shut_down(guarded_moves: GuardedMoves, guests: Sequence[PlannedMove], *, makes_room: bool) -> MoveTrouble:
     """Record the undo, then shut these guests down together and wait. The result names those that didn't stop."""
     changes = guarded_moves.changes
-    guarded_moves.restarts.before_stop(guests)
+    guarded_moves.restarts.before_stop({guest.sid: guest.source for guest in guests})
     heed_interrupt(changes.observer.site.clock)
     now = changes.observer.site.clock.now().utc / SECOND
     changes.open(

@@ -178,7 +178,7 @@ class GuardedMoves:
             arrived = [watch.move for watch in watches if watch.responds and watch.is_on_target]
             batch = planned_moves.next_batch(waiting, arrived, at_once)
             waiting = [move for move in waiting if move not in batch]
-            self.restarts.before_stop(move for move in batch if move.restarts)
+            self.restarts.before_stop({move.sid: move.source for move in batch if move.restarts})
             batch = self._fit_to_move(batch, trouble, leaving=leaving)
             if not batch:
                 continue

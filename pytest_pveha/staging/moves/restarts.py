@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -18,7 +18,6 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import Offer, read_offer
 from pytest_pveha.observe.state.addresses import floated_away
-from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed, named_ports
 from pytest_pveha.terms.move_harm import AUDIT, SERVICES_LOST
@@ -42,29 +41,33 @@ class _Boot:
 
 
 class Restarts:
-    """The guests that we have stopped, until their boots have ended. Other guests may move meanwhile."""
+    """The guests that we have stopped, until their boots have ended. Other guests may move meanwhile.
 
-    def __init__(self, observer: Observer) -> None:
-        self._observer, self._clock = observer, observer.site.clock
+    Args:
+        afterwards: we first look at them long after their start, so we compare their services but time no boot.
+    """
+
+    def __init__(self, observer: Observer, *, afterwards: bool = False) -> None:
+        self._observer, self._clock, self._afterwards = observer, observer.site.clock, afterwards
         self._offers: dict[str, Offer] = {}
         """What each guest offered before our stop, until it runs again."""
         self._cards: dict[str, Cards] = {}
         """The addresses that each guest had before our last stop of it."""
         self._boots: dict[str, _Boot] = {}
 
-    def before_stop(self, guests: Iterable[PlannedMove]) -> None:
-        """Read what these guests offer. Of one that runs none of our programs, only its probes will tell."""
-        first_readings = []
-        for guest in guests:
-            self.forget(guest.sid)
-            offer = read_offer(self._observer, guest.sid, guest.source)
+    def before_stop(self, places: Mapping[str, str]) -> None:
+        """Read what these guests offer on these nodes. Of one that runs none of our programs, only probes will tell."""
+        first_readings = {}
+        for sid, node in places.items():
+            self.forget(sid)
+            offer = read_offer(self._observer, sid, node)
             if offer.is_from_inside:
-                first_readings.append((guest, offer))
+                first_readings[sid] = offer
         if first_readings:
             self._observer.pause(APART)
-        for guest, offer in first_readings:
-            self._offers[guest.sid] = offer.lasting(read_offer(self._observer, guest.sid, guest.source))
-            self._cards[guest.sid] = self._read_cards(guest.sid, guest.source)
+        for sid, offer in first_readings.items():
+            self._offers[sid] = offer.lasting(read_offer(self._observer, sid, places[sid]))
+            self._cards[sid] = self._read_cards(sid, places[sid])
 
     def responds(self, sid: str, node: str) -> None:
         """Follow the rest of the guest's boot, if we have stopped it."""
@@ -76,6 +79,12 @@ class Restarts:
         """Stop following a guest that was harmed, or that somebody else has taken over."""
         self._offers.pop(sid, None)
         self._boots.pop(sid, None)
+
+    def forget_unseen(self) -> None:
+        """Stop following the guests of which the last look has shown nothing."""
+        for sid, boot in list(self._boots.items()):
+            if boot.watch.answer.verdict == "cant_tell":
+                self.forget(sid)
 
     def look(self, rows: Mapping[str, GuestRow]) -> None:
         """Ask each booting guest whose turn it is, and record the boots that are over."""
@@ -136,7 +145,7 @@ class Restarts:
     def _conclude(self, sid: str) -> None:
         """Record the guest's boot, and name what it has lost."""
         watch = self._boots.pop(sid).watch
-        watch.record(sid, of_copy=False)
+        watch.record(sid, of_copy=False, afterwards=self._afterwards)
         if watch.services and watch.services.missing:
             lost = SERVICES_LOST(sid, missing=watch.services.missing)
             AuditLine(AUDIT, "no", lost.text, (lost,)).write_to(self._observer.write)

@@ -310,6 +310,16 @@ def test_what_a_restart_has_lost_stays_missing_in_later_runs(
     assert updated(next_month, offering(later, by)).boots[DB].missing == missing
 
 
+@pytest.mark.parametrize(("afterwards", "missing"), [(ALL, []), (REDUCED, ["port 5432"])])
+def test_a_look_after_a_crash_shows_a_repair_and_times_nothing(afterwards: Services, missing: list[str]) -> None:
+    first, *rest = accepted_run()
+    by_probe = measured(gather(chained([first, *rest]))).boots["vm:101"]
+    line = Entry("boot", BootLine("vm:101", False, ns(500), True, afterwards, afterwards=True).to_json(), TEST)
+    crash = measured(gather(chained([first, *rest[:-3], line, *rest[-3:]]))).boots["vm:101"]
+    boot = updated(offering(LACKING), RecoveryTimes(boots={DB: crash})).boots[DB]
+    assert (boot.high, boot.shows_services, boot.missing) == (by_probe.high, False, missing)
+
+
 def test_the_losses_of_two_restarts_add_up() -> None:
     second = Services([22], compared=True, closed=[443])
     assert updated(offering(LACKING), offering(second)).boots[DB].missing == ["port 443", "port 5432"]

@@ -1,0 +1,24 @@
+"""A guest that a fault has restarted is compared with what it offered before, through a whole run."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.whole_run import place, run
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("file_in_process")]
+
+
+def test_a_service_that_fails_after_a_power_cut_is_named_and_leaves_its_guest_unproven() -> None:
+    """The guests respond to their probes in time, so the cluster itself has passed."""
+    guests = [{"id": "vm:101", "services": [{"port": 5432, "starts": "fails"}]}]
+    with place() as here:
+        outcome = run(here.inventory(guests=guests), here, "-k", "test_power_loss_of_one_node")
+    findings = [finding for test in outcome.verdict["tests"] for finding in test["findings"]]
+    lost = {finding["subject"] for finding in findings if finding["code"] == "services-lost-by-restart"}
+    rows = {row["guest"]: row for row in outcome.verdict["come_back"]["guests"]}
+    boot = rows.pop("vm:101")["boot"]
+    assert (outcome.exit_code, lost, boot["services"]["closed"]) == (0, {"vm:101"}, [5432]), outcome.output
+    others = [row["boot"] for row in rows.values() if row["boot"]]
+    assert others
+    assert all(boot["afterwards"]["compared"] and "services" not in boot for boot in others)
