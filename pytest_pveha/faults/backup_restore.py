@@ -141,6 +141,8 @@ class GuestRestored(Fault):
     """The virtual hardware in the backup. The guest may have got another since."""
     bridges: tuple[tuple[str, str, int, bool], ...] = ()
     """Those of its own closed network, as in ``ClosedNetwork``."""
+    has_agent: bool = True
+    """Whether the copy can respond inside. Otherwise nothing can read its files."""
 
     @property
     def closed(self) -> ClosedNetwork:
@@ -653,6 +655,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         jobs=tuple((job.id, job.excluded) for job in jobs if job.begins < removed_at),
         stated=stated_size(site, choice.guest.sid) or 0,
         boot_settings=tuple(sorted(boot_settings(settings).items())),
+        has_agent=choice.has_agent,
     )
 
 

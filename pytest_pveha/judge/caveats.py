@@ -71,6 +71,12 @@ def content_checked(test: TestFacts) -> bool:
     return has_restored
 
 
+def is_without_agent(test: TestFacts) -> bool:
+    """Return whether the test restored guests, and all are VMs without a guest agent."""
+    restores = [fault for fault in test.faults if fault.restores]
+    return bool(restores) and all(fault.params.get("has_agent") is False for fault in restores)
+
+
 def content_checks(test: TestFacts) -> tuple[str, ...]:
     """Return what the test saw in the data of its restored copies."""
     return tuple(audit.saw for audit in test.audits if audit.audit in _OF_CONTENT and audit.answer == "yes")

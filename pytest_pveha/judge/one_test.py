@@ -20,7 +20,7 @@ from pytest_pveha.judge import (
     trials,
     watched_update,
 )
-from pytest_pveha.judge.caveats import content_checked, content_checks
+from pytest_pveha.judge.caveats import content_checked, content_checks, is_without_agent
 from pytest_pveha.judge.claims import NOT_WATCHED, ClaimVerdict, evaluate
 from pytest_pveha.judge.forecasts import checked, missed
 from pytest_pveha.judge.measures.harm import violations
@@ -122,6 +122,7 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
         forecasts=tuple(forecasts),
         content_checked=content_checked(test),
         content_checks=content_checks(test),
+        without_agent=is_without_agent(test),
         takeovers=tuple(test.turns),
         without_fault=_is_dirty_without_fault(test, findings),
     )

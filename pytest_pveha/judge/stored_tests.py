@@ -174,6 +174,8 @@ class JudgedTest(Shape):
     """Whether the test checked the data of each restored guest."""
     content_checks: Omitted[Sequence[str]] = ()
     """What those checks saw."""
+    without_agent: Omitted[bool] = False
+    """Whether it restored only VMs without a guest agent, whose data no check can read."""
     takeovers: Omitted[Sequence[AnyObject[TakeoverTurn]]] = ()
     forecasts: Omitted[Sequence[FaultForecast]] = ()
     caveats: Unwritten[Sequence[str]] = ()

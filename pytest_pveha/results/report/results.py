@@ -62,6 +62,7 @@ _LONGEST_WHY: Final = 240
 
 BY_EARLIER_RUN: Final = "An earlier run has proven it."
 ONLY_A_WARNING: Final = "It didn't meet its objective, which is only a warning here."
+FILES_UNREAD: Final = "Without a guest agent, we saw the copy start, but can't read its files."
 UNSURE: Final = "We can't tell whether it met its objective, which is only a warning here."
 
 
@@ -94,7 +95,12 @@ def caveat(test: JudgedTest) -> str:
     if not test.is_accepted:
         return ""
     warned = warned_figures(test)
-    return words.joined(_warning(warned) if warned else "", test.caveat)
+    return words.joined(_warning(warned) if warned else "", "" if has_unread_files(test) else test.caveat)
+
+
+def has_unread_files(test: JudgedTest) -> bool:
+    """Return whether a restore has shown all that one without an agent can. The classic test needs another guest."""
+    return test.without_agent and Caveat.NO_CONTENT in test.caveats
 
 
 def warned_figures(test: JudgedTest) -> list[Claim]:
@@ -110,6 +116,8 @@ def reservations(test: JudgedTest) -> list[str]:
     if not test.is_accepted:
         return []
     found = ["with a warning"] if test.warnings else []
+    if has_unread_files(test):
+        found.append("its files weren't read")
     for measure in dict.fromkeys(claim.measure for claim in test.claims):
         claims = test.claims_of(measure)
         if any(claim.low is not None and claim.objective is None for claim in claims):
@@ -178,7 +186,7 @@ def of_test(test: JudgedTest) -> ResultRow:
     claim, felt = main_claim(test), None
     if claim and claim.measure == "time_after_return":
         felt = _longest_downtime(test.claims_of(claim.measure))
-    note = words.joined(caveat(test), *_notes(test))
+    note = words.joined(caveat(test), FILES_UNREAD if has_unread_files(test) else "", *_notes(test))
     return _result(with_target(test.id), word_of_test(test), claim, felt, note)
 
 

@@ -201,7 +201,8 @@ def _note(test: JudgedTest) -> str:
     result = results.of_test(test)
     downtime = f"Guests were {result.measured}." if result.measured and result.claim is None else ""
     warned = "With a warning." if test.is_accepted and test.findings else ""
-    return words.joined(downtime, results.caveat(test) or warned)
+    unread = results.FILES_UNREAD if results.has_unread_files(test) else ""
+    return words.joined(downtime, unread, results.caveat(test) or warned)
 
 
 def _margin(claim: Claim | None, names: Mapping[str, str]) -> Margin | None:

@@ -70,13 +70,17 @@ def _as_far_as_asked(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> Sta
     core = _core_among(row.id, applicable)
     text = core.question if core and core.question else row.question
     if unproven:
-        reason = some([f"{words.scenario(test.id)}: {results.caveat(test) or test.reason}" for test in unproven])
+        reason = some([f"{words.scenario(test.id)}: {_why_unproven(test)}" for test in unproven])
         return replace(_partly_tested(row, tests), text=text, reason=reason, tested=True)
     if core is None:
         return Statement(text, results.OPEN, row.reason, "", tests, tested=False)
     return Statement(
         text, results.PROVEN, f"{_passed(applicable)} Further tests would show more.", "", tuple(applicable)
     )
+
+
+def _why_unproven(test: JudgedTest) -> str:
+    return results.FILES_UNREAD if results.has_unread_files(test) else results.caveat(test) or test.reason
 
 
 def _unproven(tests: Sequence[JudgedTest]) -> list[JudgedTest]:

@@ -17,6 +17,7 @@ from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import GateCheck, GateLine
 from pytest_pveha.results.report.junit import PROPERTY, properties
 from pytest_pveha.results.report.plan import rejection_lines
+from pytest_pveha.results.report.results import FILES_UNREAD
 from pytest_pveha.results.report.values import read_test
 from pytest_pveha.terms.finding import Finding
 
@@ -128,6 +129,13 @@ def test_a_result_says_what_the_test_did_not_show() -> None:
     screen = Screen(isatty=False)
     progress(screen).result(judged("accepted", ("restore_time", 60, "accepted")))
     assert Caveat.NO_CONTENT.sentence in screen.written.getvalue()
+
+
+def test_the_restore_of_a_vm_without_an_agent_is_proven_and_says_what_nobody_can_read() -> None:
+    screen, test = Screen(isatty=False), judged("accepted", ("restore_time", 60, "accepted"))
+    progress(screen).result(replace(test, without_agent=True))
+    written = " ".join(screen.written.getvalue().split())
+    assert ("proven: restored in" in written, FILES_UNREAD in written, "not proven" in written) == (True, True, False)
 
 
 def test_a_log_has_the_verdict_of_a_test_that_measures_nothing() -> None:

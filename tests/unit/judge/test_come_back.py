@@ -320,6 +320,13 @@ def test_a_look_after_a_crash_shows_a_repair_and_times_nothing(afterwards: Servi
     assert (boot.high, boot.shows_services, boot.missing) == (by_probe.high, False, missing)
 
 
+@pytest.mark.parametrize("params", [{}, {"has_agent": True}, {"has_agent": False}])
+def test_the_verdict_says_if_a_restored_vm_has_no_agent(params: dict[str, bool]) -> None:
+    first, *rest = accepted_run()
+    tests = verdict([first, *rest[:-3], *restore_of("vm:101", **params), *rest[-3:]])["tests"]
+    assert any(test.get("without_agent") for test in tests) is (params.get("has_agent") is False)
+
+
 def test_the_losses_of_two_restarts_add_up() -> None:
     second = Services([22], compared=True, closed=[443])
     assert updated(offering(LACKING), offering(second)).boots[DB].missing == ["port 443", "port 5432"]
