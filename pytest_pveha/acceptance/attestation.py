@@ -13,6 +13,7 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.results.history.software import PROXMOX
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.answer import unseen_services
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.watched_packages import Proofs
@@ -70,6 +71,7 @@ def _what_is_proven(status: Status) -> Iterator[str]:
     if proven_guests:
         yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
         yield "That is a forecast from each guest's measured boot, for a node that stays off."
+        yield "It covers no service that was added after that boot."
         yield from _seen_less(status, proven_guests)
     elif guests:
         yield "No HA guest is proven to return within the RTO."
@@ -112,10 +114,8 @@ def _seen_less(status: Status, proven_guests: Sequence[Requirement]) -> Iterator
         answer = status.evidence.answers.get(guest.id)
         if answer is None or answer.forecast.boot is None or not answer.forecast.boot.shows_services:
             labels.append(guest.label)
-    if len(labels) == len(proven_guests):
-        yield "An application may need longer than its system to start."
-    elif labels:
-        yield f"An application in {listed(labels, 8, conjunction='or')} may need longer than its system to start."
+    if labels:
+        yield unseen_services(labels, len(proven_guests), 8)
 
 
 def who_stood_for_whom(software_by: Mapping[str, Sequence[str]]) -> Iterator[str]:

@@ -37,6 +37,8 @@ from pytest_pveha.terms.tasks import ChangeKind, task_type
 
 HEAL = "heal"
 """Stands for the test of an outage that a heal has caused."""
+_MUCH_LONGER = 60.0
+"""Seconds by which a closed port must outlast a guest's outage to be worth a figure of its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +70,23 @@ def guest_outages(facts: RunFacts) -> list[Outage]:
                 outage = _until_it_responds(facts, test, sid, within_test) if test.moves else within_test
                 rows.append((outage.began_by, sid, _row(facts, name, test, sid, outage)))
     rows.sort(key=lambda entry: entry[:2])  # by time and guest; the rows themselves can't be compared
-    return [row for _, _, row in rows] + _rows_of_heals(facts)
+    return _with_late_services(facts, rows) + _rows_of_heals(facts)
+
+
+def _with_late_services(facts: RunFacts, outages: Sequence[tuple[int, str, Outage]]) -> list[Outage]:
+    """Return the rows with the time for which a port stayed closed after each. ``outages`` has their begins, sorted."""
+    rows = [row for _, _, row in outages]
+    for line in chain.from_iterable(test.boots for test in facts.tests.values()):
+        earlier = [
+            index for index, (began, sid, _) in enumerate(outages) if sid == line.guest and began < line.closed_at
+        ]
+        if not earlier:
+            continue
+        began_by, _, row = outages[earlier[-1]]
+        seconds = seconds_down(line.closed_at - began_by)
+        if row.high is not None and seconds > row.high + _MUCH_LONGER:
+            rows[earlier[-1]] = replace(row, last_service=seconds)
+    return rows
 
 
 def _rows_of_heals(facts: RunFacts) -> list[Outage]:

@@ -266,7 +266,7 @@ def _boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tupl
         failover = reassigned(test, sid) if has_effect and guest.late_mounts else None
         former_node = None
         for node, stay in stays_of(test, sid):
-            if _is_cold_start(test, sid, stay) and (boot := _boot(test, sid, stay, is_serving=is_serving)):
+            if _is_cold_start(test, sid, stay) and (boot := _boot(test, sid, stay, guest.rto, is_serving=is_serving)):
                 if failover and former_node == failover.lost_node:
                     boot = _without_mounts(boot, guest.late_mounts)
                 yield sid, replace(boot, by=Timed.RESTART, nodes=[node])
@@ -282,7 +282,7 @@ def _without_mounts(boot: Timed, disks: int) -> Timed:
     return replace(boot, low=round(low, 3), high=round(without_mounts(boot.high, disks), 3))
 
 
-def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> Timed | None:
+def _boot(test: TestFacts, sid: str, stay: ValuePeriod, rto: float | None, *, is_serving: bool) -> Timed | None:
     """Return the time from the start of a guest's process to its first response, or to the end of its boot if later.
 
     A port or an application that responds shows the end of the boot. An agent or a ping doesn't, so then what the
@@ -303,8 +303,21 @@ def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> 
         return replace(_between(stay.begin, (low, high)), ended=has_served)
     report = reports[-1]
     has_ended = report.ended or has_served
+    if _has_opened_too_late(report, stay, rto):
+        low = max(low, report.closed_at)
     boot = _between(stay.begin, (low, max(high, report.at)))
     return replace(boot, ended=has_ended, unfinished=not has_ended, services=report.services)
+
+
+def _has_opened_too_late(report: BootLine, stay: ValuePeriod, rto: float | None) -> bool:
+    """Return whether a port was seen closed for longer than the whole RTO, before it opened.
+
+    A shorter delay sets no lower bound, because the service may have waited for another guest that we had stopped.
+    """
+    if rto is None or report.services is None or report.services.missing:
+        return False
+    _, started_by = stay.begin
+    return seconds_down(report.closed_at - started_by) > rto
 
 
 def _tells_of_services(report: BootLine) -> bool:

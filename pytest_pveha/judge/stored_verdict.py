@@ -198,6 +198,8 @@ class Outage(Shape):
     low: float = 0.0
     high: float | None = None
     by_others: Omitted[bool] = False
+    last_service: Omitted[float] = 0.0
+    """The least seconds for which one of its ports was closed, if that is much longer than its probes show."""
 
 
 @model

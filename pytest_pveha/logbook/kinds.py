@@ -1130,6 +1130,8 @@ class BootLine(LineData):
     services: Omitted[Services | None] = None
     afterwards: Omitted[bool] = False
     """Whether we looked only at the end of a test that may have restarted it. Then ``at`` times no boot."""
+    closed_at: Omitted[int] = 0
+    """When a port that the guest itself had offered before was last seen closed (mono ns); 0 if none was."""
 
 
 @model

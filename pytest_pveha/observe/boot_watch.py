@@ -68,6 +68,9 @@ class BootWatch:
         """The ports that were open at the last look, of those expected if any are; None if we haven't looked."""
         self._failed_again: frozenset[str] = frozenset()
         """Its failed units that were idle before."""
+        self._closed_at = 0
+        """When the last look began at which an expected port was closed (mono ns)."""
+        self._looked_at = 0
         self.node = node
         self.answer = cant_tell("it wasn't asked")
         """The result of the last look. A final "no" means that waiting won't show more."""
@@ -127,6 +130,7 @@ class BootWatch:
 
     def look(self) -> Answer:
         """Ask the guest once, and return the new ``answer``."""
+        self._looked_at = self._clock.now().mono
         self.answer = ask(BootWatch._ask, self)
         return self.answer
 
@@ -134,7 +138,9 @@ class BootWatch:
         """Write into the journal how far the boot has come, if we saw that."""
         if self.was_seen:
             at = self.at if self.has_ended else self._clock.now().mono
-            BootLine(guest, of_copy, at, self.has_ended, self.services, afterwards).write_to(self._observer.write)
+            closed_at = 0 if of_copy or self.lacks_floating_address else self._closed_at
+            line = BootLine(guest, of_copy, at, self.has_ended, self.services, afterwards, closed_at)
+            line.write_to(self._observer.write)
 
     def _ask(self) -> Answer:
         if not self._why_mute:
@@ -183,6 +189,8 @@ class BootWatch:
         open_now = expected.intersection(ports) if expected else frozenset(ports)
         if not open_now.issubset(self._open or ()):
             self.at = self._clock.now().mono
+        if expected - open_now:
+            self._closed_at = self._looked_at
         self._open, self._expected = open_now, expected
 
     def _by_systemd(self) -> Answer:

@@ -240,10 +240,14 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     if any(guest.boot.by != Timed.RESTART for guest in proven):
         yield "Copies were timed one at a time."
     seen_less = [guest.name for guest in proven if not guest.boot.shows_services]
-    if len(seen_less) == len(proven):
-        yield "An application may need longer to start."
-    elif seen_less:
-        yield f"An application in {listed(seen_less, _MOST_NAMED, conjunction='or')} may need longer to start."
+    if seen_less:
+        yield unseen_services(seen_less, len(proven), _MOST_NAMED)
+
+
+def unseen_services(names: Sequence[str], proven: int, most: int) -> str:
+    """Return the caveat for those of so many proven guests whose services we haven't all compared."""
+    where = "" if len(names) == proven else f" in {listed(names, most, conjunction='or')}"
+    return f"A service{where} may start later or not at all, unless a probe asks its port."
 
 
 def _never_seen_starting(site: KnownSite, proven: Sequence[_Proven]) -> list[str]:

@@ -12,6 +12,7 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed
 
 NODES: Final = "Nodes tested"
@@ -149,6 +150,9 @@ def _longest_outage(harm: Harm) -> Iterator[str]:
         yield f"The longest measured outage was that of {longest.guest}: {downtime.length([longest])}{boot}."
         if _was_only_shut_down(longest.guest, harm.stops):
             yield "That was a clean shutdown, and no failover."
+    if late := [outage for outage in outages if outage.last_service]:
+        latest = max(late, key=lambda outage: outage.last_service)
+        yield f"A service of {latest.guest} was down for at least {length(int(latest.last_service))}."
     untimed = {outage.guest for outage in outages if outage.high is None and outage.observed != "migration"}
     if certain:  # another guest's boot may have made its outage the longer one
         untimed |= {outage.guest for outage in certain if downtime.lacks_its_boot(outage)} - {longest.guest}

@@ -327,6 +327,21 @@ def test_the_verdict_says_if_a_restored_vm_has_no_agent(params: dict[str, bool])
     assert any(test.get("without_agent") for test in tests) is (params.get("has_agent") is False)
 
 
+@pytest.mark.parametrize(
+    ("rto", "services", "is_measured_miss"), [(200, ALL, True), (900, ALL, False), (200, LACKING, False)]
+)
+def test_a_port_that_opens_after_the_whole_rto_is_a_measured_miss(rto, services, is_measured_miss) -> None:
+    """A port that never opens may not be needed any more, so it only leaves the guest unproven."""
+    first, *rest = accepted_run()
+    outlook = Entry("outlook", OutlookLine({"vm:101": replace(GUEST, rto=rto)}, [], RecoveryTimes()).to_json())
+    line = Entry("boot", BootLine("vm:101", False, ns(602), True, services, closed_at=ns(600)).to_json(), TEST)
+    whole = verdict([first, outlook, *rest[:-3], line, *rest[-3:]])
+    (row,) = whole["come_back"]["guests"]
+    assert (row["boot"]["low"] > 200, row["in_time"] == "no") == (is_measured_miss, is_measured_miss)
+    (outage,) = (outage for outage in whole["downtime"] if outage["guest"] == "vm:101")
+    assert outage["last_service"] > outage["high"] + 200
+
+
 def test_the_losses_of_two_restarts_add_up() -> None:
     second = Services([22], compared=True, closed=[443])
     assert updated(offering(LACKING), offering(second)).boots[DB].missing == ["port 443", "port 5432"]

@@ -35,7 +35,7 @@ def test_a_boot_ends_when_its_late_port_opens_even_behind_a_firewall(kind: str, 
     night.empty()
     (boot,) = boots(night)
     assert (boot.ended, boot.services) == (True, Services([22, 80, 5432], compared=True))
-    assert 105 < since_its_start(night, boot.at) < 120
+    assert 100 < since_its_start(night, boot.closed_at) < since_its_start(night, boot.at) < 120
     assert night.harm == []
 
 

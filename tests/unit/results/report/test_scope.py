@@ -32,6 +32,12 @@ def test_a_crash_names_its_guest_and_only_a_shutdown_is_called_no_failover(crash
     assert ("wiki crashed." in fact.note, "no failover" in fact.note) == (named, excused)
 
 
+def test_a_service_that_came_back_long_after_its_guest_has_its_own_figure():
+    outages = [Outage(guest="ct:105", low=21, high=23, last_service=420)]
+    (fact,) = scope.production(scope.Harm([GuestStops("ct:105")], outages), {"ct:105": "app"})
+    assert "A service of app was down for at least 7 min." in fact.note
+
+
 @pytest.mark.parametrize(("observed", "is_named"), [("process", True), ("migration", False)])
 def test_a_figure_does_not_pose_as_the_longest_beside_an_outage_without_a_measured_end(observed, is_named):
     outages = [Outage(guest="vm:106", low=1110, high=1110), Outage(guest="vm:105", low=0, high=None, observed=observed)]
