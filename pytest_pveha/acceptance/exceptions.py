@@ -11,6 +11,8 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.acceptance.model import Requirement
+from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving.gaps import Lack
 from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -62,7 +64,22 @@ def _last_identity(runs: Sequence[SourceRun], sid: str) -> str:
 
 def excepted(site: Evidence, requirement: Requirement, exception: AcceptedGap | None) -> Requirement:
     """Return the requirement as accepted without proof, if the exception was given for its present gap."""
-    if exception is None or exception.reason != _acceptable_reason(requirement):
+    if exception is None:
+        return requirement
+    if _awaits_turn_of_its_node(requirement, exception):
+        requirement = replace(requirement, why="The next test of its node will restart it, and time its boot.")
+    elif exception.reason != _acceptable_reason(requirement):
         return requirement
     since = "" if exception.given == str(site.today) else f"It was accepted on {exception.given}."
     return replace(requirement, state=State.EXCEPTED, why=words.joined(requirement.why, since), exception=exception)
+
+
+def _awaits_turn_of_its_node(requirement: Requirement, exception: AcceptedGap) -> bool:
+    """Return whether the guest was accepted because only a test of its node times its boot, and still lacks only that.
+
+    Once that node can be tested again, such a guest isn't worth a power cut of its own.
+    """
+    gap = requirement.gap
+    if gap is None or gap.lacks is not Lack.BOOT or exception.reason != gaps.HOME_RULED_OUT.name:
+        return False
+    return requirement.has_gap(gaps.BOOT_UNTIMED, gaps.NO_FORECAST, gaps.FORECAST_STALE)

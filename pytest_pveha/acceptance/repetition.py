@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.boots import had_boot, has_boot
+from pytest_pveha.acceptance.exceptions import excepted
 from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.node_turns import nodes_to_lose
 from pytest_pveha.acceptance.proving.restores import restore_test
@@ -268,7 +269,12 @@ class _Job:
             why = site.why_untestable(node)
             if why is None or why.code in CANNOT_BE_EMPTIED:  # an earlier run couldn't empty it, but this one can
                 testable.append(node)
-        return cls(status, with_proving_runs(evaluate(site, testable=testable)), site, selected, nodes)
+        cleared, exceptions = evaluate(site, testable=testable), {old.id: old for old in status.exceptions}
+        requirements = [
+            excepted(site, needed, exceptions.get(needed.id)) if needed.is_due else needed
+            for needed in cleared.requirements
+        ]
+        return cls(status, with_proving_runs(replace(cleared, requirements=tuple(requirements))), site, selected, nodes)
 
     @cached_property
     def _attempts(self) -> dict[str, list[SourceRun]]:

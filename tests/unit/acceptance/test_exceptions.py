@@ -17,6 +17,7 @@ from pytest_pveha.acceptance.audit.recompute import recompute
 from pytest_pveha.acceptance.folder import write_record
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.requirements import by_name, evaluate
 from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.clock import LiveClock
@@ -25,8 +26,8 @@ from pytest_pveha.logbook.evidence.manifest import RECORD, write_manifest
 from pytest_pveha.results.history.present_site import HaGuest, PresentSite
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
-from tests.unit.acceptance.conftest import NOW, Lab
-from tests.unit.acceptance.test_completeness import answers, passing_over, spared, turn, turns
+from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
+from tests.unit.acceptance.test_completeness import add_container, answers, passing_over, spared, turn, turns
 from tests.unit.acceptance.test_files import pveha
 from tests.unit.acceptance.test_recompute import Signer, failing, is_confirmed, signer
 
@@ -120,6 +121,16 @@ def test_another_lost_service_is_another_reason(lab: Lab) -> None:
     (exception,) = evaluate(without(3000), ["web"]).exceptions
     for ports, state in (((3000,), State.EXCEPTED), ((3000, 5432), State.UNPROVABLE)):
         assert by_name("vm:102", evaluate(without(*ports), earlier=handing_on(exception)).requirements).state is state
+
+
+@pytest.mark.parametrize(("reason", "lost"), [(gaps.HOME_RULED_OUT, []), (gaps.NO_AGENT, ["pve2"])])
+def test_an_accepted_container_waits_for_the_turn_of_its_node(lab: Lab, reason: Any, lost: list[str]) -> None:
+    turns(lab)
+    add_container(lab)
+    site = lab.status(guests={"ct:200": HaGuest("dns", "pve2")}).evidence
+    status = evaluate(site, earlier=handing_on(AcceptedGap(Kind.GUEST, "ct:200", "dns", "", reason.name, "2026-01-10")))
+    assert due_run(status, [POWER], NODES).nodes == lost
+    assert by_name("ct:200", status.requirements).state is (State.MISSING if lost else State.EXCEPTED)
 
 
 def test_each_released_reason_is_a_gap_that_no_run_can_close() -> None:
