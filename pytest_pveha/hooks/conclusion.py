@@ -102,7 +102,7 @@ def conclude(
         sealed: how the evidence was sealed.
     """
     summary = summarise(stored)
-    parts = [*_results(stored, summary), *_evidence(progress, run, sealed)]
+    parts = [*_results(stored, summary), *_evidence(progress, run, sealed), *last_screen.lost_services(stored)]
     parts.append(Part(Need.ALWAYS, list(_about_the_site(run, verdict))))
     # an unfinished update has its own advice above
     omits_steps = _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from pytest_pveha.judge.records import strings
 from pytest_pveha.results.report import results, terminal, words
 from pytest_pveha.results.report.one_screen import COLUMNS, height
 from pytest_pveha.results.report.stored_run import StoredRun
@@ -15,6 +16,8 @@ from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.move_harm import SERVICES_LOST
 
 ROWS: Final = 24
 """The section's heading is the 25th."""
@@ -75,6 +78,19 @@ def rows(lines: Iterable[Styled]) -> int:
 def each(need: Need, texts: Iterable[str], style: str = "") -> list[Part]:
     """Return a part for each text that isn't empty."""
     return [Part(need, [Styled(text, style)]) for text in texts if text]
+
+
+def lost_services(run: StoredRun) -> list[Part]:
+    """Return one line with the services that this run's restarts have left down. No exception or verdict hides it."""
+    lost: dict[str, None] = {}
+    for test in run.verdict.tests:
+        for finding in test.findings:
+            if finding.code == SERVICES_LOST.name:
+                lost[f"{listed(strings(finding.fields.get('missing')))} in {finding.subject}"] = None
+    if not lost:
+        return []
+    text = f"DOWN NOW: our restart has left these down: {'; '.join(lost)}. Start them, and make them start at boot."
+    return each(Need.ALWAYS, [words.named(text, run.environment.guests)], "red")
 
 
 def measured(summary: Summary) -> Iterator[Part]:
@@ -163,7 +179,7 @@ def of_acceptance(
         verdict_lines.append(verdict(of_this_run, of_this_run))
     elif not run.verdict.is_accepted and not of_this_run.causes and of_this_run.sentence != record.sentence:
         parts += each(Need.ALWAYS, [f"this run: {of_this_run.headline}"], terminal.colour(of_this_run.verdict))
-    parts += [*causes(of_this_run), *left]
+    parts += [*causes(of_this_run), *left, *lost_services(run)]
     parts += each(Need.NOTES, terminal.remarks(run))
     if warned := warnings(run.verdict, {}):
         parts += each(Need.NOTES, [f"The report has {counted(len(warned), 'warning')}."], "yellow")

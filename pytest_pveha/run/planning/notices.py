@@ -12,6 +12,7 @@ from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.window import Window
+from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Plan
@@ -38,6 +39,7 @@ from pytest_pveha.terms.left_out import (
     OUTSIDE_PRESET,
     TOO_LONG,
 )
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.permissions import KEEP_RUNNING
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
@@ -107,6 +109,17 @@ def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequenc
         "add `after_first_loss: continue` to the consent if nobody watches the run. It asks after this cluster's "
         f"first loss of a node whether to go on, and without a terminal it ends there, {later_tests} {noun} early"
     )
+
+
+def known_losses(document: RunPlan, history: History) -> Iterator[str]:
+    """Yield a warning for each guest that this run may stop, and that has lost services in an earlier restart."""
+    for guest in document.price.guests if document.price else ():
+        boot = history.times.boots.get(guest.id)
+        if (guest.crashes or guest.restarts) and boot and boot.by == Timed.RESTART and boot.missing:
+            yield (
+                f"{guest.name or guest.id} came back from its last restart without {listed(boot.missing)}. Unless that "
+                "starts at boot now, this run leaves it DOWN until you start it."
+            )
 
 
 def guest_remarks(inventory: InventoryFile, guests_before: Found | None) -> Iterator[str]:

@@ -38,6 +38,7 @@ from pytest_pveha.run.planning.notices import (
     fencing_mails,
     first_loss_notice,
     guest_remarks,
+    known_losses,
     newly_stopped,
     short_window,
 )
@@ -221,7 +222,8 @@ class Preview:
         tests = self._injecting
         if not self._proposes_consent:  # a new consent would grant every test
             tests = watchdogs.counted_on(tests, self._inventory)
-        return [*watchdogs.untried(self._findings.document, tests, self._asked.history), *self._findings.risks]
+        document, history = self._findings.document, self._asked.history
+        return [*watchdogs.untried(document, tests, history), *known_losses(document, history), *self._findings.risks]
 
     def _save(self, document: RunPlan) -> str:
         """Write the plan to the file of ``--pveha-plan-json``, if one is given. Return the plan's checksum."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.support.whole_run import place, run
@@ -19,6 +21,9 @@ def test_a_service_that_fails_after_a_power_cut_is_named_and_leaves_its_guest_un
     rows = {row["guest"]: row for row in outcome.verdict["come_back"]["guests"]}
     boot = rows.pop("vm:101")["boot"]
     assert (outcome.exit_code, lost, boot["services"]["closed"]) == (0, {"vm:101"}, [5432]), outcome.output
+    assert re.search(
+        r"DOWN NOW: .* port 5432 and service-5432.service in [^.]*vm:101", " ".join(outcome.output.split())
+    )
     others = [row["boot"] for row in rows.values() if row["boot"]]
     assert others
     assert all(boot["afterwards"]["compared"] and "services" not in boot for boot in others)
