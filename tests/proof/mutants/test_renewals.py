@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from tests.proof.generated.first_nights import LIMIT
-from tests.proof.mutants.regressions import REGRESSIONS, UEFI, VMID, WINDOWS, Regression
+from tests.proof.mutants.regressions import REGRESSIONS, VMID, WINDOWS, Regression
 from tests.proof.mutants.test_regressions import inventory, why_rejected
 from tests.support.lasting_site import SITE, LastingSite, lasting_site
 from tests.support.renewed_site import ACCEPTANCE, newest_record, update_with_regression
@@ -25,6 +25,8 @@ pytestmark = pytest.mark.proof
 
 HOMES = {"vm:102": "pve2", "vm:103": "pve3"}
 TURN_OF_PVE1 = ("run", SITE, "suites/nodes/test_power_loss.py", "-k", "other-1", "--node", "pve1")
+USUAL = {**WINDOWS, "scsihw": "virtio-scsi-single"}
+"""A test guest can have this hardware, so the job has no reason to restore the VM."""
 PLANTED_ON = {"all": ("pve1", "pve2", "pve3"), "pve1": ("pve1",)}
 
 AT_A_REBOOT = ("ha_migration_fails_at_shutdown", "kernel_renames_nics", "no_network_after_boot", "new_osds_stay_down")
@@ -42,9 +44,10 @@ Sites = Callable[[dict[str, Any]], LastingSite]
 
 
 def site_with(regression: Regression) -> dict[str, Any]:
-    """Return its inventory. Each site costs an acceptance, so a VM with Windows serves most regressions."""
-    if regression.guest in ({}, {"settings": UEFI}) and "ceph" not in inventory(regression, HOMES, defects=[]):
-        regression = replace(regression, guest={"settings": WINDOWS})
+    """Return its inventory. Each site costs an acceptance, so the usual VM serves most regressions."""
+    is_usual = set(regression.guest) <= {"settings"} and regression.guest.get("settings", {}).items() <= USUAL.items()
+    if is_usual and not regression.blocks:
+        regression = replace(regression, guest={"settings": USUAL})
     return inventory(regression, HOMES, defects=[])
 
 
