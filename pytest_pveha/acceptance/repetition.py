@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from pytest_pveha.acceptance.boots import had_boot, has_boot
+from pytest_pveha.acceptance.boots import had_boot, has_boot, timed_in
 from pytest_pveha.acceptance.exceptions import excepted
 from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.node_turns import nodes_to_lose
@@ -85,6 +85,7 @@ def due_steps(
     nodes: Collection[str],
     refused: Collection[str] = (),
     tried: Collection[str] = (),
+    untried_hardware: Collection[str] = (),
 ) -> DueRun:
     """Return the reasons to run the preset ``acceptance``, with only those of its tests and nodes that are due.
 
@@ -94,6 +95,7 @@ def due_steps(
     Args:
         losses: those of the tests that judge a power loss. Each has its roles in the order of the run.
         tried: the nodes that the run's test guests can try in place of a loss.
+        untried_hardware: the VMs whose hardware no test guest can have.
     """
     if not status.evidence.runs:
         return due_run(status, tests, nodes)
@@ -109,6 +111,8 @@ def due_steps(
         texts = [f"The record needs a test of {node}, and doesn't know yet what prevents that." for node in unexplained]
         return replace(due, reasons=texts, nodes=unexplained)
     pursued = [reason for reason in reasons if not reason.is_given_up]
+    if pursued:  # otherwise these VMs would stay unproven until the next window
+        pursued += job.copies_after_update(untried_hardware)
     due_tests, due_nodes = _due_tests_and_nodes(job, pursued, losses, tried)
     return replace(due, only=sorted(job.selected[name] for name in due_tests), nodes=sorted(due_nodes))
 
@@ -448,6 +452,15 @@ class _Job:
                 yield from self._restore(guest)
             elif self._can_take_down(proving_run.node) and not _was_tried(self.site, guest.id, proving_run.node):
                 yield _Reason(_text(guest), node=proving_run.node)
+
+    def copies_after_update(self, sids: Collection[str]) -> Iterator[_Reason]:
+        """Yield the restores of those of these guests that no run has booted on the present software."""
+        for guest in self.status.of(Kind.GUEST):
+            if guest.id not in sids or guest.state is not State.MISSING:
+                continue
+            booted_in = timed_in(self.site, guest.id)
+            if booted_in is not None and self.site.stale_runs[booted_in]:
+                yield from (reason for reason in self._restore(guest) if not reason.is_given_up)
 
     def _can_take_down(self, node: str) -> bool:
         """Return whether this run can take ``node`` down. If ``node`` is empty, any node will do."""

@@ -58,6 +58,7 @@ from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.preview import Preview
+from pytest_pveha.run.planning.unseen_needs import untried_hardware
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.due import nodes_to_lose
@@ -192,7 +193,7 @@ class RunSession:
         asked = self._selected.plan(session, tests)
         if session.config.option.pveha_if_due:
             self._tell_blocked_nodes(asked)
-            due = self._due(tests, inventory)
+            due = self._due(asked, tests, inventory)
             if not due.reasons:
                 session.items.clear()
                 return
@@ -280,21 +281,22 @@ class RunSession:
             if why.code in NOT_GRANTED:
                 self._progress.prose(clean(f"warning: {why.text}. {why.remedy}."), "yellow")
 
-    def _due(self, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
+    def _due(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
         """Return what is due, and print why. If nothing is, exit as not proven unless the site is known to be fine."""
-        due = self._tell_due(self._selected.look.status, tests)
+        due = self._tell_due(self._selected.look.status, asked, tests)
         if not due.reasons:
             self._end_without_run(due, inventory)
         return due
 
-    def _tell_due(self, status: Status, tests: list[SuiteTest]) -> DueRun:
+    def _tell_due(self, status: Status, asked: Plan, tests: list[SuiteTest]) -> DueRun:
         """Return what these tests would add to that status, and print why it is due."""
         nodes = nodes_to_lose(tests, self._selected.given)
         ids = [test.id for test in tests]
         refused = [test.id for test in tests if test.pin.refused]
         if self._selected.preset.ends_with_record:
             losses = [test.id for test in tests if EVENT in test.fixtures]
-            due = due_steps(status, ids, losses, nodes, refused, self._selected.tried_nodes)
+            untried = untried_hardware(asked.staging)
+            due = due_steps(status, ids, losses, nodes, refused, self._selected.tried_nodes, untried)
         else:
             due = due_run(status, ids, nodes, refused)
         for reason in due.reasons:
@@ -347,9 +349,10 @@ class RunSession:
         """Print what the tests would break, and note for the exit code whether the plan would be refused."""
         gaps = partial(foresee_record, self._selected.look.status, tried=self._selected.tried_nodes)
         with self._progress.busy("running the readiness checks, and the safety check of each test"):
-            preview = Preview(self._config, inventory, self._selected.plan(session, tests), tests)
+            asked = self._selected.plan(session, tests)
+            preview = Preview(self._config, inventory, asked, tests)
         if self._config.option.pveha_if_due and preview.may_narrow:
-            self._narrow_to_due(preview, session, tests)
+            self._narrow_to_due(preview, session, asked, tests)
         with self._progress.busy("working out what the record will lack"):
             told = preview.tell(self._progress.width, gaps)
         self._plan_refused = not told.can_run
@@ -361,10 +364,12 @@ class RunSession:
         for line in lines:
             self._progress.line(line)
 
-    def _narrow_to_due(self, preview: Preview, session: pytest.Session, tests: list[SuiteTest]) -> None:
+    def _narrow_to_due(self, preview: Preview, session: pytest.Session, asked: Plan, tests: list[SuiteTest]) -> None:
         """Let the plan show only the tests that a run with ``--pveha-if-due`` would keep."""
         status = self._selected.look.status
-        due = self._tell_due(with_new_consent(status) if self._config.option.pveha_plan_consent else status, tests)
+        if self._config.option.pveha_plan_consent:
+            status = with_new_consent(status)
+        due = self._tell_due(status, asked, tests)
         if not due.reasons:
             self._progress.prose("Nothing is due now. The plan shows the whole acceptance.")
         elif due.only or due.nodes:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import ProvingRun, with_proving_runs
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.requirements import by_name
@@ -100,3 +101,14 @@ def test_after_an_update_a_copy_shows_the_hardware_that_no_trial_has(
         turn(restarted, node, judged=unseen, software=software(package))
     (web,) = (guest for guest in with_proving_runs(restarted.status()).of(Kind.GUEST) if guest.id == "vm:102")
     assert web.proving_run == (ProvingRun(restore="vm:102") if is_due else None)
+
+
+@pytest.mark.parametrize(("package", "restored"), [("", []), ("pve-qemu-kvm", [restore_test("vm:102")])])
+def test_a_renewal_itself_restores_the_vm_whose_hardware_no_trial_has(
+    restarted: Lab, package: str, restored: list[str]
+) -> None:
+    restarted.blocks |= {"consent": CONSENT, "backup": BACKUP}
+    status, restores = restarted.status(software=software(package)), [restore_test("vm:101"), restore_test("vm:102")]
+    usual = due_steps(status, [POWER, *restores], [POWER], NODES)
+    due = due_steps(status, [POWER, *restores], [POWER], NODES, untried_hardware={"vm:102"})
+    assert [test for test in due.only if test not in usual.only] == restored

@@ -98,7 +98,7 @@ def test_only_the_job_of_a_whole_acceptance_fails_for_what_it_cannot_add(lab: La
 
     def ask(*, is_whole: bool) -> DueRun:
         selected.preset = acceptance.WHOLE if is_whole else preset.NONE
-        return job._due([], lab.inventory())
+        return job._due(MagicMock(), [], lab.inventory())
 
     assert ask(is_whole=False) == DueRun(is_finished=False)
     with pytest.raises(pytest.exit.Exception) as ended:
