@@ -61,7 +61,7 @@ from pytest_pveha.run.planning.preview import Preview
 from pytest_pveha.run.planning.unseen_needs import untried_hardware
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.covering import EVENT
-from pytest_pveha.run.selection.due import nodes_to_lose
+from pytest_pveha.run.selection.due import nodes_to_boot, nodes_to_lose
 from pytest_pveha.run.selection.rest import CONSENT_FILE
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import left_out
@@ -201,6 +201,7 @@ class RunSession:
                 self._selected.keep_due(session.items, due.only, due.nodes)
                 tests = suite_tests(session.items)
                 asked = self._selected.plan(session, tests)
+            self._end_if_a_kernel_waits(tests, inventory)
         self._refuse_without_consent(asked, tests, inventory)
         self._refuse_wider(asked, inventory)
         self._open(asked, tests, inventory, run_folder)
@@ -302,6 +303,19 @@ class RunSession:
         for reason in due.reasons:
             self._progress.prose(f"due: {reason}")
         return due
+
+    def _end_if_a_kernel_waits(self, tests: list[SuiteTest], inventory: InventoryFile) -> None:
+        """End the job of an acceptance if it may boot a node into another kernel, which would void its own proofs."""
+        booted = nodes_to_boot(tests, inventory.model.nodes)
+        if not booted or not self._selected.preset.ends_with_record:
+            return
+        waiting = self._selected.look.with_waiting_kernel
+        if not booted.isdisjoint(waiting):
+            self._not_proven(
+                inventory,
+                "nothing was touched, because a test would boot a new kernel, and no proof would count then. "
+                f"Reboot {', '.join(waiting)} first, one node at a time, or let `pveha update` do that",
+            )
 
     def _end_without_run(self, due: DueRun, inventory: InventoryFile) -> None:
         """Say that nothing is due. Exit as not proven if the site lacks a proof that no run can give now."""

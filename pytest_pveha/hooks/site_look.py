@@ -18,6 +18,7 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.history import History, history
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.estimate import seconds_of
+from pytest_pveha.run.planning.new_kernels import with_waiting_kernel
 from pytest_pveha.run.planning.pace import Pace, read_pace
 from pytest_pveha.run.planning.room import restores_without_room
 from pytest_pveha.run.planning.targets import targets_asked
@@ -91,6 +92,14 @@ class SiteLook:
             with suppress(PvehaError), targets_asked(self._inventory, "node") as site:
                 return {node for node in nodes if site.has([ha_guests], node)}
         return set(nodes)
+
+    @cached_property
+    def with_waiting_kernel(self) -> list[str]:
+        """The nodes whose next boot takes another kernel."""
+        if self.may_connect:
+            with suppress(PvehaError), visited(self._inventory) as site:
+                return with_waiting_kernel(site)
+        return []
 
     def without_room(self, restores: Sequence[SuiteTest]) -> Reasons:
         if self.may_connect:

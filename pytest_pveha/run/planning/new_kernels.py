@@ -29,15 +29,7 @@ def kernel_change(site: Site, document: RunPlan, running: Iterable[SuiteTest]) -
     """Return the announcement if one of the ``running`` tests may boot a node into another kernel."""
     targets = document.targets_by_test
     booted = set[str]().union(*(targets[test.id] for test in running if test.footprint.may_boot))
-    if not booted or not site.cluster.proxmox:
-        return None
-    # not by the check `boot-kernel`: the inventory can silence that, and the proofs are reopened anyway
-    waiting = []
-    for name, answer in site.nodes.tried(lambda node: kernels(node, site.clock.deadline(READ))).items():
-        if not isinstance(answer, SiteError):
-            present, coming = answer
-            if present != coming:
-                waiting.append(name)
+    waiting = with_waiting_kernel(site) if booted else []
     updated = [name for name in waiting if name in booted]
     if not updated:
         return None
@@ -45,3 +37,17 @@ def kernel_change(site: Site, document: RunPlan, running: Iterable[SuiteTest]) -
         f"This run will boot {listed(updated)} into ANOTHER KERNEL, so neither its proofs nor earlier ones will count.",
         f"Reboot {listed(waiting, len(waiting))} first, one node at a time, and plan again.",
     )
+
+
+def with_waiting_kernel(site: Site) -> list[str]:
+    """Return the nodes whose next boot takes another kernel, without those that don't tell."""
+    if not site.cluster.proxmox:
+        return []
+    # not by the check `boot-kernel`: the inventory can silence that, and the proofs are reopened anyway
+    waiting = []
+    for name, answer in site.nodes.tried(lambda node: kernels(node, site.clock.deadline(READ))).items():
+        if not isinstance(answer, SiteError):
+            present, coming = answer
+            if present != coming:
+                waiting.append(name)
+    return waiting

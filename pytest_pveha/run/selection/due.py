@@ -28,6 +28,16 @@ def nodes_to_lose(tests: Sequence[SuiteTest], given: Given) -> set[str]:
     return nodes
 
 
+def nodes_to_boot(tests: Sequence[SuiteTest], nodes: Collection[str]) -> set[str]:
+    """Return the nodes that these tests may boot. A role without a node may go to any due one, or else to any."""
+    booted: set[str] = set()
+    for test in tests:
+        if test.footprint.may_boot and not test.pin.refused:
+            node = test.pin.node or test.footprint.node
+            booted.update([node] if node else test.due_nodes or nodes)
+    return booted
+
+
 def due_tests(
     tests: Sequence[SuiteTest], ids: Collection[str], nodes: Collection[str], given: Given
 ) -> list[SuiteTest] | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from unittest.mock import MagicMock
 
 import pytest
@@ -16,6 +17,7 @@ from pytest_pveha.run.planning.preview import ToldPlan
 from pytest_pveha.run.selection import acceptance, preset
 from pytest_pveha.run.selection.given import Given, Request
 from pytest_pveha.run.selection.result import Selection
+from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.terms.left_out import NODE_NOT_GRANTED
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, commands, spared, turn, turns
@@ -104,3 +106,16 @@ def test_only_the_job_of_a_whole_acceptance_fails_for_what_it_cannot_add(lab: La
     with pytest.raises(pytest.exit.Exception) as ended:
         ask(is_whole=True)
     assert ended.value.returncode == 6
+
+
+@pytest.mark.parametrize(
+    ("pinned", "may_boot", "ends"),
+    [("pve1", True, True), ("", True, True), ("pve3", True, False), ("pve1", False, False)],
+)
+def test_the_job_boots_no_node_into_a_waiting_kernel(lab: Lab, pinned: str, *, may_boot: bool, ends: bool) -> None:
+    selected = MagicMock(look=MagicMock(with_waiting_kernel=["pve1", "pve2"]), preset=acceptance.WHOLE)
+    job = session.RunSession(MagicMock(), None, MagicMock(), selected, *[MagicMock()] * 5)
+    test = MagicMock(pin=Pin(node=pinned), footprint=MagicMock(node="", may_boot=may_boot), due_nodes=frozenset())
+    with pytest.raises(pytest.exit.Exception, match="Reboot pve1, pve2 first") if ends else nullcontext() as ended:
+        job._end_if_a_kernel_waits([test], lab.inventory())
+    assert (ended and ended.value.returncode) == (6 if ends else None)
