@@ -17,6 +17,7 @@ from pytest_pveha.terms.lists import listed
 
 NODES: Final = "Nodes tested"
 
+_GUESTS: Final = "Guests proven to return"
 _PRODUCTION: Final = "Production"
 _STATES: Final = {results.PROVEN: State.PROVEN, results.FAILED: State.FAILED}
 _SEVERAL: Final = "A classic test may consist of several, and each counts once for each node or guest."
@@ -57,13 +58,19 @@ class Harm:
 
 
 def facts(
-    tests: Sequence[str], classics: int, needs: Sequence[AcceptanceCriterion], forecasts: Sequence[Forecast]
+    tests: Sequence[str],
+    classics: int,
+    needs: Sequence[AcceptanceCriterion],
+    forecasts: Sequence[Forecast],
+    *,
+    is_dirty: bool = False,
 ) -> Iterator[Fact]:
     """Yield page one's lines about how many tests, nodes and guests are covered, leaving out the empty ones.
 
     Args:
         tests: the word of each test. Steps don't count.
         classics: how many classic tests page one lists.
+        is_dirty: whether the run has left guests away or something broken. HA may then choose other nodes.
     """
     if tests:
         yield Fact("Tests", results.counted(tests), _SEVERAL if 1 < classics < len(tests) else "")
@@ -72,7 +79,9 @@ def facts(
         yield Fact(NODES, f"{len(tested)} of {len(nodes)}", _not_proven(nodes))
     guests = [need for need in needs if need.kind is Kind.GUEST]
     without_ha = [guest.name for guest in forecasts if not guest.ha]
-    if guests or without_ha:
+    if is_dirty and forecasts and any(guest.state is State.PROVEN for guest in guests):
+        yield Fact(_GUESTS, "can't tell", "The forecasts are for the cluster as this run found it. Repair it first.")
+    elif guests or without_ha:
         # a standby's drill measures each guest, and forecasts nothing
         yield _about_guests(guests, without_ha, is_forecast=bool(nodes or forecasts))
 
@@ -82,7 +91,7 @@ def _about_guests(guests: Sequence[AcceptanceCriterion], without_ha: Sequence[st
     value = f"{len(proven)} of {len(guests)}" if guests else "no guest is under HA"
     forecast = _FORECAST if proven and is_forecast else ""
     others = f"HA doesn't restart {listed(without_ha)}." if without_ha else ""
-    return Fact("Guests proven to return", value, words.joined(forecast, _not_proven(guests), others))
+    return Fact(_GUESTS, value, words.joined(forecast, _not_proven(guests), others))
 
 
 def requirements(run: StoredRun) -> Sequence[AcceptanceCriterion]:

@@ -153,7 +153,8 @@ def summarise(run: StoredRun) -> Summary:
     if _can_be_continued(run.environment.steps):
         reasons = [replace(cause, remedy="") if cause.remedy in _ONLY_GO_ON else cause for cause in reasons]
     kind = "Watched update" if verdict.is_watched else "High availability test"
-    covered = scope.facts(test_words, len(ran), scope.requirements(run), run.forecasts)
+    is_dirty = Outcome.of(verdict.verdict) is Outcome.DIRTY
+    covered = scope.facts(test_words, len(ran), scope.requirements(run), run.forecasts, is_dirty=is_dirty)
     owners_answer = _answer(run, names)
     progress = run.completeness
     lacks_proofs = progress is not None and not progress.is_complete

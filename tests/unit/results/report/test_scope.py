@@ -51,3 +51,8 @@ def test_an_outage_that_was_timed_only_until_its_process_ran_says_that_a_boot_fo
     (fact,) = scope.production(scope.Harm([GuestStops("db")], outages), {})
     assert "db: at least 52.0 s, plus the rest of its boot." in fact.note
     assert "whole outage of web." in fact.note
+
+
+def test_no_guest_is_proven_to_return_on_a_site_that_the_run_has_left_dirty():
+    *_, guests = scope.facts([], 0, [PVE1, WEB], [SimpleNamespace(name="web", ha=True)], is_dirty=True)
+    assert guests.value == "can't tell"
