@@ -12,6 +12,7 @@ from pytest_pveha.results.comparison.changes import changes, opening
 from pytest_pveha.results.comparison.noise import ROUNDS, Compared, compare
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.samples import Sample
+from pytest_pveha.terms.replaced_guests import is_replaced
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +59,14 @@ def between(
 ) -> Comparison:
     """Compare two runs whose folders may lie anywhere. Earlier runs are those before both."""
     usual = up_to(baseline, [run for run in earlier if run.folder < entry.folder])
-    rows = compare([sample for run in usual for sample in _samples(run)], _samples(entry))
+    before = [sample for run in usual for sample in _samples(run) if not _is_of_former_guest(sample, run, entry)]
+    rows = compare(before, _samples(entry))
     return Comparison(baseline, len(usual), tuple(rows), tuple(changes(opening(old), opening(new))))
+
+
+def _is_of_former_guest(sample: Sample, run: HistoryEntry, later: HistoryEntry) -> bool:
+    """Return whether another guest has the number of the sample's guest in the later run."""
+    return is_replaced(run.identities.get(sample.subject, ""), later.identities.get(sample.subject, ""))
 
 
 def _samples(run: HistoryEntry) -> list[Sample]:

@@ -47,6 +47,15 @@ def test_test_guests_are_compared_with_each_other(tmp_path: Path, test_guests: t
     assert (first.of, first.state) == (GUEST_START, state)
 
 
+@pytest.mark.parametrize(("identity", "state"), [("old", "worse"), ("", "worse"), ("new", "new")])
+def test_a_guest_is_not_compared_with_a_former_one_of_its_number(tmp_path: Path, identity: str, state: str) -> None:
+    old, new = (replace(run, identities={"vm:101": "old"}) for run in runs(tmp_path, "accepted", "accepted"))
+    (start,) = (sample for sample in old.samples if sample.of == GUEST_START)
+    new = replace(new, identities={"vm:101": identity}, samples=(replace(start, value=90, low=89, high=91),))
+    first = compared(tmp_path / new.folder, new, old, [old]).rows[0]
+    assert (first.of, first.state) == (GUEST_START, state)
+
+
 def test_the_last_accepted_run_that_measured_something(tmp_path: Path) -> None:
     """Neither a rejected run nor one that only looked is the baseline, unless it is named or pinned."""
     entries = runs(tmp_path, "accepted", "accepted (partial)", "rejected", "accepted")
