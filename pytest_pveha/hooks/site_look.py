@@ -18,7 +18,7 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.history import History, history
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.estimate import seconds_of
-from pytest_pveha.run.planning.new_kernels import with_waiting_kernel
+from pytest_pveha.run.planning.new_kernels import with_certain_new_kernel
 from pytest_pveha.run.planning.pace import Pace, read_pace
 from pytest_pveha.run.planning.room import restores_without_room
 from pytest_pveha.run.planning.targets import targets_asked
@@ -98,7 +98,7 @@ class SiteLook:
         """The nodes whose next boot takes another kernel."""
         if self.may_connect:
             with suppress(PvehaError), visited(self._inventory) as site:
-                return with_waiting_kernel(site)
+                return with_certain_new_kernel(site)
         return []
 
     def without_room(self, restores: Sequence[SuiteTest]) -> Reasons:

@@ -45,6 +45,7 @@ _HARDWARE_CLOCK = printed("cat", "/sys/class/rtc/rtc0/since_epoch")
 
 _PINNED = whatever_printed("cat", _NEXT, _PIN)
 _KERNELS = _RUNNING, _INSTALLED, _PINNED
+_GRUB_DEFAULT = re.compile(r"^GRUB_DEFAULT=(\S+)", re.MULTILINE)
 _ADJUSTED = whatever_printed("cat", "/etc/adjtime")
 
 
@@ -186,6 +187,13 @@ def kernels(node: Node, deadline: Deadline) -> tuple[str, str]:
         raise ProtocolError(f"node {node.name}: there is no kernel in /boot")
     pinned = replies.of(_PINNED).split()
     return replies.of(_RUNNING).strip(), pinned[0] if pinned else max(installed, key=_by_version)
+
+
+def has_own_grub_default(node: Node, deadline: Deadline) -> bool:
+    """Return whether somebody has chosen GRUB's entry by hand. Then ``kernels`` only guesses the next one."""
+    settings = node.ssh.run(quote("cat", "/etc/default/grub"), deadline=deadline, reads=True)
+    chosen = _GRUB_DEFAULT.findall(settings.stdout.decode(errors="replace"))
+    return bool(chosen) and chosen[-1].strip("\"'") != "0"
 
 
 def _by_version(kernel: str) -> list[Any]:

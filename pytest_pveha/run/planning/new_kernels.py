@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.nodes.boot import kernels
+from pytest_pveha.handles.nodes.boot import has_own_grub_default, kernels
 from pytest_pveha.handles.site import Site
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.terms.lists import listed
@@ -51,3 +51,9 @@ def with_waiting_kernel(site: Site) -> list[str]:
             if present != coming:
                 waiting.append(name)
     return waiting
+
+
+def with_certain_new_kernel(site: Site) -> list[str]:
+    """Return the nodes with a waiting kernel, without those on which GRUB may choose another."""
+    waiting = with_waiting_kernel(site)
+    return [name for name in waiting if not has_own_grub_default(site.nodes[name], site.clock.deadline(READ))]

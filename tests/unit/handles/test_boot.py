@@ -101,6 +101,15 @@ def test_the_next_boots_kernel(pin: str, coming: str) -> None:
 
 
 @pytest.mark.parametrize(
+    ("text", "is_own"),
+    [("", False), ("GRUB_DEFAULT=0\n", False), ('#GRUB_DEFAULT=saved\nGRUB_DEFAULT="0"\n', False)]
+    + [(f"GRUB_DEFAULT={entry}\n", True) for entry in ("saved", '"1>2"', '"Advanced options>Linux 6.14"')],
+)
+def test_an_entry_that_somebody_has_chosen_in_grub(text: str, *, is_own: bool) -> None:
+    assert boot.has_own_grub_default(node(cat=(0, text)), SOON) is is_own
+
+
+@pytest.mark.parametrize(
     ("hardware", "adjusted", "ahead"),
     [(1766329200, "", 0), (1766325600, "0.0 0 0.0\n0\nUTC\n", -3600), (1766332800, "0.0 0 0.0\n0\nLOCAL\n", 0)],
 )
