@@ -85,7 +85,7 @@ def test_a_new_dhcp_address_is_no_harm() -> None:
     assert sorted(followed) == sorted(event["address"] for event in given)
     assert len(given) == 6
     assert "guest ct:106 got a new address, 127.0.0.1 → 127.0.0.106" in report
-    (fault,) = (line.data["before"] for line in outcome.journal if line.kind == "fault.inject")
+    (fault,) = (event["at"] for event in outcome.truth if event["kind"] == "dead")
     recoveries = [claim for claim in outcome.test("other-1")["claims"] if claim["measure"] == "recovery_time"]
     assert len(recoveries) == 2
     for claim in recoveries:
