@@ -18,7 +18,7 @@ _CANNOT_RUN: Final[tuple[Heading, ...]] = ("not applicable", "waived", "not gran
 
 
 def all_mistakes(tests: Sequence[SuiteTest]) -> Iterator[str]:
-    """Yield what is wrong in the marks and the code of each test function, so that one attempt shows it all."""
+    """Yield all mistakes in the tests' marks and code, so that the author can correct them at once."""
     seen = set()
     for test in tests:
         name = without_target(test.id)

@@ -1,4 +1,4 @@
-"""The one look at the site and its record that a session's choice of tests is based on."""
+"""Reads the site and its record once, so that the session can choose its tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The one description of verdict.json: the judge builds these values, readers load them, and ``schema.py`` lists them.
+"""What verdict.json contains. The judge, the readers and ``schema.py`` all use these types.
 
 The names of the fields are the keys. A key that a released version lacked must be ``Later`` or ``Omitted``. It then
 gets its default, and no default is a pass. ``stored_tests.py`` and ``stored_come_back.py`` have two of the parts.

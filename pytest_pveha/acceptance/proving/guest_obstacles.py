@@ -80,7 +80,7 @@ class BootTiming:
 
     @property
     def can_try_a_copy(self) -> bool:
-        """Whether a copy could time its boot in place of a restart, and none has been restored yet."""
+        """Whether we may restore the guest to time its boot, and haven't done so yet."""
         return self._obstacle_of_restore is None and not self._was_restored
 
     @property

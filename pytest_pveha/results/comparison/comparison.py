@@ -59,7 +59,11 @@ def between(
 ) -> Comparison:
     """Compare two runs whose folders may lie anywhere. Earlier runs are those before both."""
     usual = up_to(baseline, [run for run in earlier if run.folder < entry.folder])
-    before = [sample for run in usual for sample in _samples(run) if not _is_of_former_guest(sample, run, entry)]
+    before = []
+    for run in usual:
+        for sample in _samples(run):
+            if not _is_of_former_guest(sample, run, entry):
+                before.append(sample)
     rows = compare(before, _samples(entry))
     return Comparison(baseline, len(usual), tuple(rows), tuple(changes(opening(old), opening(new))))
 

@@ -245,7 +245,7 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
 
 
 def unseen_services(names: Sequence[str], proven: int, most: int) -> str:
-    """Return the caveat for those of so many proven guests whose services we haven't all compared."""
+    """Return the caveat for guests whose services we couldn't compare. It names them unless that is all."""
     where = "" if len(names) == proven else f" in {listed(names, most, conjunction='or')}"
     return f"A service{where} may start later or not at all, unless a probe asks its port."
 

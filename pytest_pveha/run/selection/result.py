@@ -29,7 +29,7 @@ class Selection:
     tests: tuple[SuiteTest, ...] = ()
     left_out: tuple[LeftOut, ...] = ()
     deselected: tuple[SuiteTest, ...] = ()
-    """The tests that the command line has deselected, such as by ``-k``."""
+    """The tests that options such as ``-k`` have deselected."""
     notes: tuple[str, ...] = ()
     """Sentences for the user about a choice that may surprise."""
 
