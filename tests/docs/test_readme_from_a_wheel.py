@@ -69,8 +69,7 @@ def test_the_three_commands_end_in_a_complete_and_signed_record(tmp_path: Path) 
         inventory.write_text(f"{inventory.read_text()}\n{consent}\n")
         assert typed(programs, here, "pveha simulate prod.yml").returncode == 0
 
-        # The copy doesn't name the site's signing key.
-        run = run.replace("prod.yml", "prod.rehearsal.yml") + " --pveha-signing-key=prod.signing-key"
+        run = run.replace("prod.yml", "prod.rehearsal.yml")
         ended = typed(programs, here, run)
         assert ended.returncode == 0
         assert str(ROOT) not in ended.stdout

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -52,6 +53,10 @@ def run(options: argparse.Namespace) -> int:
         say(f"`pveha init --update --write {shell_word(inventory)}` reads them from the site")
     copy = rehearsal(by_id(data_of(inventory)), record["simulator"] if record else None)
     output: Path = options.output or inventory.with_name(f"{inventory.stem}.rehearsal.yml")
+    key = site.model.evidence.signing_key
+    if key is not None and key.kind == "file" and key.path(site.base).is_file():  # no rehearsal asks a secret store
+        path = os.path.relpath(key.path(site.base).resolve(), output.parent.resolve())
+        copy["evidence"] |= {"signing_key": path, "signer": site.model.evidence.signer}
     head = (f"A simulated copy of {site.name}, made by `pveha simulate {inventory.name}`. Nothing real is touched.",)
     text = YamlText(Draft(copy)).inventory(head)
     guests = simulator_spec(load(output, text.encode()).written)["guests"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 
 from pytest_pveha.sim.servers.api_registry import ROOT
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, find
@@ -13,12 +14,22 @@ from pytest_pveha.sim.servers.shell import Invocation, Result
 _METHODS = {"get": "GET", "set": "PUT", "create": "POST", "delete": "DELETE"}
 
 
+def _options(args: Sequence[str]) -> dict[str, str]:
+    """Return the options by name. Each is written as ``--name=value`` or as ``--name value``."""
+    options, words = {}, iter(args)
+    for word in words:
+        name, equals, value = word.partition("=")
+        options[name.lstrip("-")] = value if equals else next(words, "1")
+    options.pop("output-format", None)  # pvesh keeps it for itself
+    return options
+
+
 @command("pvesh")
 def _pvesh(call: Invocation) -> Result:
     if len(call.args) < 2 or (verb := call.args[0]) not in _METHODS:
         return Result(255, err=f"pvesh: only {', '.join(_METHODS)} are played\n")
     path, world, node = call.args[1], call.facts.world, call.facts.node
-    params = {key[2:]: value for key, equals, value in (arg.partition("=") for arg in call.args[2:]) if equals}
+    params = _options(call.args[2:])
     try:
         route, parts = find(_METHODS[verb], path, world.spec.version)
     except ApiError:

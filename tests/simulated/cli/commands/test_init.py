@@ -255,6 +255,8 @@ def test_a_copy_to_rehearse_with(somebody: Somebody) -> None:
     assert done.code == 0, done.err
     copy = load(somebody.shell.place / "copied.rehearsal.yml")
     assert copy.simulated
+    assert copy.model.evidence.signing_key is not None
+    assert copy.model.evidence.signing_key.path(copy.base) == path.with_suffix(".signing-key")
     simulator = copy.model.simulator
     assert simulator is not None
     assert (simulator.links, list(simulator.rules), list(simulator.storages)) == (
