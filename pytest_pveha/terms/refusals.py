@@ -249,7 +249,7 @@ NO_UNDO: Final = _reason(
 NO_SUPERVISOR: Final = _reason(
     "supervisor-ended",
     "the process that heals the site after a killed run isn't running",
-    "Read its log in the run's folder, check this machine's memory, and run again",
+    "Read its log, check this machine's memory, and run again",
 )
 CUTS_US_OFF: Final = _reason(
     "way-in-cut",

@@ -108,6 +108,8 @@ def measured(summary: Summary) -> Iterator[Part]:
 def _result(row: results.ResultRow, width: int) -> str:
     """Return a result's line. A proven one omits its objective if that would need a second row."""
     start = f"{row.word:<{width}}  {row.name}"
+    if row.note == results.BY_EARLIER_RUN:
+        return f"{start}: by an earlier run"
     if not row.measured:
         return start
     if row.word == results.PROVEN and len(f"{start}: {row.figure}") > COLUMNS:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -22,6 +22,7 @@ _PRODUCTION: Final = "Production"
 _STATES: Final = {results.PROVEN: State.PROVEN, results.FAILED: State.FAILED}
 _SEVERAL: Final = "A classic test may consist of several, and each counts once for each node or guest."
 _FORECAST: Final = "This is a forecast from each guest's own boot."
+_EARLIER_RUNS: Final = "The numbers of nodes and guests include earlier runs."
 _NOT_PROVEN: Final = (State.FAILED, State.MISSING, State.UNPROVABLE, State.EXCEPTED)
 
 
@@ -64,6 +65,7 @@ def facts(
     forecasts: Sequence[Forecast],
     *,
     is_dirty: bool = False,
+    nodes_of_run: Collection[str] | None = None,
 ) -> Iterator[Fact]:
     """Yield page one's lines about how many tests, nodes and guests are covered, leaving out the empty ones.
 
@@ -71,12 +73,15 @@ def facts(
         tests: the word of each test. Steps don't count.
         classics: how many classic tests page one lists.
         is_dirty: whether the run has left guests away or something broken. HA may then choose other nodes.
+        nodes_of_run: on a run's page, the nodes that this run itself has tested.
     """
     if tests:
         yield Fact("Tests", results.counted(tests), _SEVERAL if 1 < classics < len(tests) else "")
     if nodes := [need for need in needs if need.kind is Kind.NODE]:
         tested = [node for node in nodes if node.state in (State.PROVEN, State.FAILED)]
-        yield Fact(NODES, f"{len(tested)} of {len(nodes)}", _not_proven(nodes))
+        has_earlier = nodes_of_run is not None and any(node.id not in nodes_of_run for node in tested)
+        note = words.joined(_EARLIER_RUNS if has_earlier else "", _not_proven(nodes))
+        yield Fact(NODES, f"{len(tested)} of {len(nodes)}", note)
     guests = [need for need in needs if need.kind is Kind.GUEST]
     without_ha = [guest.name for guest in forecasts if not guest.ha]
     if is_dirty and forecasts and any(guest.state is State.PROVEN for guest in guests):

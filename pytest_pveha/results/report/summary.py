@@ -154,7 +154,10 @@ def summarise(run: StoredRun) -> Summary:
         reasons = [replace(cause, remedy="") if cause.remedy in _ONLY_GO_ON else cause for cause in reasons]
     kind = "Watched update" if verdict.is_watched else "High availability test"
     is_dirty = Outcome.of(verdict.verdict) is Outcome.DIRTY
-    covered = scope.facts(test_words, len(ran), scope.requirements(run), run.forecasts, is_dirty=is_dirty)
+    tested = [node for node, result in verdict.nodes.items() if results.word(result) != results.OPEN]
+    covered = scope.facts(
+        test_words, len(ran), scope.requirements(run), run.forecasts, is_dirty=is_dirty, nodes_of_run=tested
+    )
     owners_answer = _answer(run, names)
     progress = run.completeness
     lacks_proofs = progress is not None and not progress.is_complete

@@ -82,7 +82,7 @@ class Supervisor:
         return refusal(
             NO_SUPERVISOR,
             f"the supervisor {what}{f' ({said[-1]})' if said else ''}. Nothing would heal the site if this run were "
-            f"killed, so no fault is injected; read {self._log}, and run again",
+            f"killed, so no fault is injected. Its log is {self._log}",
         )
 
     def dismiss(self) -> None:

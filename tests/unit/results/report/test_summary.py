@@ -12,7 +12,7 @@ import pytest
 from pytest_pveha.judge import endings
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
-from pytest_pveha.results.report import junit, markdown, results
+from pytest_pveha.results.report import junit, last_screen, markdown, results
 from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.causes import VerdictReason
 from pytest_pveha.results.report.compared import since
@@ -119,7 +119,7 @@ def test_the_scope_is_that_of_the_site_if_its_other_runs_are_known() -> None:
     ]
     site = Completeness(tuple(AcceptanceCriterion(kind, name, name, state) for kind, name, state in needs), (), "")
     assert summary(quick_run(), completeness=site.to_json()).scope[1:3] == (
-        ("Nodes tested", "2 of 3", "Not proven yet: pve3."),
+        ("Nodes tested", "2 of 3", "The numbers of nodes and guests include earlier runs. Not proven yet: pve3."),
         ("Guests proven to return", "0 of 1", "Not proven yet: mail."),
     )
 
@@ -503,3 +503,9 @@ def test_a_stopped_run_names_one_next_step() -> None:
     step = {"text": "Continue with the 2 tests that are left:", "commands": ["pytest --pveha-continue=RUN"]}
     lines = summary_lines(StoredRun.read(verdict, {**environment, "next": [step]}))
     assert [line for line in lines if re.search("Continue|Run again", line)] == [f"next:    {step['text']}"]
+
+
+def test_the_last_screen_says_what_only_an_earlier_run_has_proven() -> None:
+    row = results.ResultRow("Failover and failback", results.PROVEN, note=results.BY_EARLIER_RUN)
+    rows, *_ = last_screen.measured(replace(summary(quick_run()), results=(row,)))
+    assert [line.text for line in rows.lines] == ["proven  Failover and failback: by an earlier run"]
