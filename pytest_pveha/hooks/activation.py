@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from contextlib import ExitStack
 from pathlib import Path
@@ -102,6 +103,8 @@ def activate(config: pytest.Config, path: Path | None) -> None:
     Raises:
         pytest.UsageError: the inventory cannot be used, or the command line would make the run unsafe.
     """
+    # outside a git repository, pytest-ansible warns that it finds no molecule scenarios
+    logging.getLogger("pytest_ansible.plugin").addFilter(lambda record: "git root" not in record.getMessage())
     why_no_guests = ""
     inventory = pinned = update = None
     if path is not None:

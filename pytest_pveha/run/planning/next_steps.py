@@ -168,7 +168,9 @@ class NextSteps:
         if typed := os.environ.get(TYPED):
             words = shlex.split(typed)
             consent_chooses_preset = has_new_consent or acceptance.has_consent(self._inventory)
-            if words[3:] == ["--preset", ACCEPTANCE] and consent_chooses_preset and not self._only_due:
+            is_acceptance = words[3:] == ["--preset", ACCEPTANCE] and consent_chooses_preset and not self._only_due
+            # a bare pytest can't start with both pytest-ansible and testinfra, and ``pveha run`` leaves the latter out
+            if is_acceptance and not self._config.pluginmanager.has_plugin("pytest-ansible"):
                 return shlex.join(["pytest", "--inventory", words[2], "-m", "destructive"])
             return self._for_the_rest(words, "--if-due")
         given = [str(word) for word in self._config.invocation_params.args]

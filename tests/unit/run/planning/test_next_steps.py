@@ -34,6 +34,7 @@ def steps(place: Path, purpose: str = "night", *, only_due: bool = False, **give
         getoption=lambda name: getattr(option, name[2:].replace("-", "_")),
         invocation_params=SimpleNamespace(dir=place, args=()),
         rootpath=place,
+        pluginmanager=SimpleNamespace(has_plugin=lambda name: name in (option.loaded_plugins or ())),
         ArgsSource=pytest.Config.ArgsSource,
         args_source=pytest.Config.ArgsSource.TESTPATHS,
     )
@@ -101,3 +102,11 @@ def test_a_consent_for_a_first_acceptance_is_followed_by_the_third_command(
     monkeypatch.setenv(TYPED, f"pveha run site.yml --preset acceptance{options}")
     advice, _ = steps(tmp_path, "acceptance", only_due=only_due)
     assert advice.after_new_consent(unsigned=False, hindered=False) == command
+
+
+def test_beside_pytest_ansible_the_next_command_is_one_that_starts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(TYPED, "pveha run site.yml --preset acceptance")
+    advice, _ = steps(tmp_path, "acceptance", loaded_plugins=["pytest-ansible"])
+    assert advice.after_new_consent(unsigned=False, hindered=False) == "pveha run site.yml --preset acceptance"
