@@ -42,8 +42,12 @@ def mistakes_of_own_tests(tests: Sequence[SuiteTest]) -> list[str]:
 
 
 def own_tests_left_out(own_tests: Set[str], selection: Selection) -> Iterator[str]:
-    """Yield a sentence for each of these test functions that won't run, although no option has deselected it."""
+    """Yield a sentence for each of these test functions that won't run, although no option has deselected it.
+
+    Plan and run name those that lack a consent elsewhere, with the remedy.
+    """
     missing = set(own_tests) - {without_target(test.id) for test in selection.tests}
+    missing -= {without_target(row["id"]) for row in selection.rows("not granted")}
     for _, row in selection.left_out:
         name = without_target(row["id"])
         if name in missing:

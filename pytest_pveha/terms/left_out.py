@@ -51,7 +51,9 @@ NOT_GRANTED: Final = _reason(
     "not-granted", "the consent doesn't grant {kind}", "Have it granted, and add it to consent.faults"
 )
 OWN_TEST_NOT_GRANTED: Final = _reason(
-    "own-test-not-granted", "the consent doesn't list {test}", "Have it granted, and add it to consent.own_tests"
+    "own-test-not-granted",
+    "consent.own_tests doesn't list it",
+    "Ask for a consent that lists it: pveha plan INVENTORY --preset acceptance --consent",
 )
 RESET_NOT_GRANTED: Final = _reason(
     "site-reset-not-granted",

@@ -14,6 +14,8 @@ COLUMNS: Final = 80
 """The width of the screen on which somebody reads a log."""
 ROWS: Final = 48
 """A screen has 50 rows, and pytest prints one before the plan and one after it."""
+DIALOGUE: Final = 11
+"""The further rows of `pveha plan --consent`: a question before the plan, and the writing of the consent after it."""
 
 _GUEST: Final = r"(?:vm|ct):\d+(?: on [\w.-]*\w)?"
 _GUESTS: Final = re.compile(rf"{_GUEST}(?:, {_GUEST}){{3,}}")
@@ -40,17 +42,20 @@ class Cut(IntEnum):
     """Remedies, all but the first reason for a refusal, and all but the first sentence of a notice."""
 
 
-def fitted(page: Callable[[Cut], list[str]], width: int, following: Sequence[str] = ()) -> list[str]:
+def fitted(page: Callable[[Cut], list[str]], width: int, following: Sequence[str] = (), dialogue: int = 0) -> list[str]:
     """Return the longest version of the page that fits a screen, if possible together with the following lines.
 
     The shortest version may still be too long, because it names every guest that goes down.
+
+    Args:
+        dialogue: the rows of the questions around the page. They displace nothing that an approver needs.
     """
-    versions = [page(cut) for cut in Cut if cut is not Cut.NOTHING]
+    versions = {cut: page(cut) for cut in Cut if cut is not Cut.NOTHING}
     for room in (ROWS - height(following, width, verbatim=True), ROWS):  # first with the following lines, then without
-        for lines in versions:
-            if height(lines, width) <= room:
+        for cut, lines in versions.items():
+            if height(lines, width) + (dialogue if cut < Cut.REMARKS else 0) <= room:
                 return lines
-    return versions[-1]
+    return versions[Cut.ADVICE]
 
 
 def height(lines: Iterable[str], width: int = COLUMNS, *, verbatim: bool = False) -> int:

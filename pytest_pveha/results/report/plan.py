@@ -9,7 +9,8 @@ from datetime import datetime
 from itertools import chain, groupby
 from typing import Protocol
 
-from pytest_pveha.results.report.one_screen import COLUMNS, Cut, fitted
+from pytest_pveha.judge.stand_ins import is_own
+from pytest_pveha.results.report.one_screen import COLUMNS, DIALOGUE, Cut, fitted
 from pytest_pveha.results.report.price import production_lines, staging_lines
 from pytest_pveha.results.report.words import first_sentences
 from pytest_pveha.results.report.wrapping import wrapped
@@ -125,19 +126,22 @@ class PlanPage:
     """The consent doesn't suffice, and a new one follows. What the present one refuses is then left out."""
     next_step: str = ""
 
-    def lines(self, *, details: bool = False, width: int | None = None, following: Sequence[str] = ()) -> list[str]:
+    def lines(
+        self, *, details: bool = False, width: int | None = None, following: Sequence[str] = (), asks: bool = False
+    ) -> list[str]:
         """Return the plan on one screen, or with all details.
 
         Args:
             width: the terminal's width. A log has none, and gets whole lines.
             following: lines that should fit on the same screen.
+            asks: whether questions share that screen too.
         """
         columns = width or COLUMNS
 
         def page(cut: Cut) -> list[str]:
             return list(self._page(cut, columns))
 
-        lines = page(Cut.NOTHING) if details else fitted(page, columns, following)
+        lines = page(Cut.NOTHING) if details else fitted(page, columns, following, DIALOGUE if asks else 0)
         if width is None:
             return lines
         rows: list[str] = []
@@ -271,8 +275,7 @@ class PlanPage:
         if read_only := len(document.tests) - len(self.document.destructive_tests):
             yield f"{read_only} more only read{'s' if read_only == 1 else ''}"
         yield from _left_out(document) if cut is Cut.NOTHING else _left_out_in_short(document, cut)
-        if cut < Cut.REPEATS:
-            yield from not_granted(document.not_granted)
+        yield from not_granted([row for row in document.not_granted if cut < Cut.REPEATS or is_own(row.id)])
 
     def _warnings(self, cut: Cut) -> Iterator[str]:
         for alike in _by_code(self.warnings):

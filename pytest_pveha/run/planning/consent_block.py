@@ -56,8 +56,10 @@ def _who_and_when(consent: ProposedConsent) -> Iterator[str]:
 def _faults(consent: ProposedConsent) -> Iterator[str]:
     yield f"  faults: {_list(consent.faults)}"
     yield f"  targets: {'all' if consent.targets == ALL else _list(consent.targets)}"
-    yield f"  site_reset: {_flag(consent.site_reset)}"
-    yield f"  combined: {_flag(consent.combined)}"
+    if consent.site_reset:
+        yield "  site_reset: true"
+    if consent.combined:
+        yield "  combined: true"
 
 
 def _guests(consent: ProposedConsent) -> Iterator[str]:
@@ -131,7 +133,3 @@ def _text(value: str) -> str:
 
 def _list(values: Iterable[str]) -> str:
     return f"[{', '.join(map(_text, values))}]"
-
-
-def _flag(value: bool) -> str:
-    return str(value).lower()

@@ -179,7 +179,9 @@ class Preview:
             page = replace(page, offers=[*findings.shortages, *self._withheld_restarts(gaps), *questions])
         if handover:  # the next step depends on the owner's answer
             page = replace(page, next_step="")
-        lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
+        lines = page.lines(
+            details=self._config.get_verbosity() > 0, width=width, following=proposal, asks=bool(handover)
+        )
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or hindered)
         return ToldPlan([*lines, *proposal], can_run, handover)
 

@@ -104,6 +104,15 @@ def test_a_plan_makes_room_for_the_consent_if_it_can() -> None:
     assert page.lines(width=80, following=["a line"] * ROWS) == page.lines(width=80)
 
 
+@pytest.mark.parametrize("asks", [False, True])
+def test_questions_displace_the_timetable_but_no_guests_name(asks: bool) -> None:
+    page = PlanPage(document(SPARED[-3:], ["power-cut"]), "")
+    whole = page.lines(width=80)
+    lines = page.lines(width=80, following=["a line"] * (ROWS - len(whole)), asks=asks)
+    assert (" from  fault" in lines) is not asks
+    assert lines[: lines.index("")] == whole[: whole.index("")]
+
+
 def test_a_plan_whose_estimate_exceeds_a_limit_does_not_say_that_it_foresees_nothing() -> None:
     planned = replace(document(SPARED[-3:], ["power-cut"]), stays_unproven=())
     slow = SLOW_RESTORE("vm:101", seconds=7200, key="objectives.restore_rto", limit=3600)
