@@ -88,3 +88,5 @@ POWER_LOST = News(on_victims=BOOTS, anywhere=NODE_LOST, about_victims=FENCED)
 """For faults that cut nodes' power."""
 ISOLATED = News(on_victims=CUT_OFF, anywhere=NODE_LOST, about_victims=FENCED)
 """For faults that cut nodes off, so that their own watchdogs may reset them."""
+REJOINED = News(on_victims=_UNDECIDED, anywhere=NODE_LOST)
+"""For faults after which a node rejoins the cluster within seconds. A fence or an expired watchdog is then harm."""

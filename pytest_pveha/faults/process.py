@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, Reach, Undo
-from pytest_pveha.faults.news import CUT_OFF, FENCED, NODE_LOST, News
+from pytest_pveha.faults.news import CUT_OFF, FENCED, NODE_LOST, REJOINED, News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
@@ -132,6 +132,9 @@ class ServiceRestarted(Fault):
         return Reach(
             frozenset({self.node}) if takes_node else frozenset(), costs_membership=takes_node, act=Act(units=units)
         )
+
+    def causes(self) -> News:
+        return REJOINED if is_vital(self.unit) else self.news
 
     def preflight(self, observer: Observer) -> None:
         ServiceStopped(self.node, self.unit, self.pid).preflight(observer)

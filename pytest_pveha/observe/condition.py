@@ -365,7 +365,7 @@ def _timeout_error(condition: Condition, waited: float, answer: Answer) -> NotMe
         message = f"{condition.name}: not within {waited:g} s; last seen: {answer.saw}"
         return carrying(NotMet(message, answer.saw), missed)
     unseen = not_seen(condition.code, condition.name, waited, answer.saw)
-    return carrying(CantTell(condition.name, waited, answer.saw), unseen)
+    return carrying(CantTell(condition.name, waited, answer.saw), *answer.findings or [unseen])
 
 
 class Work:

@@ -13,7 +13,7 @@ from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import limits, progress
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, each_of, expectation, of_handles
 from pytest_pveha.observe.ha_journals import HaRefusals as HaRefusals
@@ -24,7 +24,7 @@ from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.changes import Change, ChangeClues, who_did
 from pytest_pveha.terms.counts import counted, guests_are
 from pytest_pveha.terms.expectations import GUESTS_RESPOND, WHOLE_QUORUM
-from pytest_pveha.terms.finding import Premise
+from pytest_pveha.terms.finding import Premise, define
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import ChangeKind
 
@@ -72,6 +72,16 @@ def shut_down(victim: Node) -> Condition:
 _RECOVERY_LINES = ("recover service '", "' to 'started'")
 """Lines that the CRM logs after a fence. Only a journal with one of these lines must also have the fence's line."""
 
+BACK_BEFORE_FENCE = define(
+    "back-before-fence",
+    "{subject} was back in the cluster before HA had to fence it, so the test can't show a fence",
+    "Expect `life.recovered(residents, victim)`, which also holds if the node restarts its guests itself. To test "
+    "fencing, keep the node away with `faults.power_cut` or `faults.isolation`",
+    "unknown",
+    ends_test=True,
+    disproves=Premise.NOTHING,
+)
+
 
 @expectation(
     "not-fenced",
@@ -97,12 +107,27 @@ def fenced(victim: Node) -> Condition:
             # a service enters ``recovery`` only after the fence, and stays there while HA finds no new node
             if state != "recovery":
                 awaiting_fence.append(f"{sid} {state}")
+        node_state = manager.nodes.get(victim.name)
+        if awaiting_fence and node_state == "online" and _was_back_early(observer, victim):
+            return wrong(BACK_BEFORE_FENCE(victim.name))
         if awaiting_fence:
-            node_state = manager.nodes.get(victim.name)
             return no(f"HA has {victim.name} in state “{node_state}”; still there: {', '.join(awaiting_fence)}")
         return _find_fence_in_journals(observer, victim)
 
     return Condition(f"node {victim.name} is fenced", ask, limit=limits.HA_ACTS)
+
+
+def _was_back_early(observer: Observer, victim: Node) -> bool:
+    """Return whether the node has rejoined the cluster so soon after its fault that HA may rightly not fence it.
+
+    A CRM master fences only a node that it has missed for a minute (pve-ha-manager 5.2, NodeStatus.pm,
+    ``node_is_offline_delayed``). If the node was master itself, that minute begins only after its lock has expired.
+    """
+    change, broken_at = observer.change(f"membership/{victim.name}"), observer.incident.broken_at
+    if change is None or observer.last(f"membership/{victim.name}") != "online":
+        return False
+    earliest, latest = change
+    return broken_at < latest and earliest < broken_at + (ha_timers.RESET + ha_timers.MASTER_FENCED[1]) * SECOND
 
 
 def _find_fence_in_journals(observer: Observer, victim: Node) -> Answer:

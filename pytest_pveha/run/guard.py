@@ -50,6 +50,10 @@ ENDS = 600.0
 """Seconds to wait before a fault for a backup or migration to end. While another fault is active, ``PASSES``."""
 
 _TAKE_TEST_GUEST = "Break the fixture `guest`, which then is a test guest, or have `production: all` granted"
+_TAKE_VICTIM = (
+    "Production leaves only the node of the fixture `victim`, and only for a fault that the test's mark and source "
+    "show. Break that node, and write the name of a service into the test itself"
+)
 
 
 def _nobody_works(terms: Terms, observer: Observer) -> Answer:
@@ -177,6 +181,8 @@ class Guard:
             # a fault that is aimed at one guest could take a test guest instead
             if fault.hits == "sid":
                 raise refusal(replace(PRODUCTION_THERE, remedy=_TAKE_TEST_GUEST), why)
+            if not self.may_crash and set(nodes.names) - {self.emptied}:  # nobody has emptied that node
+                raise refusal(replace(PRODUCTION_THERE, remedy=_TAKE_VICTIM), why)
             raise refusal(PRODUCTION_THERE, why)
         self._crashed |= reached
 

@@ -179,6 +179,7 @@ def footprint_of(
     losses: int = 0,
     *,
     stops_vital_unit: bool = False,
+    restarts_vital_unit: bool = False,
 ) -> Footprint:
     """Return what a test takes away, tries and relies on, by its marker, its parameters and its needs.
 
@@ -186,6 +187,7 @@ def footprint_of(
         declared: its marker ``destructive``; None if it only reads.
         losses: how many nodes the site must survive losing at the same time.
         stops_vital_unit: the test stops corosync or pve-cluster. That costs as much as killing the daemon.
+        restarts_vital_unit: the test restarts one of them. Like a short cut, that costs nothing if all goes well.
     """
     params = params or {}
     targets = {name: str(params[name]) for name in PARAMETRISED if name in params}
@@ -219,7 +221,7 @@ def footprint_of(
         on_guests=_effects(guest_faults, resets=resets),
         tours=target_needs.other_nodes in needs,
         loses_a_node=any_node_lost,
-        hits_a_node=may_inject_any or bool(node_faults) or StorageCut in faults,
+        hits_a_node=may_inject_any or bool(node_faults) or StorageCut in faults or restarts_vital_unit,
         spares_guests=not may_inject_any and not harmful,
         may_unseat=may_inject_any or any_node_lost or moves_services,
         waits_for_watchdog=watchdog_may_reset and resets and not kills_multiplexer,

@@ -180,7 +180,7 @@ def judge_quorum_losses(test: TestFacts, subject: str, params: Mapping[str, Any]
     remedy="Check the votes with “pvecm status”, including those of the quorum device",
 )
 def quorum_losses(nodes: Iterable[HasName]) -> Measure:
-    """How many of these nodes said that they are not quorate."""
+    """How many of these nodes said that they are not quorate. Needs ``run.witness(nodes)`` before the fault."""
     return Measure(params={"nodes": names(nodes)})
 
 

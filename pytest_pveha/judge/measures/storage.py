@@ -241,15 +241,19 @@ def failed_reads(storage: ReadableStorage) -> Measure:
 def judge_restarts(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return how often the guest's process was seen to start since the fault. Each start counts once.
 
-    Raises Inconclusive unless the claim's nodes were still asked after the heal.
+    Raises Inconclusive unless the claim's nodes were still asked after the heal. Without a witness, the process tables
+    that each test watches must do.
     """
-    begin = _require_watched_since_fault(test, params)
+    begin = _require_watched_since_fault(test, params, or_process_tables=True)
+    runs = test.told(seen_name("runs", subject))
+    in_tables = sum(seen.old == "gone" and seen.new == "running" and seen.high > begin for seen in runs)
     distinct_starts = {
         (seen.what, seen.low)
         for seen in test.told(seen_name("process_start", subject))
         if seen.high > begin and seen.low > begin - SECOND  # a start is calculated from an age in whole seconds
     }
-    return counted(len(distinct_starts), len(distinct_starts))
+    starts = max(len(distinct_starts), in_tables)
+    return counted(starts, starts)
 
 
 @Definition(
@@ -283,7 +287,7 @@ def ha_acts(guests: Iterable[HasSid], nodes: Iterable[HasName]) -> Measure:
     return Measure(guests=tuple(guests), params={"nodes": names(nodes)})
 
 
-def _require_watched_since_fault(test: TestFacts, params: Params) -> int:
+def _require_watched_since_fault(test: TestFacts, params: Params, *, or_process_tables: bool = False) -> int:
     """Return when the fault was injected (mono ns). Raises Inconclusive if a node wasn't asked after the heal.
 
     Only then does the lack of a recorded change show that nothing changed.
@@ -292,6 +296,8 @@ def _require_watched_since_fault(test: TestFacts, params: Params) -> int:
     if fault is None or fault.before is None or fault.healed_at is None:
         raise Inconclusive("no fault was injected and healed, so there is nothing to count from")
     for node in strings(params.get("nodes")):
-        if not answered_since(test, node, fault.healed_at + 1):
+        tables = test.sampled(f"processes:{node}") if or_process_tables else ()
+        has_table = any(streak.answer == "good" and streak.last >= fault.healed_at for streak in tables)
+        if not has_table and not answered_since(test, node, fault.healed_at + 1):
             raise Inconclusive(f"{node} was not asked itself after the heal")
     return fault.before

@@ -11,6 +11,7 @@ from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reac
 from pytest_pveha.faults.isolation import Isolation
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.network import Partition, QdeviceLoss
+from pytest_pveha.faults.process import ServiceRestarted
 from pytest_pveha.faults.safety.dry_run import NOTHING
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.run.plan import PlanScene
@@ -109,6 +110,8 @@ def _partial_loss(node: str, test: SuiteTest, scene: PlanScene, osds_on: OsdsOn)
     kinds = test.footprint.kinds
     if Maintenance.kind in kinds:
         return _without_node_loss(guests=GuestLoss(emptied=frozenset({node})))
+    if ServiceRestarted.kind in kinds and test.footprint.hits_a_node:  # the node leaves the cluster for seconds
+        return Reach(frozenset({node}))
     if kinds & {OsdKilled.kind, OsdLost.kind}:
         return _without_node_loss(ceph=CephLoss(osds=frozenset(osds_on(node)[:1])))
     if CephNetworkCut.kind in kinds:

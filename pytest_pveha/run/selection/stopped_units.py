@@ -1,4 +1,4 @@
-"""Foresee whether a test stops a service without which its node resets itself.
+"""Foresee whether a test stops or restarts a service without which its node resets itself.
 
 The mark ``destructive`` says only ``service-stopped``, and most services cost the guests nothing. So we look for the
 service's name in the test. If we miss it in a test with ``in_a_row``, ``run/announced_targets.py`` refuses the fault.
@@ -6,16 +6,32 @@ service's name in the test. If we miss it in a test with ``in_a_row``, ``run/ann
 
 from __future__ import annotations
 
+import ast
 import inspect
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from types import CodeType, FunctionType
+from typing import Any
 
 from pytest_pveha.faults.process import is_vital
+from pytest_pveha.scenario.mistakes.certain_code import definition_of
 
 
 def names_vital_unit(*values: object) -> bool:
     """Return whether one of these functions or parameter values names corosync or pve-cluster."""
     return any(is_vital(text) for text in _strings(values, {}, set()))
+
+
+def restarts_only_other_units(test: Callable[..., Any] | None) -> bool:
+    """Return whether the test's own restarts all spell out a unit that isn't vital. It then only asks about one."""
+    definition = definition_of(test) if test else None
+    are_harmless = []
+    for part in ast.walk(definition) if definition else ():
+        match part:
+            case ast.Call(func=ast.Attribute(attr="service_restarted"), args=[_, ast.Constant(value=str() as unit)]):
+                are_harmless.append(not is_vital(unit))
+            case ast.Call(func=ast.Attribute(attr="service_restarted")):
+                are_harmless.append(False)
+    return bool(are_harmless) and all(are_harmless)
 
 
 def _strings(value: object, module: Mapping[str, object], seen: set[int]) -> Iterator[str]:

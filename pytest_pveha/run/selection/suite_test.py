@@ -14,7 +14,7 @@ import pytest
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.guest import GuestMoved
-from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection.needs import (
     not_applicable,
@@ -25,7 +25,7 @@ from pytest_pveha.run.selection.needs import (
     without_means,
 )
 from pytest_pveha.run.selection.site_needs import NoBlock
-from pytest_pveha.run.selection.stopped_units import names_vital_unit
+from pytest_pveha.run.selection.stopped_units import names_vital_unit, restarts_only_other_units
 from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.targets import ROLE
 from pytest_pveha.run.selection.waivers import waiver_of
@@ -140,8 +140,9 @@ class SuiteTest:
             return Mistakes()
         fixtures = _fixture_functions(self.item)
         found = mistakes_in(function, self._inventory, fixtures, None if self.wrong_mark else self._marked)
-        undecidable = NamedGuests(function, self._inventory, fixtures, self.params).undecidable_claims()
-        return Mistakes([*self._unknown_fixtures(fixtures), *found.certain], [*found.likely, *undecidable])
+        named = NamedGuests(function, self._inventory, fixtures, self.params)
+        likely = [*found.likely, *named.spared_targets(), *named.undecidable_claims()]
+        return Mistakes([*self._unknown_fixtures(fixtures), *found.certain], likely)
 
     @property
     def typos(self) -> Sequence[str]:
@@ -200,7 +201,12 @@ class SuiteTest:
     def footprint(self) -> Footprint:
         """What the test takes away, tries and relies on."""
         footprint = footprint_of(
-            self.declared, self.params, self.needs, self._losses, stops_vital_unit=self._stops_vital_unit
+            self.declared,
+            self.params,
+            self.needs,
+            self._losses,
+            stops_vital_unit=self._stops_vital_unit,
+            restarts_vital_unit=self._restarts_vital_unit,
         )
         return self._with_migration(footprint) if footprint.kinds == {GuestMoved.kind} else footprint
 
@@ -232,6 +238,18 @@ class SuiteTest:
         # a test that stops a service, and says that it loses a node, stops such a service
         if self._losses and ServiceStopped.kind in marked.breaks:
             return True
+        return self._names_vital_unit
+
+    @property
+    def _restarts_vital_unit(self) -> bool:
+        """Whether the test restarts such a service, by its marks and its code."""
+        marked = self._marked
+        if marked is None or ServiceRestarted.kind not in (*marked.breaks, *marked.may):
+            return False
+        return self._names_vital_unit and not restarts_only_other_units(getattr(self.item, "function", None))
+
+    @property
+    def _names_vital_unit(self) -> bool:
         fixtures = _fixture_functions(self.item).values()
         return names_vital_unit(getattr(self.item, "function", None), *fixtures, *self.params.values())
 

@@ -70,6 +70,20 @@ class NamedGuests:
             moved.add(guests[0].id if len(guests) == 1 else None)
         return LiveMigration(moved.pop() if len(moved) == 1 else None)
 
+    def spared_targets(self) -> Iterator[str]:
+        """Yield a sentence for each fault that would stop a production guest in a run that crashes none."""
+        production = self._inventory.production
+        relocations = [move for move in self._calls("faults.guest_moved") if self._relocates(move)]
+        for call in (*self._calls("faults.guest_killed"), *self._calls("faults.bridge_down"), *relocations):
+            if never_crashes(production) and call.args and (guests := self._guests(call.args[0])):
+                yield (
+                    f"with production: {production}, the run refuses to stop {some([guest.id for guest in guests])}. "
+                    "Break the fixture `guest`, which then is a test guest, or add `--production all`"
+                )
+
+    def _relocates(self, move: ast.Call) -> bool:
+        return any(word.arg == "alive" and self._code.literal(word.value) is False for word in move.keywords)
+
     def undecidable_claims(self) -> Iterator[str]:
         """Yield a sentence for each claim whose result will probably be "can't tell", whatever the cluster does."""
         for claim in self._calls("run.claim"):

@@ -139,6 +139,9 @@ class _FaultBlock:
         if awaited == f"ha.fenced({node})" and self._verb in _PLANNED:
             condition = "upkeep.emptied" if self._verb == "maintenance" else "ha.shut_down"
             yield Remark(statement, f"HA usually fences no node for planned work. Expect `{condition}({node})`")
+        if awaited == f"ha.fenced({node})" and self._verb in ("kernel_crash", "daemon_killed"):
+            text = f"HA doesn't fence a node that restarts quickly. Expect `life.recovered(residents, {node})`"
+            yield Remark(statement, text)
 
     def _of_calls(self, statement: ast.stmt) -> Iterator[Remark]:
         """Yield a remark for each call in the fault's block that sleeps, or asks about the node that the fault took."""

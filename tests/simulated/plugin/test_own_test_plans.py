@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.proof.generated.first_nights import signed
 from tests.support import whole_run
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("file_in_process")]
@@ -82,7 +83,8 @@ def test_a_limit_below_the_period_of_the_probes_is_named(name, is_named):
 
 def test_a_crash_of_a_spared_guest_says_what_it_needs():
     output, _ = planned(CUTS)
-    assert "test_cut is left out: it would stop or freeze production guests, so it needs `--production all`" in output
+    reason = "it would stop or freeze production guests, so it needs `--production all` (now production: spare)"
+    assert (output.count(reason), f"{reason}: test_cut what to do: Add" in output) == (1, True), output
     assert "never hits vm:101, so there is no recovery to time. That needs `--production all`" in output
 
 
@@ -112,3 +114,129 @@ def test_the_run_refuses_the_moves_that_a_helper_hides_from_the_plan():
     assert done.returncode == 6, done.output
     assert '"kind":"fault.plan"' not in journal
     assert ["would relocate vm:101" in journal, "would hit vm:102" in journal] == [True, True], done.output
+
+
+RESTART = """
+import pytest
+from pytest_pveha.api import fences, ha, restarts
+
+@pytest.mark.destructive(breaks=("service-restarted",), in_a_row=1)
+@pytest.mark.roles("other")
+def test_restart(victim, residents, nodes, faults, run):
+    run.watch(residents)
+    with faults.service_restarted(victim, {unit}):
+        run.expect(ha.quorum_whole())
+        run.hold("90 s")
+    assert victim.service("{asked}").is_running
+    run.claim(fences(), none=True)
+    run.claim(restarts(residents, nodes), none=True)
+"""
+
+ON_EACH_NODE = SHOP.replace("test_guests:", '  - {id: "vm:103", tier: gold, preferred_node: pve3}\ntest_guests:')
+
+
+def ran(tests, site=ON_EACH_NODE):
+    """Return the run's exit code, and its output on one line."""
+    with whole_run.place() as here:
+        (here.folder / "shop.yml").write_text(site)
+        (here.folder / "test_shop.py").write_text(tests)
+        done = here.type("run", "shop.yml", "test_shop.py")
+    return done.returncode, " ".join(done.output.split())
+
+
+@pytest.mark.parametrize(("unit", "is_emptied"), [("corosync", True), ("pve-cluster", True), ("pve-ha-lrm", False)])
+def test_production_leaves_a_node_only_for_the_restart_of_a_vital_unit(unit, is_emptied):
+    code, output = ran(RESTART.format(unit=repr(unit), asked="corosync"))
+    assert (code, "evacuation of the production guests" in output) == (0, is_emptied), output
+
+
+def test_a_restart_that_the_plan_cannot_read_blames_no_migration():
+    code, output = ran(RESTART.format(unit='"COROSYNC".lower()', asked="chrony"))
+    assert (code, "write the name of a service into the test" in output) == (6, True), output
+
+
+KILL = """
+import pytest
+from pytest_pveha.api import ha, restarts
+
+@pytest.mark.destructive(breaks=("guest-killed",), in_a_row=1)
+@pytest.mark.roles("other")
+def test_kill(victim, residents, nodes, faults, run):
+    guest = next(guest for guest in residents if guest.test_guest)
+    run.watch(guest)
+    with faults.guest_killed(guest):
+        run.expect(ha.answering(guest))
+    run.claim(restarts(guest, nodes), at_most={most})
+"""
+
+
+@pytest.mark.parametrize(("most", "code"), [(1, 0), (0, 1)])
+def test_restarts_are_counted_without_a_witness(most, code):
+    assert ran(KILL.format(most=most))[0] == code
+
+
+STOPS = """
+import pytest
+
+@pytest.mark.destructive(breaks=("{kind}",), in_a_row=1)
+def test_stop(guests, nodes, faults):
+    with faults.{call}:
+        assert nodes
+"""
+
+
+@pytest.mark.parametrize(
+    ("kind", "call"),
+    [
+        ("guest-killed", 'guest_killed(guests["shop-db"])'),
+        ("bridge-down", 'bridge_down("shop-db")'),
+        ("guest-moved", 'guest_moved(guests["shop-db"], nodes["pve1"], alive=False)'),
+    ],
+)
+def test_the_plan_names_a_guest_that_the_run_would_refuse_to_stop(kind, call):
+    output, _ = planned(STOPS.format(kind=kind, call=call))
+    assert "the run refuses to stop vm:102" in output
+
+
+PANIC = """
+import pytest
+from pytest_pveha.api import ha, life, recovery_time
+
+@pytest.mark.destructive(breaks=("kernel-crash",), in_a_row=1)
+@pytest.mark.roles("crm-master")
+def test_panic(victim, residents, faults, run, objectives):
+    run.watch(residents)
+    with faults.kernel_crash(victim):
+        run.expect({condition})
+        run.expect(ha.answering(residents))
+    run.expect(ha.online(victim))
+    run.claim(recovery_time(residents), at_most=objectives.rto)
+"""
+
+QUICK_BOOT = SHOP.replace("simulator: {}", "simulator: {boot_seconds: 60, watchdog: iTCO_wdt}")
+
+
+def test_a_node_that_is_back_before_its_fence_rejects_no_site():
+    code, output = ran(PANIC.format(condition="ha.fenced(victim)"), QUICK_BOOT)
+    assert code == 6, output
+    warning, _, verdict = output.partition("verdict:")
+    assert "may go wrong: line 10: HA doesn't fence a node that restarts quickly" in warning
+    assert "before HA had to fence it" in verdict
+    assert "life.recovered(residents, victim)" in verdict
+
+
+def test_the_advised_condition_holds_for_that_node():
+    code, output = ran(PANIC.format(condition="life.recovered(residents, victim)"), QUICK_BOOT)
+    assert code == 0, output
+
+
+def test_the_plan_names_a_test_without_consent_once_and_says_how_to_ask_for_it():
+    with whole_run.place() as here:
+        (here.folder / "shop.yml").write_text(SHOP)
+        consent = signed(here.type("plan", "shop.yml", "--preset", "acceptance", "--consent").output)
+        (here.folder / "shop.yml").write_text(f"{SHOP}\n{consent}\n")
+        (here.folder / "test_shop.py").write_text(PANIC.format(condition="life.recovered(residents, victim)"))
+        output = here.type("plan", "shop.yml").output
+    assert output.count("test_panic") == 1, output
+    assert "pveha plan INVENTORY --preset acceptance --consent" in output
+    assert "molecule" not in output

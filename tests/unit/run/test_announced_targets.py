@@ -83,6 +83,21 @@ def test_a_service_that_resets_its_node_must_be_priced(fault, priced, count):
     assert admitted([fault], stops_vital_unit=priced) == count
 
 
+@pytest.mark.parametrize(
+    "fault", [*SAMPLES, ServiceRestarted("n1", "corosync", 1), ServiceStopped("n1", "corosync", 1)]
+)
+def test_the_plan_empties_a_node_for_each_fault_that_reaches_its_guests(fault):
+    """The guard refuses such a fault while production runs there. A site-wide one is left out of such a run."""
+    reach = fault.reach
+    reaches_a_node = bool(reach.nodes | reach.guests.emptied) and not reach.site_wide
+    footprint = footprint_of(
+        Declared(breaks=(fault.kind,)),
+        stops_vital_unit=reaches_a_node and isinstance(fault, ServiceStopped),
+        restarts_vital_unit=reaches_a_node and isinstance(fault, ServiceRestarted),
+    )
+    assert footprint.hits_a_node or not reaches_a_node
+
+
 def test_a_test_of_one_guest_kills_no_other():
     kill = next(fault for fault in SAMPLES if fault.kind == "guest-killed")
     assert [admitted([kill], params={"guest": guest}) for guest in (kill.sid, "vm:999")] == [1, 0]
