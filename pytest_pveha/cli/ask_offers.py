@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from pytest_pveha.cli.output import prose, say
 from pytest_pveha.cli.questions import ask, confirm
 from pytest_pveha.run.planning.handover import Offer
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.permissions import KEEP_RUNNING, MAY_SHUT_DOWN
 
 
@@ -23,14 +25,16 @@ class Answers:
     def ask(self, offers: Iterable[Offer]) -> bool:
         """Ask about each new offer, and return whether the plan must be made again. Raises UsageError after Ctrl-D."""
         is_changed, nodes_to_replan = False, set[str]()
+        plain_restarts: dict[str, list[Offer]] = {}
         for offer in offers:
             question = offer.option, set(offer.guests)
             if offer.node in self._untested | nodes_to_replan or question in self._asked:
                 continue
             self._asked.append(question)
-            say()
-            prose(offer.obstacle)
-            excluded = _excluded(offer)
+            if offer.plain_downtime:
+                plain_restarts.setdefault(offer.plain_downtime, []).append(offer)
+                continue
+            excluded = _asked(offer)
             # None is a no, an empty list is a yes, and any other list has the guests that must keep running
             if excluded is None:
                 if offer.option == MAY_SHUT_DOWN:
@@ -42,7 +46,39 @@ class Answers:
                 nodes_to_replan.add(offer.node)
             else:
                 self.guests[offer.option] += offer.guests
+        for restarts in map(_as_one, plain_restarts.values()):
+            excluded = _asked(restarts)
+            allowed = [sid for sid in restarts.guests if excluded is not None and sid not in excluded]
+            self.guests[restarts.option] += allowed
+            is_changed = is_changed or bool(allowed)
         return is_changed
+
+
+def _as_one(restarts: Sequence[Offer]) -> Offer:
+    """Return one offer for these restarts of equal price, from which the owner can exclude each VM."""
+    first, *others = restarts
+    if not others:
+        return first
+    guests: dict[str, str] = {}
+    for offer in restarts:
+        guests |= offer.guests
+    named = [f"{name} ({sid})" if name and name != sid else sid for sid, name in guests.items()]
+    return replace(
+        first,
+        guests=guests,
+        obstacle=f"No restore of this run can time the boots of {listed(named, len(named))}.",
+        question=f"Restart each once, cleanly, when it leaves its node? Each is down for about {first.plain_downtime}.",
+        has_alternatives=True,
+    )
+
+
+def _asked(offer: Offer) -> list[str] | None:
+    """Print the obstacle as a paragraph with its question, and return the answer as ``_excluded`` does."""
+    prose(offer.obstacle)
+    try:
+        return _excluded(offer)
+    finally:
+        say()
 
 
 def _excluded(offer: Offer) -> list[str] | None:

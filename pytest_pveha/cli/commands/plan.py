@@ -148,7 +148,6 @@ def _plan_and_propose(options: argparse.Namespace) -> tuple[int, Handover | None
 
 def show(handover: Handover) -> None:
     """Print the plan and its consent."""
-    say()
     for line in handover.plan:
         say(line)
 

@@ -272,7 +272,8 @@ class PlanPage:
             yield f"{breaking}, {_total(running, sum(self._seconds.values()))}"
         else:
             yield breaking
-        if read_only := len(document.tests) - len(self.document.destructive_tests):
+        read_only = len(document.tests) - len(self.document.destructive_tests)
+        if read_only and cut < Cut.REMARKS:
             yield f"{read_only} more only read{'s' if read_only == 1 else ''}"
         yield from _left_out(document) if cut is Cut.NOTHING else _left_out_in_short(document, cut)
         yield from not_granted([row for row in document.not_granted if cut < Cut.REPEATS or is_own(row.id)])

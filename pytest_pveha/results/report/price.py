@@ -208,7 +208,7 @@ def _restarts(document: RunPlan) -> Iterator[str]:
     for emptied in document.emptied:
         restarted.update(emptied.restarts)
     if restarted:
-        yield f"RESTARTED once on another node, so that their boot is timed: {', '.join(sorted(restarted))}"
+        yield f"RESTARTED once on another node, to time their boot: {', '.join(sorted(restarted))}"
 
 
 def _crowded(document: RunPlan) -> Iterator[str]:

@@ -24,6 +24,8 @@ class Offer:
     """Whether other guests may do, so that the owner can exclude some of these."""
     saves_time: bool = False
     """Whether the run is only slow without it, and proves as much."""
+    plain_downtime: str = ""
+    """The price of a restart about which there is no more to say. Such restarts of equal price share a question."""
 
 
 @dataclass(frozen=True, slots=True)

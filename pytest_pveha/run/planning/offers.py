@@ -122,9 +122,12 @@ class Offers:
             obstacle = f"No restore of this run can time the boot of {self._described([sid])}."
         downtime = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)
         question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
-        if self.observer.site.guests[sid].shows_only_its_process:
+        if has_warning := self.observer.site.guests[sid].shows_only_its_process:
             obstacle += " Without an agent or a probe, a restart times it only until its address responds."
-        return Offer(node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=saves_time)
+        plain = "" if saves_time or has_warning else downtime
+        return Offer(
+            node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=saves_time, plain_downtime=plain
+        )
 
     def _with_restarts(self, planned: Evacuation, wanted: Collection[str]) -> Evacuation:
         """Return the evacuation as it would be if these guests were allowed to restart; an empty one if none moves."""

@@ -33,6 +33,21 @@ def test_answers_become_options(monkeypatch, typed, options):
     assert ({option: sids for option, sids in answers.guests.items() if sids}, keyboard.read()) == (options, "")
 
 
+@pytest.mark.parametrize(
+    ("typed", "allowed"),
+    [("y", ["vm:1", "vm:2", "vm:3"]), ("", []), ("app2", ["vm:1", "vm:3"]), ("vm:1 app2 app3", [])],
+)
+def test_plain_restarts_share_a_question_and_each_can_be_declined(monkeypatch, capsys, typed, allowed):
+    """A restart with a warning keeps its own question, which gets a no here."""
+    plain = [Offer("pve1", MAY_RESTART, {f"vm:{n}": f"app{n}"}, "", "", plain_downtime="4 min") for n in (1, 2, 3)]
+    monkeypatch.setattr("sys.stdin", io.StringIO(f"n\n{typed}\n"))
+    answers = Answers(dict.fromkeys(OPTIONS, ()))
+    assert (answers.ask([*plain, RESTART]), answers.ask(plain)) == (bool(allowed), False)
+    assert (answers.guests[MAY_RESTART], answers.guests[KEEP_RUNNING]) == (allowed, [])
+    said = capsys.readouterr().out
+    assert (said.count("[y/N]"), RESTART.obstacle in said, "4 min" in said) == (2, True, True)
+
+
 def test_no_question_is_asked_twice(monkeypatch):
     monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
     answers = Answers(dict.fromkeys(OPTIONS, ()))
