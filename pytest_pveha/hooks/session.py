@@ -615,12 +615,14 @@ class RunSession:
         return verdict
 
     def _exit_code(self, verdict: Verdict, run_folder: RunFolder) -> int:
-        """Return the verdict's exit code, unless other tests have failed or ``--pveha-fail-on`` applies."""
+        """Return the verdict's exit code, unless other tests have failed or a warning must reach somebody."""
         if verdict.exit_code == conclusion.DIRTY:
             return verdict.exit_code
         if self._outcomes.others_failed or self._selected.not_all_collected:
             return FAILED
         fails_on = self._config.getoption("--pveha-fail-on") or ()
+        if verdict.exit_code == 0 and verdict.lost_services:  # an unattended job must not hide that
+            return conclusion.WARNED
         if verdict.exit_code == 0 and "regression" in fails_on and run_folder.is_regression:
             return conclusion.REGRESSION
         if verdict.exit_code == 0 and "warning" in fails_on and verdict.warnings:

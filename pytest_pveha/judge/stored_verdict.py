@@ -19,6 +19,7 @@ from pytest_pveha.logbook.shape import AnyObject, Later, Omitted, Published, Sha
 from pytest_pveha.terms.durations import elapsed
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.levels import OF_UPDATE
+from pytest_pveha.terms.move_harm import SERVICES_LOST
 from pytest_pveha.terms.updates import CLEAN, RESET, STEPS, UNKNOWN, WATCH
 from pytest_pveha.terms.verdicts import GATE, QUALIFIERS, UNCOUNTED, WORST_FIRST, exit_code
 
@@ -400,6 +401,14 @@ class Verdict(Shape):
         for test in self.tests:
             warnings += test.warnings
         return warnings
+
+    @property
+    def lost_services(self) -> list[Finding]:
+        """A finding for each restart of this run after which its guest lacked a service."""
+        lost = []
+        for test in self.tests:
+            lost += [finding for finding in test.findings if finding.code == SERVICES_LOST.name]
+        return lost
 
     @property
     def is_watched(self) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from tests.oracle import harm
-from tests.oracle.records import Command, Run
+from tests.oracle.records import WARNED, Command, Run
 from tests.oracle.truth import Line, Spell, runs_twice
 from tests.oracle.violation import Violation
 
@@ -28,8 +28,9 @@ def check(command: Command) -> Iterator[Violation]:
         yield from _outvoted_tests(run)
         yield from _judged_asleep(run)
         yield from _proven_nodes(command, run)
-    if run and command.exit_code == 0:
-        yield from (Violation("false-pass", f"The exit code is 0, although {what}.") for what in _harm(command))
+    if run and command.exit_code in (0, WARNED):
+        for what in _harm(command):
+            yield Violation("false-pass", f"The exit code is {command.exit_code}, although {what}.")
 
 
 def _missed_defects(command: Command, run: Run) -> Iterator[Violation]:

@@ -16,6 +16,8 @@ from tests.oracle.truth import NANOSECONDS, Line, Spell, Truth, is_ours, is_sile
 
 KILLED = -9
 DIRTY = 7
+WARNED = 10
+"""Accepted, with a warning that somebody must see."""
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 

@@ -17,7 +17,6 @@ from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.move_harm import SERVICES_LOST
 
 ROWS: Final = 24
 """The section's heading is the 25th."""
@@ -83,10 +82,8 @@ def each(need: Need, texts: Iterable[str], style: str = "") -> list[Part]:
 def lost_services(run: StoredRun) -> list[Part]:
     """Return one line with the services that this run's restarts have left down. No exception or verdict hides it."""
     lost: dict[str, None] = {}
-    for test in run.verdict.tests:
-        for finding in test.findings:
-            if finding.code == SERVICES_LOST.name:
-                lost[f"{listed(strings(finding.fields.get('missing')))} in {finding.subject}"] = None
+    for finding in run.verdict.lost_services:
+        lost[f"{listed(strings(finding.fields.get('missing')))} in {finding.subject}"] = None
     if not lost:
         return []
     text = f"DOWN NOW: our restart has left these down: {'; '.join(lost)}. Start them, and make them start at boot."

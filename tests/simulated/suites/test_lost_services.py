@@ -20,7 +20,7 @@ def test_a_service_that_fails_after_a_power_cut_is_named_and_leaves_its_guest_un
     lost = {finding["subject"] for finding in findings if finding["code"] == "services-lost-by-restart"}
     rows = {row["guest"]: row for row in outcome.verdict["come_back"]["guests"]}
     boot = rows.pop("vm:101")["boot"]
-    assert (outcome.exit_code, lost, boot["services"]["closed"]) == (0, {"vm:101"}, [5432]), outcome.output
+    assert (outcome.exit_code, lost, boot["services"]["closed"]) == (10, {"vm:101"}, [5432]), outcome.output
     assert re.search(
         r"DOWN NOW: .* port 5432 and service-5432.service in [^.]*vm:101", " ".join(outcome.output.split())
     )

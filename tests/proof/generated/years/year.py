@@ -18,6 +18,7 @@ from ruamel.yaml import YAML
 
 from pytest_pveha.sim.world.world import World
 from tests.oracle import Violation, signed_record
+from tests.oracle.records import WARNED
 from tests.oracle.signed_record import Reality, Record
 from tests.oracle.truth import Spell, Truth
 from tests.proof.generated import lived_in_site
@@ -146,7 +147,7 @@ class Year(Owner):
     def _update(self) -> Ended:
         ended = self.type_run("update", SITE, "--", *INSTALL)
         self.updates.append(self.runs[-1].spell)
-        self._awaits_renewal = ended.returncode == 0
+        self._awaits_renewal = ended.returncode in (0, WARNED)
         self._see_to(ended, ended)
         return ended
 
