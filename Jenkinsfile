@@ -137,7 +137,7 @@ String inWords(Integer code, boolean ran) {
         6: ran ? 'not proven' : 'no test ran',
         7: 'THE SITE IS NOT HEALED',
         9: 'accepted, but worse than the last accepted run',
-        10: 'a restart has left a service down, or the token, consent or a certificate must be renewed',
+        10: 'a restart may have left a service down, or the token, consent or a certificate must be renewed',
     ]
     return words[code] ?: "did not finish (exit code ${code})"
 }

@@ -77,7 +77,7 @@ def _what_is_proven(status: Status) -> Iterator[str]:
         yield "No HA guest is proven to return within the RTO."
     # of a proven guest, ``why`` names the limits of its proof
     if limited := [guest.label for guest in proven_guests if guest.why]:
-        yield f"For {listed(limited, 8)}, the time counts only to the first ping or agent response."
+        yield f"For {listed(limited, 8)}, the time counts only to the first sign of life, such as a ping."
     if older := [guest.label for guest in proven_guests if _was_timed_before_an_update(status.evidence, guest.id)]:
         yield f"We haven't seen {listed(older, 8)} boot on the present software."
 

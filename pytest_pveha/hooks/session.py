@@ -621,7 +621,7 @@ class RunSession:
         if self._outcomes.others_failed or self._selected.not_all_collected:
             return FAILED
         fails_on = self._config.getoption("--pveha-fail-on") or ()
-        if verdict.exit_code == 0 and verdict.lost_services:  # an unattended job must not hide that
+        if verdict.exit_code == 0 and verdict.may_have_left_down:  # an unattended job must not hide that
             return conclusion.WARNED
         if verdict.exit_code == 0 and "regression" in fails_on and run_folder.is_regression:
             return conclusion.REGRESSION

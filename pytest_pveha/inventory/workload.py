@@ -106,7 +106,7 @@ class Probe(Block):
     probe, which then times the guest: an agent's replies are coarse, and stop while the API hangs."""
     process: Literal[True] | None = None
     """Asks the guest's node every 4 s whether its process runs. For a guest without an agent that this machine can't
-    reach: its boot isn't measured, and the run warns of that."""
+    reach: a test doesn't measure its boot, and the run warns of that."""
 
     @property
     def kind(self) -> str:

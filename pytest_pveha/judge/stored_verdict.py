@@ -19,7 +19,7 @@ from pytest_pveha.logbook.shape import AnyObject, Later, Omitted, Published, Sha
 from pytest_pveha.terms.durations import elapsed
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.levels import OF_UPDATE
-from pytest_pveha.terms.move_harm import SERVICES_LOST
+from pytest_pveha.terms.move_harm import SERVICES_LOST, UNHEARD
 from pytest_pveha.terms.updates import CLEAN, RESET, STEPS, UNKNOWN, WATCH
 from pytest_pveha.terms.verdicts import GATE, QUALIFIERS, UNCOUNTED, WORST_FIRST, exit_code
 
@@ -409,6 +409,11 @@ class Verdict(Shape):
         for test in self.tests:
             lost += [finding for finding in test.findings if finding.code == SERVICES_LOST.name]
         return lost
+
+    @property
+    def may_have_left_down(self) -> bool:
+        """Whether a guest came back from a restart of this run without a service, or wasn't seen to come back."""
+        return bool(self.lost_services) or any(warning.code == UNHEARD.name for warning in self.warnings)
 
     @property
     def is_watched(self) -> bool:

@@ -31,6 +31,12 @@ SERVICES_LOST: Final = define(
     "Start what is missing now. Then make sure that it starts at boot, for example with `systemctl enable`",
     "warning",
 )
+UNHEARD: Final = define(
+    "unheard-after-restart",
+    "we restarted {subject}, and can't tell whether it has booted, because we heard no ARP packet from it",
+    "Look at its console now. Before the next run, give it a probe under `guests`",
+    "warning",
+)
 UNSEEN: Final = define(
     "moved-unseen",
     "we moved {subject}, and saw only that its process runs",

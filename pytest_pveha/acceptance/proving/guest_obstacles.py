@@ -26,7 +26,6 @@ from pytest_pveha.terms.production import never_crashes
 
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
 _OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."
-_OR_PROBE: Final = "Or give it a probe under `guests`, so that the plan can offer to restart it."
 
 
 def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requirement:
@@ -122,8 +121,7 @@ class BootTiming:
         guest, home = self.guest, self.guest.present.node or "its node"
         if self._needs_a_copy and (obstacle := self._obstacle_of_restore):
             why = f"Only a restore can time its boot without stopping it. {obstacle.why}"
-            alternative = _OR_RESTART if guest.present.has_agent or self._is_probed else _OR_PROBE
-            return replace(obstacle, why=why, remedy=words.joined(obstacle.remedy, alternative))
+            return replace(obstacle, why=why, remedy=words.joined(obstacle.remedy, _OR_RESTART))
         if self.can_try_a_copy:
             return None
         if self._node_test_timed_no_boot:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Address, ip_address
@@ -12,11 +11,10 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, links
-from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import quote
+from pytest_pveha.handles.waiting_program import WaitingProgram
 
-PROGRAM: Final = programs.text("neighbour.py")
+PROGRAM: Final = WaitingProgram("the program in the closed network", programs.text("neighbour.py"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,26 +38,17 @@ def start(node: Node, network: ClosedBridges, ports: Iterable[str], hosts: Itera
         hosts: the names or addresses at which the original is probed.
     """
     addresses = sorted(set(filter(_is_ipv4, hosts)))
-    _run(node, "start", network, deadline, nics=list(ports), addresses=addresses, nearby=sorted(_own_networks(node)))
+    bridges, nearby = sorted(network.names.values()), sorted(_own_networks(node))
+    PROGRAM.start(node, deadline, bridges=bridges, nics=list(ports), addresses=addresses, nearby=nearby)
 
 
 def heard(node: Node, network: ClosedBridges, wanted: Collection[int], deadline: Deadline) -> Heard:
     """Return what the copy answers now, and have these TCP ports tried from now on; all if ``wanted`` is empty."""
-    where = f"node {node.name}: the program in the closed network"
+    reply = PROGRAM.report(node, deadline, bridges=sorted(network.names.values()), ports=sorted(wanted))
     try:
-        reply = an_object(json.loads(_run(node, "report", network, deadline, ports=sorted(wanted))), where)
         return Heard(tuple(reply.words("addresses")), frozenset(map(int, reply.values["ports"])))
     except (ValueError, TypeError, KeyError):
-        raise ProtocolError(f"{where} printed no report") from None
-
-
-def _run(node: Node, verb: str, network: ClosedBridges, deadline: Deadline, **job: object) -> str:
-    line = quote("python3", "-I", "-", verb, json.dumps({"bridges": sorted(network.names.values()), **job}))
-    result = node.ssh.run(line, deadline=deadline, acts=verb == "start", input=PROGRAM.encode())
-    if result.exit_status != 0:
-        errors = " ".join(result.stderr.decode(errors="replace").split())[-200:]
-        raise ProtocolError(f"node {node.name}: the program in the closed network doesn't run: {errors}")
-    return result.stdout.decode(errors="replace")
+        raise ProtocolError(f"{reply.where} printed no report") from None
 
 
 def _own_networks(node: Node) -> Iterator[str]:

@@ -232,7 +232,7 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     if untested := [node.name for node in site.of(Kind.NODE) if node.state is not State.PROVEN]:
         yield f"The loss of {listed(untested, _MOST_NAMED)} isn't proven by a test."
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
-        yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first ping or agent response."
+        yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first sign of life, such as a ping."
     if unseen := _never_seen_starting(site, proven):
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
     longest = max(guest.seconds for guest in proven) + LOCKS_ANEW

@@ -24,6 +24,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.takeover_steps import takeover_steps
 from pytest_pveha.scenario.target_needs import ha_guests
+from pytest_pveha.staging.moves.first_arp import shows_its_boot
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.boot_settings import changed_settings
@@ -269,7 +270,7 @@ def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, 
             yield sid, NOT_RESTARTED(sid, why=why)
     # ``learn`` tries which probes each guest responds to now
     for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
-        if not probes.ways:
+        if not shows_its_boot(observer, sid, routes[sid][0], probes):
             yield sid, NOT_RESTARTED(sid, why="no probe, address or agent of it responds")
 
 

@@ -22,6 +22,7 @@ from pytest_pveha.run.planning.planner import longest_evacuation
 from pytest_pveha.run.planning.price import Rates
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.staging.moves.first_arp import shows_its_boot
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
@@ -123,7 +124,7 @@ class Offers:
         downtime = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)
         question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
         if has_warning := self.observer.site.guests[sid].shows_only_its_process:
-            obstacle += " Without an agent or a probe, a restart times it only until its address responds."
+            obstacle += " Without an agent or a probe, we only see its network come up, and would miss a lost service."
         plain = "" if saves_time or has_warning else downtime
         return Offer(
             node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=saves_time, plain_downtime=plain
@@ -137,11 +138,13 @@ class Offers:
         return self._evacuations.assuming(planned.node, Allowance(frozenset(planned.for_memory), candidates))
 
     def _responding(self, evacuation: Evacuation) -> list[str]:
-        """Return the VMs that restart in this evacuation, and that respond to a probe."""
+        """Return the VMs that restart in this evacuation, and that we would see come back."""
         liveness = in_parallel(
             evacuation.restarts, lambda sid: learn(self.observer, sid, evacuation.node, evacuation.moves[sid])
         )
-        return [sid for sid in evacuation.restarts if liveness[sid].ways]
+        return [
+            sid for sid in evacuation.restarts if shows_its_boot(self.observer, sid, evacuation.node, liveness[sid])
+        ]
 
     def _for_immovable(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
         reasons = [f"{self._described([sid])} can't leave it: {evacuation.shutdowns[sid]}" for sid in sids]

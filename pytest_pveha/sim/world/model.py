@@ -252,6 +252,15 @@ class Shutdown:
     reboot: bool
 
 
+@dataclass(frozen=True, slots=True)
+class ArpListener:
+    """Our program that waits for an ARP packet on these ports, since a moment (ns) in that life of its node."""
+
+    nics: list[str]
+    since: int
+    life: int
+
+
 @dataclass(slots=True)
 class Node:
     """A hypervisor: its machine, its operating system, and its place in the cluster."""
@@ -301,6 +310,7 @@ class Node:
     lrm: Daemon | None = None
     shutdown: Shutdown | None = None
     """The last orderly shutdown that began; see ``going_down``."""
+    arp_listeners: dict[str, ArpListener] = field(default_factory=dict)
 
     @property
     def going_down(self) -> Shutdown | None:

@@ -300,4 +300,5 @@ def described(fault: OpenFault) -> str:
     """Return what the fault is, for the line that announces its healing."""
     if fault.type.startswith(TYPE_PREFIX):
         return f"on {fault.params.get('node')}, with `{fault.params.get('undo_command')}`"
-    return f"{fault.type} of {fault.params}"
+    targets = {key: value for key, value in fault.params.items() if key in ("node", "sid", "copy")}
+    return f"{fault.type} of {targets or fault.params}"

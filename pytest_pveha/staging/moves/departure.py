@@ -14,6 +14,7 @@ from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.changes import Stopped
 from pytest_pveha.staging.moves.failback import with_versions
+from pytest_pveha.staging.moves.first_arp import shows_its_boot
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import hold, to_hold
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
@@ -53,7 +54,7 @@ def depart(
     Raises:
         PreflightRefused: a guest couldn't leave or was harmed. What was done so far is among the open changes.
     """
-    node = evacuation.node
+    node, observer = evacuation.node, guarded_moves.changes.observer
 
     def require(trouble: MoveTrouble) -> None:
         if trouble.not_shut_down and not trouble.danger:
@@ -66,8 +67,10 @@ def depart(
     if evacuation.elsewhere:
         require(_make_room(guarded_moves, evacuation, may_go))
     moves = _prepare_running(guarded_moves, evacuation, dict(evacuation.moves))
-    # some VMs restart to time their boot, which proves nothing if no probe sees them respond
-    restarts = [move for move in moves if move.sid in evacuation.restarts and move.liveness.ways]
+    restarts = []
+    for move in moves:  # a restart proves nothing unless we see the VM boot
+        if move.sid in evacuation.restarts and shows_its_boot(observer, move.sid, node, move.liveness):
+            restarts.append(move)
     require(guarded_moves.move_all([move for move in moves if move not in restarts], leaving=True, may_go=may_go))
     guarded_moves.restarts.await_boots()
     for move in sorted(restarts, key=_start_position):

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from pytest_pveha.clock import heed_interrupt
 from pytest_pveha.logbook.kinds import ChangeLine
+from pytest_pveha.staging.moves.first_arp import FirstArp
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import hold, ignored_by_ha, release
 from pytest_pveha.staging.moves.mover import Goal, Mover
@@ -26,7 +27,9 @@ def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[],
     site = changes.observer.site
     may_go()
     ignored = ignored_by_ha(site, move.sid, move.source)
-    if ignored is None:  # somebody has told HA otherwise since the decision
+    first_arp = None if move.liveness.ways else FirstArp(changes.observer, move.sid, move.target)
+    # without ``ignored``, somebody has told HA otherwise since the decision
+    if ignored is None or (first_arp and not first_arp.listen(move.source)):
         return guarded_moves.move_all([move], leaving=True, may_go=may_go)
     changes.open(ignored)
     heed_interrupt(site.clock)
@@ -41,6 +44,8 @@ def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[],
         return trouble
     release(site, ignored)
     changes.close(ignored)
+    if first_arp and move.sid not in guarded_moves.taken_over:
+        first_arp.wait()
     guarded_moves.restarts.await_boots()
     mover = Mover(changes.observer, changes.dead_men, {move.sid: Goal()})
     mover.reach(f"HA manages {move.sid} again")

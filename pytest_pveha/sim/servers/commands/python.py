@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.servers.commands import rbd
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world import bridges, guest_services
+from pytest_pveha.sim.world.model import ArpListener
 from pytest_pveha.sim.world.traffic import Neighbour
 
 _LINK_LOCAL = "fe80::be24:11ff:fe00:1"
@@ -16,7 +18,7 @@ _LINK_LOCAL = "fe80::be24:11ff:fe00:1"
 
 @command("python3")
 def _python3(call: Invocation) -> Result:
-    programs = {"# pveha-ceph-load 1": rbd.load, "# pveha-neighbour 1": _neighbour}
+    programs = {"# pveha-ceph-load 1": rbd.load, "# pveha-neighbour 1": _neighbour, "# pveha-first-arp 1": _first_arp}
     is_piped = call.args[:2] == ["-I", "-"] and len(call.args) == 4
     program = programs.get(call.input.partition("\n")[0]) if is_piped else None
     return program(call) if program else Result(1, err="python3: this program is not played here\n")
@@ -43,3 +45,23 @@ def _neighbour(call: Invocation) -> Result:
         if own and wanted is not None:
             ports += [port for port in guest_services.accepting(world, guest) if not wanted or port in wanted]
     return Result(out=json.dumps({"addresses": addresses, "ports": sorted(ports)}) + "\n")
+
+
+def _first_arp(call: Invocation) -> Result:
+    """Play the program that waits for a VM's first ARP packet. It hears only a boot that began after its start."""
+    world, node, job = call.facts.world, call.facts.node, json.loads(call.args[3])
+    if call.args[2] == "start":
+        node.arp_listeners[job["name"]] = ArpListener(job["nics"], world.timeline.now, node.life)
+        return Result()
+    listener = node.arp_listeners.get(job["name"])
+    if listener is None or listener.life != node.life:
+        return Result(1, err="[Errno 111] Connection refused\n")
+    for guest in world.guests.values():
+        process = guest.processes.get(node.name)
+        is_heard = any(bridges.port_of(guest, key) in listener.nics for key in bridges.nics(world, guest))
+        if process is None or process.booted_at < listener.since or not is_heard:
+            continue
+        if guest_services.has_network(world, guest) and world.points.ask("sends_arp", True, guest):
+            age = (world.timeline.now - process.booted_at) / SECOND - process.boot_seconds * guest_services.EARLY
+            return Result(out=json.dumps({"address": world.network.guest_address(guest.vmid), "age": age}) + "\n")
+    return Result(out="{}\n")

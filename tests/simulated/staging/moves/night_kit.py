@@ -9,6 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.observe.observer import Observer
@@ -49,11 +50,11 @@ def local(vmid, **more):
 class Night:
     """The site with its test guest, before anything has moved."""
 
-    def __init__(self, *guests, config=None, blocks=None, downtime=3600, announces=True, **spec):
+    def __init__(self, *guests, config=None, blocks=None, downtime=3600, announces=True, watched=(), **spec):
         played = Played(guests=[guest(101, node="pve1", ha=True), *guests], **spec)
         self.played, self.world, self.gate, self.sim = played, played.world, played.gate, Site(played.world)
         self.world.points.tell("started")
-        self.site = replace(played.site, simulated=True)
+        self.site = replace(played.site, simulated=True, guests=Guests([*played.site.guests, *watched]))
         self.truth, self.lines, self.stop, self.alive = [], [], None, True
         self.world.truth = lambda kind, data: self.truth.append({"kind": kind, "at": self.sim.now, **data})
         self.sim.replace("guest_config", lambda own, one: own | (config or {}).get(one.vmid, {}))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.staging.moves import vm_restart
@@ -137,8 +138,9 @@ def test_a_vm_that_a_colleague_shuts_down_right_after_its_restart_stays_off() ->
     assert (vm.processes, night.resource("vm:110")["state"]) == ({}, "stopped")
 
 
-def test_a_vm_that_we_cannot_see_respond_is_not_restarted() -> None:
-    night = Night(at_home(110, ha=True, agent=False), blocks=RESTART)
+def test_a_vm_whose_agent_has_stopped_responding_is_not_restarted() -> None:
+    with_agent = Guest("vm:110", "gold", None, (), agent=True, process=True)
+    night = Night(at_home(110, ha=True, agent=False), blocks=RESTART, watched=[with_agent])
     night.sim.replace("guest_reachable", lambda reachable, guest, node: reachable and guest.vmid != 110)
     night.empty()
     assert (night.told("guest_process_stop"), night.told("guest_migrated")) == ([], [110])

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.logbook.kinds import BootLine, Services
+from pytest_pveha.handles.guests.guest import Guest as WatchedGuest
+from pytest_pveha.logbook.kinds import BootLine, Seen, Services
+from pytest_pveha.sim.world.guest_services import EARLY
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.staging.moves.restarts import PATIENCE
 from tests.simulated.staging.moves.night_kit import Night, guest, local
@@ -13,7 +15,7 @@ from tests.support.moves_kit import CONSENT
 
 pytestmark = pytest.mark.slow
 
-LOST = "services-lost-by-restart"
+LOST, UNHEARD = "services-lost-by-restart", "unheard-after-restart"
 RESTART = {"consent": CONSENT | {"restart_once": ["vm:110"]}}
 CLEAN_STOP = {"consent": CONSENT | {"clean_stops": ["ct:110"]}}
 
@@ -120,3 +122,31 @@ def test_a_distroless_container_responds_and_moves() -> None:
     night.site.inside("ct:110", night.where(110)).ping()
     night.empty()
     assert (night.end(), night.harm, boots(night)) == ([], [], [])
+
+
+def without_agent_or_probe() -> Night:
+    only_process = WatchedGuest("vm:110", "gold", None, (), process=True)
+    night = Night(guest(110, ha=True, agent=False, boot_seconds=100), blocks=RESTART, watched=[only_process])
+    night.sim.replace("guest_reachable", lambda reachable, vm, node: reachable and vm.vmid != 110)
+    return night
+
+
+def responses(night: Night) -> list[Seen]:
+    seen = [Seen.from_json(line.data) for line in night.lines if line.kind == Seen.KIND]
+    return [change for change in seen if (change.what, change.new) == ("responds/vm:110", "yes")]
+
+
+def test_the_first_arp_packet_times_a_vm_without_agent_or_probe() -> None:
+    night = without_agent_or_probe()
+    night.empty()
+    (heard,) = responses(night)
+    assert [since_its_start(night, moment) for moment in heard.span] == pytest.approx([100 * EARLY] * 2, abs=1)
+    assert (UNHEARD, "vm:110") not in night.harm
+
+
+def test_a_vm_that_sends_no_arp_packet_gets_a_warning_and_no_time() -> None:
+    night = without_agent_or_probe()
+    night.sim.replace("sends_arp", lambda sends, vm: False)
+    night.empty()
+    assert (responses(night), night.end()) == ([], [])
+    assert (UNHEARD, "vm:110") in night.harm
