@@ -167,7 +167,7 @@ def test_no_consent_is_advised_for_a_copy_that_the_inventory_doesnt_allow(lab: L
     lab.blocks["consent"] = CONSENT
     present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
     remedies = {guest.id: guest.remedy for guest in lab.status(guests=present).of(Kind.GUEST)}
-    assert [word in remedies["vm:101"] for word in ("backup.restore", "probe", "copy-network")] == [True, True, False]
+    assert [word in remedies["vm:101"] for word in ("backup.restore", "allow the restart", "copy-network")] == [True, True, False]
 
 
 def test_the_last_step_says_whom_its_remedy_helps(lab: Lab) -> None:
@@ -184,7 +184,7 @@ def test_a_vm_without_an_agent_is_told_what_it_takes_to_see_it(lab: Lab) -> None
     lab.blocks |= {"consent": CONSENT, "backup": BACKUP}
     present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
     remedies = {guest.id: guest.remedy for guest in lab.status(guests=present).of(Kind.GUEST)}
-    assert ["copy-network" in remedies[sid] and "probe" in remedies[sid] for sid in GUESTS] == [True, False]
+    assert ["copy-network" in remedies[sid] and "allow the restart" in remedies[sid] for sid in GUESTS] == [True, False]
 
 
 def test_a_copy_that_stayed_silent_is_restored_again_only_with_a_probe(lab: Lab) -> None:
