@@ -167,7 +167,11 @@ def test_no_consent_is_advised_for_a_copy_that_the_inventory_doesnt_allow(lab: L
     lab.blocks["consent"] = CONSENT
     present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
     remedies = {guest.id: guest.remedy for guest in lab.status(guests=present).of(Kind.GUEST)}
-    assert [word in remedies["vm:101"] for word in ("backup.restore", "allow the restart", "copy-network")] == [True, True, False]
+    assert [word in remedies["vm:101"] for word in ("backup.restore", "allow the restart", "copy-network")] == [
+        True,
+        True,
+        False,
+    ]
 
 
 def test_the_last_step_says_whom_its_remedy_helps(lab: Lab) -> None:
