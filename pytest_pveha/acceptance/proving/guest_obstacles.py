@@ -52,7 +52,7 @@ def _without_further_node(guest: Guest, gap: ProofGap) -> ProofGap:
     """Return the gap as unprovable, because each node is proven or ruled out."""
     remedy = ""
     if gap.code is gaps.NEEDS_UNSEEN:
-        remedy = "That takes a trial with test guests. If no trial covers it, give it a probe under `guests`."
+        remedy = "That takes a trial with test guests. `pveha plan --preset acceptance` says what stands in its way."
         if protected := guest.site.inventory.never_touch.intersection(gap.fields["nodes"]):
             remedy = f"Remove {listed(sorted(protected))} from `consent.never_touch`."
     return gaps.NO_NODE_LEFT(gap.why, remedy, gap=gap.code.name, **gap.fields)
