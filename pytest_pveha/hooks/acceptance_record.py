@@ -147,6 +147,8 @@ def _left(status: Status, run: Run, stored: StoredRun) -> list[Part]:
     def is_told(gap: ProofGap | None) -> bool:
         if gap is None or not told_causes:
             return False
+        if stored.verdict.verdict == "rejected" and gap.code.state is State.MISSING:  # the next run adds that
+            return True
         is_of_this_run = gap.result is not None and gap.result.run.folder == run.folder.name
         return gap.fields["cause"] in told_causes if "cause" in gap.fields else is_of_this_run
 

@@ -52,6 +52,7 @@ class VerdictReason:
     remedy: str
     details: str = ""
     """What was seen, with ids. It isn't for page one."""
+    code: str = ""
 
     @property
     def label(self) -> str:
@@ -119,6 +120,7 @@ def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
         sentence=words.first_sentences(names.sentence(worst.headline), _LONGEST),
         remedy=names.remedy(worst.remedy),
         details=words.named(details, names.guests),
+        code=worst.code,
     )
 
 

@@ -17,6 +17,7 @@ from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.refusals import RUN_ENDED
 
 ROWS: Final = 24
 """The section's heading is the 25th."""
@@ -116,7 +117,10 @@ def _result(row: results.ResultRow, width: int) -> str:
 
 def causes(summary: Summary) -> Iterator[Part]:
     """Yield what else went wrong, each cause with its remedy. The verdict has the first one."""
-    lines = terminal.causes(replace(summary, causes=summary.causes[1:]), "what else went wrong, and what to do:")
+    others = summary.causes[1:]
+    if others and summary.causes[0].verdict == "rejected":  # that the run ended there is no further cause
+        others = tuple(cause for cause in others if cause.code != RUN_ENDED.name)
+    lines = terminal.causes(replace(summary, causes=others), "what else went wrong, and what to do:")
     if lines:
         yield Part(Need.TO_ACT, lines[:2])  # the heading and one cause
     for line in lines[2:]:

@@ -509,3 +509,12 @@ def test_the_last_screen_says_what_only_an_earlier_run_has_proven() -> None:
     row = results.ResultRow("Failover and failback", results.PROVEN, note=results.BY_EARLIER_RUN)
     rows, *_ = last_screen.measured(replace(summary(quick_run()), results=(row,)))
     assert [line.text for line in rows.lines] == ["proven  Failover and failback: by an earlier run"]
+
+
+@pytest.mark.parametrize(("first", "is_told"), [("rejected", False), ("inconclusive", True)])
+def test_that_a_rejection_has_ended_the_run_is_no_second_cause(first: str, *, is_told: bool) -> None:
+    verdict, _, _ = samples.run()
+    failing, later = (test for test in verdict["tests"] if "::" in test["id"])
+    failed(failing, first, "HA gave up")
+    later |= {**samples.ended(RUN_ENDED()), "claims": []}
+    assert bool(list(last_screen.causes(summary({**verdict, "verdict": first})))) is is_told
