@@ -112,7 +112,7 @@ _REMEDIES: Final = {
     Caveat.NO_MIGRATION: "Give the tested node an HA guest that can migrate.",
     Caveat.NO_POWER_CUT: gaps.ADD_POWER_CONTROL,
     Caveat.NO_CONTENT: "In `backup.restore.guests`, give the guest a `checksum_file` that never changes. A VM needs a "
-    "guest agent for that.",
+    "guest agent that allows `guest-exec` for that.",
     Caveat.NO_FAILBACK: "Add `test_guests` to the inventory, or give a guest an HA rule that prefers its node.",
     Caveat.NO_REBUILD: gaps.ADD_OSDS,
     Caveat.NO_HA: "Put a guest under HA: `ha-manager add vm:VMID`.",

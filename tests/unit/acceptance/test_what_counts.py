@@ -253,6 +253,15 @@ def test_one_restore_with_a_content_check_is_enough(lab: Lab) -> None:
     assert "restore" not in open_(lab)
 
 
+def test_the_advice_of_a_checksum_file_names_what_the_agent_must_allow(lab: Lab) -> None:
+    """An agent that runs no programs turns a restore with that setting into "can't tell"."""
+    lab.blocks["backup"] = BACKUP
+    restored(lab, "vm:101", content_checked=False)
+    (restore,) = [gap for gap in lab.status().unprovable if gap.id == "restore"]
+    assert "checksum_file" in restore.remedy
+    assert "guest-exec" in restore.remedy
+
+
 def test_the_time_of_a_boot_expires(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     lab.blocks["backup"] = BACKUP
     with monkeypatch.context() as patched:
