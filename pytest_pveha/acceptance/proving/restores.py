@@ -48,7 +48,9 @@ def why_copy_is_mute(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | Non
     vmid = GuestId.of(sid).number
     if guest.outlook is not None and not guest.outlook.has_nic:
         return gaps.NO_AGENT("has no NIC on which its copy could respond", vmid=vmid)
-    if not site.inventory.may_connect_copies:
+    consent = site.inventory.model.consent
+    # a consent without restores must be renewed anyway, and the new one asks for that network
+    if consent is not None and "restore" in consent.faults and not site.inventory.may_connect_copies:
         return gaps.NO_AGENT("the consent gives its copy no network to respond in", _GRANT, vmid=vmid)
     return None
 

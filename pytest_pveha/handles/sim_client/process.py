@@ -141,8 +141,27 @@ def attach(inventory: InventoryFile) -> Embedded | None:
 
 
 def start_or_attach(inventory: InventoryFile, *, speed: float | None = None) -> Embedded:
-    """Return the running site of this inventory; start it if needed."""
-    return attach(inventory) or start(inventory, speed=speed)
+    """Return the running site of this inventory; start it if needed.
+
+    A site outlasts its heal by two minutes. If the inventory has other defects by then, it starts anew.
+    """
+    running = attach(inventory)
+    if running is None:
+        return start(inventory, speed=speed)
+    if running.paced or open_runs(inventory.key, os.environ).list() or not _has_other_defects(running, inventory):
+        return running
+    running.stop()
+    return start(inventory, speed=speed)
+
+
+def _has_other_defects(running: Embedded, inventory: InventoryFile) -> bool:
+    planted = running.runtime / "defects"
+    return planted.exists() and planted.read_text(encoding="utf-8") != _defects(inventory)
+
+
+def _defects(inventory: InventoryFile) -> str:
+    simulator = inventory.model.simulator
+    return repr(simulator.defects if simulator else ())
 
 
 def start(inventory: InventoryFile, *, speed: float | None = None) -> Embedded:
@@ -154,6 +173,7 @@ def start(inventory: InventoryFile, *, speed: float | None = None) -> Embedded:
     """
     runtime = runtime_directory(inventory)
     _recreate_runtime(runtime)
+    (runtime / "defects").write_text(_defects(inventory), encoding="utf-8")
     host.launch(inventory, runtime, speed)
     return _completed(inventory, runtime, json.loads((runtime / "site.json").read_text()), found=False)
 

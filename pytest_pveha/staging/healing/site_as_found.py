@@ -133,7 +133,7 @@ def heal_site(
         if not diffs:
             if final:
                 unmanaged.require_none_left_running()
-            return yes("as found")
+            return yes("nothing differs")
         if _is_whole(observer, now):
             diffs += _request_repairs(observer, meant, now, requests, repairs, may_relocate=may_relocate)
             _free_lrms(observer, found, now, requests, repairs)

@@ -71,7 +71,7 @@ def remove(observer: Observer, guests: Sequence[OwnGuest], run_id: str) -> list[
             return removal.finish()
     except (NotMet, CantTell, SiteError) as error:
         why = error if isinstance(error, SiteError) else error.last_seen
-        raise HealFailed(f"the test guests are not all removed: {why}. Correct that, and run “pveha heal”") from error
+        raise HealFailed(f"the test guests are not all removed: {why}") from error
 
 
 @dataclass(frozen=True, slots=True)

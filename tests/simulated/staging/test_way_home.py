@@ -85,7 +85,7 @@ def test_a_migration_home_may_last_longer_than_the_site_may_settle(monkeypatch: 
         away = observer.site.cluster.guests()["vm:200"].node
         met = heal_site(observer, found, 200)
         (task,) = [one for one in observer.site.cluster.guest_tasks("vm:200", away, 0) if one.type != "qmstart"]
-        assert (met.saw, task.type, task.error) == ("as found", "qmigrate", "")
+        assert (met.saw, task.type, task.error) == ("nothing differs", "qmigrate", "")
         assert task.took > 800
 
 
