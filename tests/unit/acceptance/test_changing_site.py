@@ -241,3 +241,13 @@ def test_a_classic_test_applies_once_the_inventory_has_its_block(lab: Lab) -> No
     assert finish(lab).is_complete
     lab.blocks["backup"] = BACKUP
     assert (open_(lab), commands(lab)) == ({"restore": State.MISSING}, [restore_of("vm:101")])
+
+
+def test_a_vm_whose_copy_lacks_a_service_is_sent_to_the_offer_of_its_restart(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turns(lab, **answers(web=UNTIMED))
+    services = {"ports": [22], "compared": True, "closed": [80]}
+    boot = {"low": 20, "high": 20, "run": "r4", "by": "copy", "ended": True, "services": services}
+    restored(lab, "vm:102", **answers(web={"boot": boot}))
+    offer, run, accept = commands(lab)
+    assert ("--preset acceptance --consent" in offer, "--if-due" in run, "--accept" in accept) == (True, True, True)
