@@ -37,7 +37,7 @@ READS = {"Disk.read", "Units.main_pid", "Units.listed", "Container.read"}
 """They only read, by a command that must succeed."""
 SHELLS = {"Agent.start", "Agent.run", "Container.run"}
 """They run the user's own command."""
-NO_FIXTURE = {"ClusterLease", "FencePath", "ScratchImage"}
+NO_FIXTURE = {"ClusterLease", "FencePath", "ScratchImage", "WaitingProgram"}
 """No fixture returns these."""
 
 GUARDED = {f"{kind.__name__}.{name}" for kind, methods in CHANGING.items() for name in methods}
