@@ -175,7 +175,7 @@ def test_no_consent_is_advised_for_a_copy_that_the_inventory_doesnt_allow(lab: L
 
 
 def test_the_last_step_says_whom_its_remedy_helps(lab: Lab) -> None:
-    lab.blocks |= {"consent": CONSENT | {"never_touch": ["vm:102"]}, "backup": BACKUP}
+    lab.blocks |= {"consent": CONSENT | {"never_touch": {"guests": ["vm:102"]}}, "backup": BACKUP}
     for node in NODES:
         turn(lab, node, judged=answers(UNTIMED, UNTIMED))
     present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
