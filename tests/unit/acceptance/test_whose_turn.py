@@ -289,3 +289,10 @@ def test_a_mistake_in_an_own_tests_code_takes_nothing_from_the_record(
     slip = ERROR(error=error, message="it went wrong").to_json()
     lab.run(test=test, judged=passed(test, "moves", verdict="inconclusive", findings=[slip]) | answers())
     assert (lab.status().is_complete, "pve1" in open_(lab)) == (not counts, counts)
+
+
+def test_a_consent_without_restores_rules_out_no_vm_without_an_agent(lab: Lab) -> None:
+    """The consent that it must get for any restore asks for the copy's network too."""
+    lab.blocks |= {"consent": CONSENT | {"faults": ["power"]}, "backup": BACKUP}
+    (db,) = lab.status(guests={"vm:101": HaGuest("db", "pve1", False)}).of(Kind.GUEST)[:1]
+    assert db.state is State.MISSING
