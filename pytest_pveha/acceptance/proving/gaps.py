@@ -298,7 +298,7 @@ RESTORE_RULED_OUT: Final = GapCode("restore-ruled-out", _UNPROVABLE)
 BOOT_UNSEEN: Final = GapCode(
     "boot-unseen",
     _UNPROVABLE,
-    "It was restarted, but we couldn't see when it was ready.",
+    "We tested its node, but didn't see this guest boot.",
     "Give it a probe that reaches it, under `guests` in the inventory.",
 )
 NOT_SHUT_DOWN: Final = GapCode("not-shut-down", _UNPROVABLE)

@@ -54,14 +54,19 @@ class FirstArp:
             return True
         return False
 
-    def wait(self) -> None:
-        """Wait for the packet, and record when it came. Warn if none does: a healthy VM may have nothing to send."""
+    def wait(self) -> bool:
+        """Wait for the packet, record its time, and return whether it came.
+
+        Silence is only a warning, because a healthy VM may have nothing to send.
+        """
         try:
             wait_until(Condition(f"{self._sid} sends an ARP packet", lambda _: self._ask()), PATIENCE, self._observer)
         except (NotMet, CantTell):
             unheard = UNHEARD(self._sid)
             AuditLine(AUDIT, "no", unheard.text, (unheard,)).write_to(self._observer.write)
             self._observer.tell("", unheard.text)
+            return False
+        return True
 
     def _ask(self) -> Answer:
         asked = self._clock.now().mono

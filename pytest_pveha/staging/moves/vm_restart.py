@@ -28,8 +28,9 @@ def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[],
     may_go()
     ignored = ignored_by_ha(site, move.sid, move.source)
     first_arp = None if move.liveness.ways else FirstArp(changes.observer, move.sid, move.target)
-    # without ``ignored``, somebody has told HA otherwise since the decision
-    if ignored is None or (first_arp and not first_arp.listen(move.source)):
+    if ignored is None:  # somebody has told HA otherwise since the decision
+        return guarded_moves.move_all([move], leaving=True, may_go=may_go)
+    if first_arp and (guarded_moves.unheard or not first_arp.listen(move.source)):
         return guarded_moves.move_all([move], leaving=True, may_go=may_go)
     changes.open(ignored)
     heed_interrupt(site.clock)
@@ -44,8 +45,8 @@ def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[],
         return trouble
     release(site, ignored)
     changes.close(ignored)
-    if first_arp and move.sid not in guarded_moves.taken_over:
-        first_arp.wait()
+    if first_arp and move.sid not in guarded_moves.taken_over and not first_arp.wait():
+        guarded_moves.unheard.append(move.sid)
     guarded_moves.restarts.await_boots()
     mover = Mover(changes.observer, changes.dead_men, {move.sid: Goal()})
     mover.reach(f"HA manages {move.sid} again")

@@ -150,3 +150,18 @@ def test_a_vm_that_sends_no_arp_packet_gets_a_warning_and_no_time() -> None:
     night.empty()
     assert (responses(night), night.end()) == ([], [])
     assert (UNHEARD, "vm:110") in night.harm
+
+
+@pytest.mark.parametrize(("sends_arp", "restarts"), [(True, 2), (False, 1)])
+def test_a_second_vm_without_a_probe_restarts_only_if_we_have_heard_the_first(sends_arp: bool, restarts: int) -> None:
+    sids = ["vm:110", "vm:111"]
+    night = Night(
+        guest(110, ha=True, agent=False),
+        guest(111, ha=True, agent=False),
+        blocks={"consent": CONSENT | {"restart_once": sids}},
+        watched=[WatchedGuest(sid, "gold", None, (), process=True) for sid in sids],
+    )
+    night.sim.replace("guest_reachable", lambda reachable, vm, node: reachable and vm.sid not in sids)
+    night.sim.replace("sends_arp", lambda sends, vm: sends_arp)
+    night.empty()
+    assert (len(night.told("guest_process_stop")), len(night.told("guest_migrated"))) == (restarts, 2 - restarts)
