@@ -1,4 +1,4 @@
-"""Start and ask a Python program of ours that goes on running on a node."""
+"""Runs one of our Python programs in the background on a node, and fetches its reports."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pytest_pveha.handles.shell import quote
 
 @dataclass(frozen=True, slots=True)
 class WaitingProgram:
-    """It takes the verb ``start`` or ``report``, and a job in JSON. Both methods raise SiteError."""
+    """A program that takes ``start`` or ``report`` and a job in JSON. Its methods raise SiteError."""
 
     name: str
     text: str

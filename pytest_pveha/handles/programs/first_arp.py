@@ -1,11 +1,11 @@
 # pveha-first-arp 1
 """Wait for the first ARP packet that a booting VM sends: python3 - start|report JOB.
 
-Each job has ``name``, under which the waiting process is found. That of ``start`` also has ``nics``, the names that
-the VM's ports will get, and ``seconds``, after which the process ends. It only reads from those ports, and closes them
-at that packet. It sends nothing, stores no frame and writes no file.
+``start`` leaves a process behind that listens on the VM's ports (``nics``) until that packet comes. The process ends
+after ``seconds`` at the latest. It sends nothing, stores no frame and writes no file.
 
-``report`` prints the VM's address and the age of its packet, or an empty object.
+``report`` asks that process, and prints the VM's address and the age of its packet. Until then it prints an empty
+object. Both jobs need the same ``name``.
 """
 
 from __future__ import annotations

@@ -138,7 +138,7 @@ class Offers:
         return self._evacuations.assuming(planned.node, Allowance(frozenset(planned.for_memory), candidates))
 
     def _responding(self, evacuation: Evacuation) -> list[str]:
-        """Return the VMs that restart in this evacuation, and that we would see come back."""
+        """Return the VMs that this evacuation would restart. Leave out those whose boot we couldn't see."""
         liveness = in_parallel(
             evacuation.restarts, lambda sid: learn(self.observer, sid, evacuation.node, evacuation.moves[sid])
         )

@@ -71,7 +71,7 @@ class NamedGuests:
         return LiveMigration(moved.pop() if len(moved) == 1 else None)
 
     def spared_targets(self) -> Iterator[str]:
-        """Yield a sentence for each fault that would stop a production guest in a run that crashes none."""
+        """Warn of each fault that would stop a production guest, if the run must spare production."""
         production = self._inventory.production
         relocations = [move for move in self._calls("faults.guest_moved") if self._relocates(move)]
         for call in (*self._calls("faults.guest_killed"), *self._calls("faults.bridge_down"), *relocations):

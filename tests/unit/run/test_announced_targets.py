@@ -87,7 +87,7 @@ def test_a_service_that_resets_its_node_must_be_priced(fault, priced, count):
     "fault", [*SAMPLES, ServiceRestarted("n1", "corosync", 1), ServiceStopped("n1", "corosync", 1)]
 )
 def test_the_plan_empties_a_node_for_each_fault_that_reaches_its_guests(fault):
-    """The guard refuses such a fault while production runs there. A site-wide one is left out of such a run."""
+    """Otherwise the guard would refuse the fault. Runs that spare production skip faults that hit the whole site."""
     reach = fault.reach
     reaches_a_node = bool(reach.nodes | reach.guests.emptied) and not reach.site_wide
     footprint = footprint_of(
