@@ -25,6 +25,7 @@ SITES = {
     "cd5e6294": ("office", "pveha-demo"),
     "7ad88293": ("office", "pveha-demo"),
     "2cbc4469": ("office", "pveha-demo"),
+    "28d8127e": ("office", "pveha-demo"),
 }
 """The names of the site and of the cluster on which each release made its runs."""
 

@@ -49,16 +49,22 @@ PROVEN = {
         ("guest-restored", "vm:103"), ("osd-killed", "pve1"), ("osd-lost", "pve2"), ("partition", "pve1"),
         ("power-cut", "pve1"), ("power-cut", "pve2"), ("power-cut", "pve3"),
     },
+    "28d8127e": {
+        ("clean-reboot", "pve2"), ("guest-restored", "vm:101"), ("guest-restored", "vm:102"),
+        ("guest-restored", "vm:103"), ("guest-restored", "vm:104"), ("osd-killed", "pve1"), ("osd-lost", "pve2"),
+        ("partition", "pve2"), ("power-cut", "pve1"), ("power-cut", "pve2"), ("power-cut", "pve3"),
+    },
 }  # fmt: skip
 """What the oldest sealed run of each release proves."""
 PROVEN["2cbc4469"] = PROVEN["7ad88293"]
 ACCEPTED = {
     "24db915": 8, "072e436": 4, "db7284c": 6, "a6ed539": 7, "58f7dd6e": 9, "cd5e6294": 9, "7ad88293": 17,
-    "2cbc4469": 17,
+    "2cbc4469": 17, "28d8127e": 19,
 }  # fmt: skip
 """How many tests it accepted."""
 EVENTS = {
     "24db915": 0, "072e436": 2, "db7284c": 2, "a6ed539": 2, "58f7dd6e": 2, "cd5e6294": 2, "7ad88293": 4, "2cbc4469": 4,
+    "28d8127e": 4,
 }  # fmt: skip
 """How many events they shared."""
 
@@ -237,7 +243,7 @@ def test_a_sealed_run_is_shown_and_comes_due(shell: Shell, release: Path, sealed
     assert done.code == 0, done.err
     assert "Recovery after losing a node: " in done.lines[1]
     assert sealed_run.name in (sealed_run.parents[1] / "index.html").read_text(encoding="utf-8")
-    if release.name in ("7ad88293", "2cbc4469"):  # its run lacks nothing; see test_released_acceptances.py
+    if release.name in ("7ad88293", "2cbc4469", "28d8127e"):  # its run lacks nothing; see test_released_acceptances.py
         return
     due = shell.pveha("due", inventory, "--reports", sealed_run.parents[1])
     assert (due.code, due.lines[0].endswith("(SIMULATED)")) == (1, True), "it has a proof, and lacks others"

@@ -1,0 +1,45 @@
+"""What only users of 28d8127e have: records with sealed inputs, of which the second accepts a guest without proof."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+from releases import keep_proofs, unpack
+
+from tests.simulated.cli.commands.cli_kit import Shell
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Path:
+    return unpack(Path(__file__).with_name("28d8127e") / "run.tar.xz", tmp_path)
+
+
+def records_in(site: Path) -> list[Path]:
+    return sorted(site.glob("reports/office/acceptance/2*"))
+
+
+def test_both_records_are_verified(shell: Shell, site: Path) -> None:
+    assert len(records_in(site)) == 2
+    for record in records_in(site):
+        done = shell.pveha("verify", record, "--allowed-signers", "allowed_signers")
+        assert done.code == 0, done.out
+
+
+def test_the_run_counts_in_a_new_record_and_the_exception_lasts_its_year(shell: Shell, site: Path) -> None:
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
+    keep_proofs(site / "site.yml")
+    old = records_in(site)
+    done = shell.pveha("acceptance", "site.yml")
+    (new,) = set(records_in(site)) - set(old)
+    record = json.loads((new / "acceptance.json").read_bytes())
+    assert record["continues"]["folder"] == old[-1].name, done.out
+    rows = record["completeness"]["requirements"]
+    unproven = {row["id"]: row["state"] for row in rows if row["state"] != "proven"}
+    has_expired = datetime.fromisoformat(record["at"]) >= datetime(2028, 1, 4, tzinfo=UTC)
+    assert unproven == {"vm:104": "can't be proven here" if has_expired else "accepted without proof"}
