@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from pytest_pveha.acceptance.counting.expiry import EARLY
@@ -21,6 +22,15 @@ An older one is timed again while its node is emptied anyway, because it might e
 def timed_in(site: Evidence, sid: str) -> SourceRun | None:
     """Return the newest run that timed the guest's boot."""
     return next((run for run in reversed(site.runs) if sid in run.entry.times.boots), None)
+
+
+def lacked_alone(site: Evidence, sid: str) -> Sequence[str]:
+    """Return the services without which the guest's newest restored copy came up."""
+    for run in reversed(site.runs):
+        boot = run.entry.times.boots.get(sid)
+        if boot is not None and boot.lacked_alone is not None:
+            return () if site.is_another_guest(sid, run) else boot.lacked_alone
+    return ()
 
 
 def has_boot(site: Evidence, sid: str) -> bool:

@@ -192,9 +192,6 @@ def _retry_steps(status: AdvisedStatus, commands: NextCommands) -> Iterator[Next
         if proving_run.shutdowns:
             yield _with_wider_consent(proving_run.node, requirements, commands)
             continue
-        if proving_run.restarts:
-            yield _by_restart(requirements, commands)
-            continue
         if proving_run.restore:
             run = _restores({proving_run.restore: requirements})
         else:
@@ -203,16 +200,6 @@ def _retry_steps(status: AdvisedStatus, commands: NextCommands) -> Iterator[Next
             f"Remove what keeps {_names(requirements)} from being proven.", requirements[0].remedy, "Then run this"
         )
         yield _with_consent(status.evidence, replace(run, text=text), commands)
-
-
-def _by_restart(guests: Sequence[AdvisedRequirement], commands: NextCommands) -> NextStep:
-    """Return the step for the VMs whose copies lacked a service."""
-    options = ("--preset", purposes.ACCEPTANCE)
-    text = (
-        f"A service of {_names(guests)} didn't start in its restored copy. If it needs another machine, a restart can "
-        "prove the VM. The first command offers that if it is safe:"
-    )
-    return NextStep(text, (commands.plan(*options, "--consent"), commands.run(*options, "--if-due")))
 
 
 def _once_emptied(unproven: Sequence[AdvisedRequirement], commands: NextCommands) -> NextStep:

@@ -44,8 +44,6 @@ class ProvingRun:
     """The run has the readiness checks, and needs no consent."""
     shutdowns: bool = False
     """The run needs a consent that lets it shut guests down."""
-    restarts: bool = False
-    """The run needs a consent that lets it restart VMs, which the plan of the preset ``acceptance`` offers."""
     awaits_evacuation: bool = False
     """All that it lacks is that a node can be emptied. The preset ``acceptance`` sees for itself when one can."""
 
@@ -230,12 +228,10 @@ class _Runs:
                 run = self._timing(guest) or QUICK_RUN
             case gaps.MAY_MISS_RTO | gaps.BOOT_UNFINISHED:
                 run = self._timing(guest)
-            case gaps.RESTORE_RULED_OUT:
+            case gaps.RESTORE_RULED_OUT | gaps.COPY_LACKS_SERVICES:
                 run = ProvingRun(restore=guest.sid)
             case gaps.BOOT_UNSEEN:
                 run = ProvingRun(node=guest.present.node)
-            case gaps.COPY_LACKS_SERVICES if not guest.is_container:
-                run = ProvingRun(restarts=True)
             case gaps.NO_NODE_LEFT:
                 run = self._further_loss()
             case _:

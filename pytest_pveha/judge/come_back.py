@@ -101,7 +101,7 @@ class GuestRecovery:
             return InTime.NO
         if self.latest > rto or self._was_still_booting:
             return InTime.MAYBE
-        if self.boot is None or self.boot.missing or not self.failovers or self.doubt:
+        if self.boot is None or self.boot.missing or self.boot.lacked_alone or not self.failovers or self.doubt:
             return InTime.UNKNOWN
         return InTime.YES if self.boot.ended else InTime.ONLY_AGENT
 

@@ -70,7 +70,26 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
     for sid, services in _lost_by_restarts(facts).items():  # that counts even if the boot wasn't timed
         boot = boots.get(sid, Timed(high=0.0, run=facts.opened.run))
         boots[sid] = replace(boot, by=Timed.RESTART, services=services)
+    for sid, services in _offered_by_copies(facts).items():
+        if services.missing:  # that counts even if the copy's boot wasn't timed
+            boots.setdefault(sid, Timed(high=0.0, run=facts.opened.run, by=Timed.COPY, services=services))
+        if sid in boots:
+            boots[sid] = replace(boots[sid], lacked_alone=services.missing)
     return boots
+
+
+def _offered_by_copies(facts: RunFacts) -> dict[str, Services]:
+    """Return what each copy offered that we compared with its original. One that lacked a service outweighs others."""
+    offered: dict[str, Services] = {}
+    for test in facts.tests.values():
+        for line in test.boots:
+            if not line.of_copy or line.services is None:
+                continue
+            if line.services.missing:
+                offered[line.guest] = line.services
+            elif line.ended and line.services.compared:
+                offered.setdefault(line.guest, line.services)
+    return offered
 
 
 def _lost_by_restarts(facts: RunFacts) -> dict[str, Services]:
@@ -108,8 +127,12 @@ def _timings(facts: RunFacts, measure: Callable[[TestFacts], Iterator[tuple[str,
 
 def updated(old: RecoveryTimes, new: RecoveryTimes) -> RecoveryTimes:
     """Return the newest measurement of each thing."""
-    boots = {sid: _newest_boot(old.boots.get(sid), boot) for sid, boot in new.boots.items()}
-    return RecoveryTimes({**old.failovers, **new.failovers}, {**old.boots, **boots})
+    boots = dict(old.boots)
+    for sid, boot in new.boots.items():
+        earlier = old.boots.get(sid)
+        newest_with_copy = boot if earlier is None or boot.lacked_alone is not None else earlier
+        boots[sid] = replace(_newest_boot(earlier, boot), lacked_alone=newest_with_copy.lacked_alone)
+    return RecoveryTimes({**old.failovers, **new.failovers}, boots)
 
 
 def undamaged(facts: RunFacts) -> list[TestFacts]:
@@ -131,7 +154,7 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
         return _after_a_loss(old, new)
     if old is None or changed_settings(old.settings, new.settings):
         return new
-    if old.missing:  # that copy may only have lacked the other machines
+    if old.missing:  # that copy has timed nothing
         tells_more = new.services is not None or (new.by == Timed.RESTART and new.ended)
         return new if tells_more else old
     is_copy_after_restart = old.by == Timed.RESTART and new.by != Timed.RESTART
@@ -184,7 +207,7 @@ def _with_later_copy(restart: Timed, copy: Timed) -> Timed:
         return restart
     if _shows_more(copy, restart):
         return _completed(restart, copy)
-    if copy.missing:  # its services may need the other machines, which the restart had
+    if copy.missing:  # it has timed nothing
         return restart
 
     restart = replace(restart, settings=restart.settings or copy.settings)

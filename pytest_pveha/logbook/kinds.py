@@ -1162,6 +1162,9 @@ class Timed(Shape):
     """What it offered by ``high``; None if we saw none of its ports and units."""
     afterwards: Omitted[Services | None] = None
     """What it offered at the end of the test that restarted it, which says nothing about the time."""
+    lacked_alone: Omitted[Sequence[str] | None] = None
+    """What its newest restored copy didn't offer, which reaches no other machine; None if no copy was compared. A
+    restart beside its running neighbours doesn't change that."""
 
     @property
     def missing(self) -> list[str]:

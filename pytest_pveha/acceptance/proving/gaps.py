@@ -227,9 +227,8 @@ SERVICES_LOST: Final = GapCode(
 COPY_LACKS_SERVICES: Final = GapCode(
     "copy-lacks-services",
     _UNPROVABLE,
-    "Its restored copy came up without {missing:listed}. We can't tell whether that needs another machine.",
-    "Make sure that its services start at boot. If they need another machine, allow the restart that "
-    "`pveha plan --preset acceptance --consent` offers if it is safe.",
+    "Its restored copy came up without {missing:listed}. It may need another machine that fails with it.",
+    "Make sure that its services start at boot, and without other machines. Then back it up again.",
 )
 LACKS_MEMORY: Final = GapCode("lacks-memory", _UNPROVABLE)
 CLUSTER_UNREADY: Final = GapCode("cluster-unready", _MISSING, "Its proof counts again once the cluster is ready.")

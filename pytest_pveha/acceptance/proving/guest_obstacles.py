@@ -35,8 +35,6 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
     gap, timing = requirement.gap, BootTiming(guest, nodes.testable)
     if gap.code in (gaps.NEW_NEEDS, gaps.NEW_HARDWARE, gaps.LONGER_WAIT) and timing.is_by_restore:
         gap = replace(gap, lacks=Lack.BOOT)  # its copy tries what has changed, and no node goes down
-    elif gap.code is gaps.COPY_LACKS_SERVICES and timing.may_restart_now:
-        gap = timing.of_untimed(gaps.BOOT_UNTIMED())
     elif gap.code is gaps.NEEDS_UNSEEN and "hardware" in gap.fields["needs"] and timing.needs_copy_after_update:
         gap = replace(gap, lacks=Lack.BOOT)  # no trial covers its hardware, so its copy has shown that before
     elif gap.lacks is Lack.BOOT or (gap.lacks is Lack.FORECAST and not timing.has_boot_time):
@@ -96,14 +94,6 @@ class BootTiming:
         if migrates_live or self._node_test_timed_no_boot:
             return False
         return home in self.testable_nodes or home not in site.nodes
-
-    @property
-    def may_restart_now(self) -> bool:
-        """Whether a test of its node would restart it: it is a container, or may have got that permission since."""
-        if self.guest.is_container:
-            return self.is_by_node_test
-        timed_in = self.guest.boot_timed_in
-        return self._may_restart and timed_in is not None and self._may_be_timed_now(timed_in)
 
     def of_untimed(self, gap: ProofGap) -> ProofGap:
         """Return the gap of a guest whose boot must be timed, or the obstacle if no run can do that."""

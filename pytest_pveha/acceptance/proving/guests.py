@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from math import ceil
 
-from pytest_pveha.acceptance.boots import timed_in
+from pytest_pveha.acceptance.boots import lacked_alone, timed_in
 from pytest_pveha.acceptance.counting.expiry import OF_A_FAILOVER, OF_A_FORECAST
 from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
 from pytest_pveha.acceptance.model import Proof, Requirement
@@ -159,6 +159,8 @@ class Guest:
         if forecast.boot is not None and forecast.boot.missing:
             code = gaps.SERVICES_LOST if forecast.boot.by == Timed.RESTART else gaps.COPY_LACKS_SERVICES
             return code(missing=forecast.boot.missing)
+        if missing := lacked_alone(self.site, self.sid) or (forecast.boot and forecast.boot.lacked_alone):
+            return gaps.COPY_LACKS_SERVICES(missing=list(missing))
         rto = self.site.rtos.get(self.sid, forecast.rto)
         misses_new_rto = rto is not None and rto != forecast.rto and forecast.latest > rto
         # an outdated boot says nothing about a new RTO

@@ -239,6 +239,10 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     yield f"If the node restarts before HA has fenced it, guests may need up to {length(longest)}."
     if any(guest.boot.by != Timed.RESTART for guest in proven):
         yield "Copies were timed one at a time."
+    never_alone = [guest for guest in proven if guest.boot.by == Timed.RESTART and guest.boot.lacked_alone is None]
+    if never_alone:
+        names = listed([guest.name for guest in never_alone], _MOST_NAMED)
+        yield f"We saw {names} boot only while the other guests ran. A guest that needs another may take longer."
     seen_less = [guest.name for guest in proven if not guest.boot.shows_services]
     if seen_less:
         yield unseen_services(seen_less, len(proven), _MOST_NAMED)

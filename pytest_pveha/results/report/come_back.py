@@ -145,7 +145,7 @@ def _reasons(guest: Forecast) -> Iterator[str]:
     # ``shown`` maps each thing that it needs on its recovery nodes to the outcome of its trial
     if FAILED in guest.shown.values():
         yield "A trial failed on its recovery node."
-    if guest.boot and guest.boot.missing:
+    if guest.boot and (guest.boot.missing or guest.boot.lacked_alone):
         yield _missing(guest.boot)
     elif guest.in_time in _LATE:
         yield _LATE[guest.in_time]
@@ -212,9 +212,10 @@ def _ports(services: Services, boot: Timed) -> str:
 
 
 def _missing(boot: Timed) -> str:
-    if boot.by == Timed.RESTART:
+    if boot.by == Timed.RESTART and boot.missing:
         return f"It came back from our restart without {listed(boot.missing)}."
-    return f"Its restored copy came up without {listed(boot.missing)}, which may need another machine."
+    missing = boot.lacked_alone or boot.missing
+    return f"Its restored copy came up without {listed(missing)}, which may need another machine."
 
 
 def _filled(template: str, timed: Timed) -> str:

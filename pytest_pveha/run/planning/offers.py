@@ -100,8 +100,6 @@ class Offers:
         slowly_restored = {sid for sid in restored if self.pace.transfer(sid) >= LONG_RESTORE}
         if len(restored) == 1:  # the classic test needs one restore
             slowly_restored.clear()
-        # a service that didn't start in a copy may need the other machines
-        restored -= {sid for sid, boot in self.asked.history.times.boots.items() if boot.missing}
         untimed_vms = {guest.id for guest in self.inventory.model.ha_guests if GuestId.of(guest.id).is_vm}
         untimed_vms -= (restored - slowly_restored) | self.inventory.may_restart | self.inventory.asked_for.keep_running
         with_room = [evacuation for evacuation in self._with_all_shutdowns.values() if not evacuation.no_room]

@@ -80,18 +80,18 @@ def test_question_and_plan_count_every_test_that_the_run_may_give_to_the_node(tm
     assert length(60 * ceil(downtime / 60)) in offer.question
 
 
-@pytest.mark.parametrize(("closed", "offered"), [([], []), ([8080], [["vm:110"]])])
-def test_a_restart_is_offered_for_a_vm_whose_copy_lacked_a_service(tmp_path, closed, offered) -> None:
-    """That service may need another machine, so a further restore would show no more."""
+@pytest.mark.parametrize(("is_restored", "offered"), [(True, []), (False, [["vm:110"]])])
+def test_no_restart_is_offered_because_a_copy_lacked_a_service(tmp_path, is_restored, offered) -> None:
+    """That service may need another machine, so a restart beside its neighbours would prove nothing."""
     site = Moving(tmp_path, sized(110, 1, ha=True), *OTHERS)
     site.blocks["guests"] = [{"id": "vm:110", "tier": "gold"}]
     site.site = replace(site.site, guests=Guests([Guest("vm:110", "gold", None, (), agent=True)]))
-    boot = Timed(20, 41, by=Timed.COPY, ended=True, services=Services([22], compared=True, closed=closed))
+    boot = Timed(20, 41, by=Timed.COPY, ended=True, services=Services([22], compared=True, closed=[8080]))
     history = History(times=RecoveryTimes(boots={"vm:110": boot}))
     staging = Staging(emptied=(site.evacuations().assuming("pve1", Allowance()),))
     offers = replace(offers_for(site), asked=Plan("covering", [], history=history, staging=staging))
     restore: Any = SimpleNamespace(footprint=Footprint(targets={"guest": "vm:110"}, risk=Risk.RESTORE))
-    assert [list(offer.guests) for offer in offers.to_time_boots([restore]).offers] == offered
+    assert [list(offer.guests) for offer in offers.to_time_boots([restore] if is_restored else []).offers] == offered
 
 
 def test_no_room_is_offered_for_a_container_that_must_keep_running(tmp_path) -> None:

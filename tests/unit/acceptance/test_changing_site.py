@@ -126,14 +126,15 @@ def test_a_new_container_costs_no_power_cut_if_its_copy_can_time_its_boot(lab: L
     assert (found.only, found.nodes) == ([restore], [])
 
 
-def test_a_container_whose_copy_lacks_a_service_gets_the_test_of_its_node(lab: Lab) -> None:
+def test_a_container_whose_copy_lacks_a_service_needs_another_copy_and_no_power_cut(lab: Lab) -> None:
     lab.blocks["backup"] = BACKUP
     add_container(lab, instead_of_web=True)
     turns(lab, **answers(web={"guest": "ct:200", **UNTIMED}))
     services = {"ports": [22], "compared": True, "closed": [80]}
     boot = {"low": 20, "high": 20, "run": "r4", "by": "copy", "ended": True, "services": services}
     restored(lab, "ct:200", **answers(web={"guest": "ct:200", "boot": boot}))
-    assert commands(lab, guests={"ct:200": HaGuest("dns", "pve2")}) == [f"{QUICK} --node pve2"]
+    restore, accept = commands(lab, guests={"ct:200": HaGuest("dns", "pve2")})
+    assert ("test_restored_beside and ([ct:200])" in restore, accept.endswith("--accept dns")) == (True, True)
 
 
 @pytest.mark.parametrize(("boot", "command"), [({}, QUICK), (UNTIMED, f"{QUICK} --node pve2")])
@@ -243,11 +244,11 @@ def test_a_classic_test_applies_once_the_inventory_has_its_block(lab: Lab) -> No
     assert (open_(lab), commands(lab)) == ({"restore": State.MISSING}, [restore_of("vm:101")])
 
 
-def test_a_vm_whose_copy_lacks_a_service_is_sent_to_the_offer_of_its_restart(lab: Lab) -> None:
+def test_a_vm_whose_copy_lacks_a_service_needs_another_copy_and_no_restart(lab: Lab) -> None:
     lab.blocks["backup"] = BACKUP
     turns(lab, **answers(web=UNTIMED))
     services = {"ports": [22], "compared": True, "closed": [80]}
     boot = {"low": 20, "high": 20, "run": "r4", "by": "copy", "ended": True, "services": services}
     restored(lab, "vm:102", **answers(web={"boot": boot}))
-    offer, run, accept = commands(lab)
-    assert ("--preset acceptance --consent" in offer, "--if-due" in run, "--accept" in accept) == (True, True, True)
+    restore, accept = commands(lab)
+    assert ("test_restored_beside and ([vm:102])" in restore, "--accept" in accept) == (True, True)

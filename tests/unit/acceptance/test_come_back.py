@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes, Timed
+from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.logbook.kinds import BootLine, GuestOutlook, OutlookLine, RecoveryTimes, Services, Timed
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, QUESTION
 from pytest_pveha.terms.verdicts import COME_BACK
-from tests.support.journal_builder import Entry
+from tests.support.journal_builder import TEST, Entry
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_completeness import CONSENT
 
@@ -72,3 +73,12 @@ def test_an_update_ends_what_was_shown(lab: Lab) -> None:
     assert result(lab).startswith("not proven yet\nNo run saw its hardware, network and storage work")
     lab.run(test=None, pve={"pve1": "9.2.1"})
     assert result(lab).startswith("not proven yet\nIts last answer no longer counts. Updated since: ")
+
+
+def test_the_record_keeps_what_an_earlier_copy_has_lacked(lab: Lab) -> None:
+    """The verdicts of 0.7.0 have only the restart that followed."""
+    lacking = Services([22], compared=True, closed=[8080])
+    lab.run(more=(Entry("boot", BootLine("vm:102", True, 1, True, lacking).to_json(), TEST),))
+    lab.run(more=boots_in(20))
+    (guest,) = (needed for needed in lab.status().requirements if needed.id == "vm:102")
+    assert guest.gap == gaps.COPY_LACKS_SERVICES(missing=["port 8080"])

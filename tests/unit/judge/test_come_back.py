@@ -276,13 +276,46 @@ def test_the_row_names_the_ports_or_says_that_we_saw_less(services: Services | N
         pytest.param(offering(LACKING), offering(None), LACKING, id="a probe doesn't show the lost service"),
         pytest.param(offering(LACKING), offering(REDUCED, Timed.COPY), LACKING, id="nobody has repaired it"),
         pytest.param(offering(LACKING), offering(ALL, Timed.COPY), ALL, id="a copy shows the repair"),
-        pytest.param(offering(LACKING, Timed.COPY), offering(ALL), ALL, id="it needed another machine"),
+        pytest.param(offering(LACKING, Timed.COPY), offering(ALL), ALL, id="only a restart has timed them"),
         pytest.param(offering(ALL), offering(LACKING, Timed.COPY), ALL, id="a copy doesn't undo a restart"),
         pytest.param(offering(ALL), offering(LACKING), LACKING, id="a later restart does"),
     ],
 )
 def test_which_boot_tells_of_the_services(old: RecoveryTimes, new: RecoveryTimes, stays: Services) -> None:
     assert updated(old, new).boots[DB].services == stays
+
+
+def copy_offering(services: Services) -> RecoveryTimes:
+    line = Entry("boot", BootLine(DB, True, ns(400), True, services).to_json(), TEST)
+    return measured(gather(chained([*restore_of(DB), line])))
+
+
+@pytest.mark.parametrize(
+    ("runs", "lacked"),
+    [
+        pytest.param([LACKING, "restart"], ["port 5432"], id="a restart doesn't overrule the copy"),
+        pytest.param(["restart", LACKING], ["port 5432"], id="nor does an earlier one"),
+        pytest.param([LACKING, "loss", "restart"], ["port 5432"], id="nor one that repairs a loss"),
+        pytest.param([LACKING, Services([22])], ["port 5432"], id="nor a copy that we couldn't compare"),
+        pytest.param([LACKING, "restart", ALL], [], id="a whole copy does"),
+        pytest.param(["restart"], None, id="without a copy, we don't know"),
+    ],
+)
+def test_what_a_copy_has_lacked_stays_until_a_copy_offers_it(runs: list[Any], lacked: list[str] | None) -> None:
+    restarts = {"restart": offering(ALL), "loss": offering(LACKING)}
+    times = RecoveryTimes()
+    for run in runs:
+        times = updated(times, restarts[run] if isinstance(run, str) else copy_offering(run))
+    assert times.boots[DB].lacked_alone == lacked
+    assert outcome(journal(times, *SHOWN, rto=900))[:2] == ("accepted", "not shown" if lacked else "accepted")
+
+
+def test_a_restart_does_not_overrule_a_copy_of_the_same_run() -> None:
+    first, *rest = accepted_run()
+    copy = [*restore_of("vm:101"), Entry("boot", BootLine("vm:101", True, ns(400), True, LACKING).to_json())]
+    of_another_test = [replace(entry, test="suites/backup/test_restore.py::test_restored") for entry in copy]
+    boot = measured(gather(chained([first, *of_another_test, *rest]))).boots["vm:101"]
+    assert (boot.by, boot.lacked_alone) == (Timed.RESTART, ["port 5432"])
 
 
 UNIT = "postgresql.service"
