@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import StrEnum
 from functools import cache
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge import old_lines
 from pytest_pveha.judge.records import mapping, text
 from pytest_pveha.results.history import plain
-from pytest_pveha.terms.configuration import UNKNOWN
+from pytest_pveha.terms.configuration import UNKNOWN, Topic
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.ha_defaults import without_defaults
 from pytest_pveha.terms.pytest_ids import PACKAGE
@@ -53,21 +52,6 @@ class ListedTest(NamedTuple):
         return Finding.from_json(self.stored_finding)
 
 
-class Topic(StrEnum):
-    """A kind of setting that a proof can depend on. The value is its name for people."""
-
-    SHUTDOWN_POLICY = "HA's shutdown policy"
-    SCHEDULER = "HA's scheduler"
-    MIGRATION = "the datacenter option migration"
-    FENCING = "the datacenter option fencing"
-    WORKERS = "the datacenter option max_workers"
-    COROSYNC = "corosync.conf"
-    WATCHDOG = "the watchdog of"
-    CEPH = "ceph.conf"
-    CEPH_POOL = "the redundancy of Ceph's pool"
-    BACKUP_STORAGE = "the definition of storage"
-
-
 class Setting(NamedTuple):
     topic: Topic
     subject: str = ""
@@ -84,7 +68,7 @@ _OPTIONS: Final = {
     Topic.WORKERS: ("max_workers", ""),
 }
 """Topic → the datacenter option, and how its relevant parts begin."""
-_WATCHDOG_FILE: Final = "/etc/default/pve-ha-manager"
+_NODE_FILES: Final = {"/etc/default/pve-ha-manager": Topic.WATCHDOG, "/etc/network/interfaces": Topic.NETWORK}
 
 
 def settings_of(settings: Mapping[str, str], configuration: Mapping[str, Mapping[str, str]]) -> dict[Setting, str]:
@@ -102,10 +86,11 @@ def settings_of(settings: Mapping[str, str], configuration: Mapping[str, Mapping
     for part, items in configuration.items():
         if part in (Topic.COROSYNC, Topic.CEPH) and "" in items:  # the empty key has the digest of the whole file
             values[Setting(Topic(part))] = str(items[""])
-        elif part.startswith(NODE) and _WATCHDOG_FILE in items:
-            values[Setting(Topic.WATCHDOG, part.removeprefix(NODE))] = str(items[_WATCHDOG_FILE])
+        elif part.startswith(NODE):
+            for path in sorted(_NODE_FILES.keys() & items.keys()):
+                values[Setting(_NODE_FILES[path], part.removeprefix(NODE))] = str(items[path])
         elif part.startswith(POOL):
             values[Setting(Topic.CEPH_POOL, part.removeprefix(POOL))] = str(sorted(items.items()))
     for section, digest in configuration.get("storage.cfg", {}).items():
-        values[Setting(Topic.BACKUP_STORAGE, section.partition(": ")[2])] = str(digest)
+        values[Setting(Topic.STORAGE, section.partition(": ")[2])] = str(digest)
     return values

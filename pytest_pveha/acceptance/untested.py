@@ -12,48 +12,10 @@ from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.completeness import Kind
+from pytest_pveha.terms.fault_kinds import fault_kind
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import without_target
 
-FAULTS: Final = {
-    "bond-member-loss": "a lost bond member",
-    "bridge-down": "a guest's lost network",
-    "ceph-network-cut": "a lost Ceph network",
-    "clean-power-off": "a clean power-off",
-    "clean-reboot": "a clean reboot",
-    "daemon-killed": "a killed HA daemon",
-    "daemons-frozen": "a node that hangs",
-    "feed-cut": "a lost power feed",
-    "guest-killed": "a guest's crash",
-    "guest-moved": "a guest's move to each other node",
-    "guest-restored": "a restore from backup",
-    "isolation": "a node cut off from all networks",
-    "kernel-crash": "a kernel crash",
-    "link-loss": "a lost corosync link",
-    "mains-cut": "a pulled power cable",
-    "maintenance": "the maintenance mode",
-    "noout": "a failure while Ceph has noout",
-    "osd-killed": "a killed OSD",
-    "osd-lost": "a lost OSD",
-    "osd-noout": "an OSD that is down with noout",
-    "partition": "a cut of all corosync links",
-    "power-cut": "a power cut",
-    "power-cut-by-peer": "fencing by another node",
-    "qdevice-cut": "a cut between a node and the quorum device",
-    "qdevice-loss": "a lost quorum device",
-    "room-cut": "a cut between the rooms",
-    "room-power-cut": "a room's power cut",
-    "saturation": "a saturated network",
-    "service-restarted": "a restart of HA's services",
-    "slow-network": "a slow or lossy network",
-    "storage-cut": "a storage outage",
-    "storage-failover": "a storage controller's failover",
-    "storage-path-loss": "a lost storage path",
-    "switch-loss": "a failed switch",
-    "switch-pulled": "a disconnected switch",
-    "update": "a rolling update",
-}
-"""The kinds of fault in stored runs, which may be of any version."""
 _COMBINED: Final = {
     "combined/test_during_recovery.py": "a second failure during a recovery",
     "nodes/test_maintenance.py::test_loss_while_another_node_is_off": "a failure while another node is off",
@@ -68,8 +30,7 @@ def rows(record: Record) -> Iterator[list[str]]:
     """Yield failures that no run has proven, and for whom. Those with the same nodes or guests share a row."""
     faults_by_targets: dict[str, list[str]] = {}
     for row in record.never_proven:
-        fault = FAULTS.get(row.fault, row.fault.replace("-", " "))
-        faults_by_targets.setdefault(_whom(record, row.targets), []).append(fault)
+        faults_by_targets.setdefault(_whom(record, row.targets), []).append(fault_kind(row.fault).title)
     for path, fault in _COMBINED.items():
         was_tested = any(is_named(path, row.id) for row in record.results)
         if not was_tested and any(is_named(path, test.id) for test in record.never_tested):

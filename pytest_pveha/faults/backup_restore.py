@@ -17,7 +17,7 @@ from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
-from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
+from pytest_pveha.faults.verbs import Faults, FaultScenario, dry_run, verb
 from pytest_pveha.handles.backup import job_exclusions, neighbour, restored_guests
 from pytest_pveha.handles.backup.backups import LOCKED, NOT_OWNER, WRONG_KEY, Backup, Backups, Contents, StorageUsage
 from pytest_pveha.handles.backup.closed_network import connected_nics, leaks, links, port_of, removal_if_empty
@@ -386,6 +386,7 @@ def _number(sid: str) -> int:
 
 
 @verb
+@dry_run(GuestRestored.kind, of="guest", live=lambda test: test.marked("live_restore"))
 def guest_restored(
     faults: Faults, guest: Guest, *, live: bool = False, at_most: str = "12 h", connected: bool = False
 ) -> AbstractContextManager[RestoredCopy]:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
-from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
+from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb
 from pytest_pveha.handles.network import bonds
 from pytest_pveha.handles.network.bonds import Bond, Card, Member
 from pytest_pveha.handles.node import Node
@@ -125,3 +126,11 @@ class BondMemberLoss(Fault):
 def bond_member_loss(faults: Faults, node: Node, card: Card, *, at_most: str = "3 min") -> Broken:
     """Keep that card of a bond without a link."""
     return in_force(faults, BondMemberLoss(node.name, card.bond, card.name), [node.name], at_most, dies=False)
+
+
+@dry_run(BondMemberLoss.kind, of="node")
+def _each_member(faults: Faults, node: Node) -> ExitStack:
+    each = ExitStack()
+    for member in bonds.cards(node):
+        each.enter_context(bond_member_loss(faults, node, member))
+    return each

@@ -14,7 +14,7 @@ from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import CephLoss, Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import check_addresses, check_free, none_left, remove_rules
 from pytest_pveha.faults.prerequisites import Prerequisites
-from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
+from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon, osd_unit
 from pytest_pveha.handles.ceph.maps import OsdMap
@@ -327,6 +327,7 @@ class CephNetworkCut(Fault):
 
 
 @verb
+@dry_run(CephNetworkCut.kind, of="node", network=lambda test: test.params.get("network"))
 def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str = "15 min") -> Broken:
     """Keep the node cut off from the others on Ceph's ``cluster`` or ``public`` network.
 

@@ -25,7 +25,7 @@ from pytest_pveha.faults.resets import (
     reset_silent_node,
     takes_sysrq,
 )
-from pytest_pveha.faults.verbs import Broken, Faults, verb
+from pytest_pveha.faults.verbs import Broken, Faults, dry_run, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.handles.nodes.units import bare
@@ -151,6 +151,7 @@ class KernelCrash(Fault):
 
 
 @verb
+@dry_run(KernelCrash.kind, of="node")
 def kernel_crash(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Crash the node's kernel at the start."""
     restarts = watchdog.restarts_after_panic(victim) != 0
@@ -368,6 +369,7 @@ def daemon_frozen(faults: Faults, victim: Node, unit: str, *, at_most: str = "45
 
 
 @verb
+@dry_run(DaemonsFrozen.kind, DaemonKilled.kind, of="node")
 def hang(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Keep all daemons frozen by which the cluster hears of the node, unless it is reset. Its guests keep running."""
     running = tuple(unit for unit in HA_USERLAND if victim.units.active(unit))

@@ -12,7 +12,7 @@ from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.repairs import note_repair
-from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
+from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb
 from pytest_pveha.handles.cluster.ha_homes import failback_to_lift
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest import Guest
@@ -329,6 +329,7 @@ class BridgeDown(Fault):
 
 
 @verb
+@dry_run(BridgeDown.kind, of="guest")
 def bridge_down(faults: Faults, guest: Guest, *, at_most: str = "20 min") -> Broken:
     """Keep the guest without a network."""
     node = _home(faults.run.site, guest)

@@ -13,7 +13,7 @@ from pytest_pveha.faults.power_commands import TRIES, on_until_back, tried
 from pytest_pveha.faults.power_state import lacks_power, running_again
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_pdu
 from pytest_pveha.faults.repairs import note_repair
-from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
+from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.shell import quote
@@ -121,6 +121,7 @@ class MainsCut(Fault):
 
 
 @verb
+@dry_run(MainsCut.kind, "cord-pulled", of="node")
 def mains_cut(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Keep the node and its BMC without mains: by its PDU or, if it has none, by its operator."""
     if victim.pdu is None and victim.operator is not None:

@@ -18,7 +18,7 @@ from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.safety.own_quorum import without_quorum
-from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, verb
+from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, dry_run, verb
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.fence_path import NO_SUCH_TOOL
 from pytest_pveha.handles.guests.guest import Nodes
@@ -637,3 +637,8 @@ def is_address(text: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+@dry_run(LinkLoss.kind, of="node", link=lambda test: test.params.get("link"))
+def _link_of_one_node(faults: Faults, node: Node, link: str) -> Broken:
+    return link_loss(faults, faults.run.site.nodes.only(node), int(link))

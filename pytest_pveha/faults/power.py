@@ -24,7 +24,7 @@ from pytest_pveha.faults.power_state import (
     timing_the_loss,
 )
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
-from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
+from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb
 from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
@@ -150,6 +150,7 @@ class PowerCut(Fault):
 
 
 @verb
+@dry_run(PowerCut.kind, "power-cut-by-peer", "clean-power-off", "room-power-cut", "isolation", of="node")
 def power_cut(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Keep the node without power: by its BMC, PDU or operator. A node that has none of them is isolated instead."""
     kind = POWER_CUT[means_of(victim)]

@@ -39,7 +39,7 @@ from pytest_pveha.faults.power_commands import Spellings, on_until_back, switch_
 from pytest_pveha.faults.power_state import bmc_of, is_silent, moment_of_loss, running_again, timing_the_loss
 from pytest_pveha.faults.prerequisites import Device, Prerequisites, Switched, at_its_bmc, at_its_pdu
 from pytest_pveha.faults.rules import KNET
-from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, in_force, verb
+from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, dry_run, in_force, verb
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
@@ -575,6 +575,7 @@ class SwitchLoss(Fault):
 
 
 @verb
+@dry_run(SwitchLoss.kind, of="cluster", switch=lambda test: test.params.get("switch"))
 def switch_loss(faults: Faults, switch: str, *, at_most: str = "15 min") -> Broken:
     """Keep all traffic blocked that, by the inventory, passes over that switch alone."""
     make, nodes = filtered(faults.run, switch), faults.run.site.nodes

@@ -22,7 +22,7 @@ from pytest_pveha.faults.network import SOON, everybody
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.safety.ring_guard import RingGuard
 from pytest_pveha.faults.slow_network import STRAINED
-from pytest_pveha.faults.verbs import Broken, Faults, verb
+from pytest_pveha.faults.verbs import Broken, Faults, dry_run, verb
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import corosync, migration, ring_stats
 from pytest_pveha.handles.cluster.ring_stats import Timeouts
@@ -270,6 +270,9 @@ def _in_words(load: NicLoad) -> str:
 
 
 @verb
+@dry_run(
+    Saturation.kind, of="cluster", network=lambda test: "storage" if test.marked("storage_network") else "migration"
+)
 def saturation(faults: Faults, network: str) -> Broken:
     """Keep the ``migration`` network, or all ``storage`` networks, full.
 

@@ -18,7 +18,7 @@ from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.safety.ring_guard import RingGuard
-from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb
+from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, dry_run, verb
 from pytest_pveha.handles.cluster import corosync, ring_stats
 from pytest_pveha.handles.cluster.ring_stats import TICK, Stats, Timeouts
 from pytest_pveha.handles.guests.guest import Nodes
@@ -389,3 +389,9 @@ def _refusing() -> Iterator[None]:
 
 def _rule_out(why: str) -> NoReturn:
     raise RuledOut(f"corosync's network can't be slowed: {why}")
+
+
+@dry_run(SlowNetwork.kind, of="cluster", of_some_nodes=lambda test: bool(test.role) or "node" in test.params)
+def _slow_node_or_link(faults: Faults, *, of_some_nodes: bool) -> Broken:
+    nodes = faults.run.site.nodes
+    return slow_node(faults, next(iter(nodes))) if of_some_nodes else slow_link(faults, nodes)

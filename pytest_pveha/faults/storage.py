@@ -12,7 +12,7 @@ from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, 
 from pytest_pveha.faults.network import Partition, check_free, everybody, none_left, remove_rules
 from pytest_pveha.faults.news import News
 from pytest_pveha.faults.prerequisites import Prerequisites
-from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
+from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, dry_run, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, each_of, ignoring_errors, quote
 from pytest_pveha.handles.storage import multipath, storages
@@ -212,6 +212,7 @@ class StorageCut(Undone, Fault):
 
 
 @verb
+@dry_run(StorageCut.kind, of="disks")
 def storage_cut(faults: Faults, storage: Served, *, lasting: str = "30 s", node: Node | None = None) -> Broken:
     """Keep every node, or only that one, cut off from that storage for that long.
 

@@ -14,7 +14,7 @@ from pytest_pveha.faults.news import News
 from pytest_pveha.faults.operator_steps import owed, until_done
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.storage import LOOKED_AT, UNDO, Disks, Undone, beyond_consent, paths_now
-from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
+from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, dry_run, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage import multipath, storages, timed_reads
 from pytest_pveha.handles.storage.multipath import Path
@@ -109,6 +109,7 @@ class StoragePathLoss(Undone, Fault):
 
 
 @verb
+@dry_run(StoragePathLoss.kind, of="path")
 def storage_path_loss(
     faults: Faults, storage: Served, link: StorageLink, node: Node | None = None, *, lasting: str = "30 s"
 ) -> Broken:
@@ -291,6 +292,7 @@ class StorageFailover(Fault):
 
 
 @verb
+@dry_run(StorageFailover.kind, of="storage")
 def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min") -> Broken:
     """Keep the storage on its other controller or server, as ``storages.NAME.failover`` says.
 

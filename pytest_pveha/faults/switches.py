@@ -16,7 +16,7 @@ from pytest_pveha.faults.news import LINK_LOST, News
 from pytest_pveha.faults.operator_steps import owed, until_done
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rooms import carried_elsewhere, check_link_names, filtered, links_of, seen_to_fail
-from pytest_pveha.faults.verbs import Broken, Faults, verb
+from pytest_pveha.faults.verbs import Broken, Faults, dry_run, verb
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.inventory import parse_duration
@@ -266,6 +266,7 @@ class SwitchPulled(Fault):
 
 
 @verb
+@dry_run(SwitchPulled.kind, of="cluster", switch=lambda test: test.params.get("switch"))
 def switch_pulled(faults: Faults, switch: str, *, at_most: str = "20 min") -> Broken:
     """Keep that switch off the network, by the operator whom the inventory names.
 

@@ -1,10 +1,13 @@
-"""Verbs: functions beside the faults' classes that suites call as methods of the fixture ``faults``."""
+"""Verbs: functions beside the faults' classes that suites call as methods of the fixture ``faults``.
+
+A plan calls some of them in a dry run, to learn what they would refuse.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Hashable, Mapping
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Protocol, TypeVar
 
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.handles.guests.guest import Nodes
@@ -77,6 +80,50 @@ def verb(function: Verb) -> Verb:
         raise ValueError(f"{function.__module__}.{name}: there is a faults.{name} already")
     setattr(Faults, name, takes_handles(function))
     return function
+
+
+class PlannedTest(Protocol):
+    """What a dry run may ask about its test."""
+
+    @property
+    def params(self) -> Mapping[str, Any]:
+        """Its parameters, by name."""
+
+    @property
+    def role(self) -> str:
+        """The role of the nodes that it hits; empty if it has none."""
+
+    def marked(self, word: str) -> bool:
+        """Return whether its mark ``needs`` has that argument."""
+
+
+Target = Literal["cluster", "node", "guest", "storage", "disks", "path"]
+"""What a plan passes to a verb after ``faults``: nothing, a node, a guest or a storage. For ``disks`` and ``path`` the
+storage comes with the ``node`` that loses it, and for ``path`` with each ``link``."""
+
+
+class DryRun(NamedTuple):
+    """How a plan makes a fault as a test would, without injecting it."""
+
+    make: Callable[..., Any]
+    """Returns a context manager, as a verb does."""
+    of: Target
+    arguments: Mapping[str, Callable[[PlannedTest], Hashable]]
+    """Reads each further argument from the test. If one is None, the dry run is left out."""
+
+
+DRY_RUNS: Final[dict[str, DryRun]] = {}
+"""Kind of fault → its dry run. A fault without one refuses only for what may change until its turn."""
+
+
+def dry_run(*kinds: str, of: Target, **arguments: Callable[[PlannedTest], Hashable]) -> Callable[[Verb], Verb]:
+    """Register a verb, or a function that calls verbs, as the dry run of these kinds of fault."""
+
+    def register(make: Verb) -> Verb:
+        DRY_RUNS.update(dict.fromkeys(kinds, DryRun(make, of, arguments)))
+        return make
+
+    return register
 
 
 def in_force(faults: Faults, fault: Fault, victims: Collection[str], at_most: str, *, dies: bool = True) -> Broken:

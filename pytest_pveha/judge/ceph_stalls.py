@@ -18,9 +18,9 @@ from pytest_pveha.judge.measures.writes import STEP, lives_of, since_last_write
 from pytest_pveha.judge.records import SECOND, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.kinds import NEVER
+from pytest_pveha.terms.fault_kinds import Takes, fault_kind
 
 _CUT: Final = "ceph-network-cut"
-_TAKE_OSDS: Final = ("osd-killed", "osd-lost", _CUT)
 _STATUS_LAG: Final = 8 * SECOND
 """How late Ceph's status may show a change of a placement group."""
 
@@ -110,7 +110,7 @@ def _times_disturbed(test: TestFacts, sid: str) -> list[Span]:
 def _unmeasured(test: TestFacts) -> Iterator[WriteStall]:
     """Yield a stall for each fault that may have taken OSDs away, if no undisturbed canary wrote meanwhile."""
     for fault in test.injected_faults():
-        takes_osds = fault.proves in _TAKE_OSDS or not set(fault.down).isdisjoint(test.scene.nodes)
+        takes_osds = fault_kind(fault.proves).takes is Takes.OSDS or not set(fault.down).isdisjoint(test.scene.nodes)
         if takes_osds and not any(_wrote_during(test, sid, fault) for sid in scene.canaries_on_ceph(test)):
             yield _until_noticed(test, fault)
 

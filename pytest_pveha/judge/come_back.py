@@ -23,6 +23,7 @@ from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, NOTHING_UNDER_HA, QUESTION, SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
+from pytest_pveha.terms.fault_kinds import Takes, fault_kind
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.updates import UNPROVEN
@@ -181,7 +182,7 @@ def _doubts(facts: RunFacts, tests: Sequence[JudgedTest], guests: Collection[str
     for test in tests:
         faults = facts.tests[test.id].faults if test.id in facts.tests else []
         restored_guest = faults[-1].restores if faults else ""
-        is_failover = any(fault.proves in recovery_times.SUDDEN_LOSSES for fault in faults)
+        is_failover = any(fault_kind(fault.proves).takes is Takes.NODE for fault in faults)
         for finding in reversed(test.findings):
             if finding.level != "fail":
                 continue

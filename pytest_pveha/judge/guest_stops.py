@@ -20,6 +20,7 @@ from pytest_pveha.judge.records import PROCESSES, SECOND, FaultRecord, RunFacts,
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.judge.stored_verdict import GuestStops, StopCounts
 from pytest_pveha.logbook.kinds import NEVER, TaskRecord
+from pytest_pveha.terms.fault_kinds import fault_kind
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED, UNSEEN
@@ -31,8 +32,6 @@ from pytest_pveha.terms.updates import RESET
 CRASH, RESTART, MIGRATION = STOPS
 UNKNOWN: Final = "unknown"
 
-_SHUTDOWNS: Final = ("clean-reboot", "clean-power-off", "update")
-"""The kinds of fault in which a node shuts its guests down."""
 _WATCHDOG_EXPIRED: Final = "log-watchdog-expired"
 """The finding about that line of a node's journal."""
 _AGE_ERROR: Final = 2 * SECOND
@@ -196,7 +195,7 @@ def _how_it_ended(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_
 
 def _end_without_task(test: TestFacts, sid: str, node: str, end: Span, faults: Sequence[FaultRecord]) -> str:
     """Return how a process ended that no task explains. ``faults`` are those that were in force at its ``end``."""
-    node_was_shut_down = any(fault.proves in _SHUTDOWNS and node in fault.of for fault in faults)
+    node_was_shut_down = any(fault_kind(fault.proves).shuts_node_down and node in fault.of for fault in faults)
     ended_with_node = touches(end, [boot.span for boot in test.told(f"boots/{node}")])
     if node_was_shut_down:  # a shutdown stops guests cleanly, unless a reset cuts it short
         return UNKNOWN if ended_with_node and _was_reset(test, node) else RESTART

@@ -24,16 +24,13 @@ from pytest_pveha.logbook.kinds import NEVER, BootLine, GuestOutlook, RecoveryTi
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
+from pytest_pveha.terms.fault_kinds import Takes, fault_kind
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.ha_timers import QUICK_START
 from pytest_pveha.terms.tasks import STARTS
 
 NETWORK_WAIT: Final = 120.0
 """Seconds that a copy may lose because it lacks its network: the default of systemd-networkd-wait-online(8)."""
-
-SUDDEN_LOSSES: Final = frozenset({"power-cut", "mains-cut", "isolation", "partition", "kernel-crash"})
-_RESTARTS: Final = SUDDEN_LOSSES | {"guest-killed", "guest-moved", "clean-reboot", "clean-power-off", "maintenance"}
-"""Faults that leave a booting guest its storage and its network."""
 
 
 def measured(facts: RunFacts) -> RecoveryTimes:
@@ -256,7 +253,7 @@ def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
     Only a test with one fault that cost one node yields anything.
     """
     faults = [fault for fault in test.faults if not fault.trial]
-    if len(faults) != 1 or faults[0].proves not in SUDDEN_LOSSES:
+    if len(faults) != 1 or fault_kind(faults[0].proves).takes is not Takes.NODE:
         return
     effect = faults[0].bounds
     if effect is None:
@@ -278,7 +275,7 @@ def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
 
 def _boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tuple[str, Timed]]:
     """Yield the guest and its boot time for each cold start in the test, unless a fault may have hindered the boot."""
-    if any(fault.proves not in _RESTARTS for fault in test.faults):
+    if not all(fault_kind(fault.proves).times_boots for fault in test.faults):
         return
     main_fault = test.fault()
     has_effect = main_fault is not None and main_fault.bounds is not None  # an evacuation has no fault

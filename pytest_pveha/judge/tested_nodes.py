@@ -8,14 +8,13 @@ from typing import Final
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.coverage import CoveringTest
 from pytest_pveha.judge.records import RunFacts, TestFacts, mapping
+from pytest_pveha.terms.fault_kinds import fault_kind
 from pytest_pveha.terms.verdicts import UNCOUNTED, worst
 
 UNTESTED: Final = "not proven"
 
 NO_TURN: Final = "node passed over"
 """The id under which a verdict lists why a node wasn't chosen for tests."""
-
-_PLANNED: Final = ("clean-reboot", "clean-power-off", "update")
 
 
 def node_verdicts(tests: Sequence[CoveringTest], facts: RunFacts) -> dict[str, str]:
@@ -43,7 +42,7 @@ def _concerned(test: TestFacts, verdict: str) -> set[str]:
     for fault in test.faults:
         if fault.was_injected and not fault.trial:
             aimed_at.update(fault.down)
-            if fault.proves not in _PLANNED:
+            if not fault_kind(fault.proves).shuts_node_down:
                 lost_suddenly.update(fault.down)
     if verdict != "accepted":
         return aimed_at

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import StrEnum
 
 from pytest_pveha.terms.changes import Change
 from pytest_pveha.terms.digests import difference
@@ -24,6 +25,22 @@ RATIOS = "Ceph's full ratios"
 CRUSH_RULE = "crush_rule"
 FILES = "files"
 """The part that says that the cluster's files were read."""
+
+
+class Topic(StrEnum):
+    """A kind of setting that a proof can depend on. The value is its name for people."""
+
+    SHUTDOWN_POLICY = "HA's shutdown policy"
+    SCHEDULER = "HA's scheduler"
+    MIGRATION = "the datacenter option migration"
+    FENCING = "the datacenter option fencing"
+    WORKERS = "the datacenter option max_workers"
+    COROSYNC = "corosync.conf"
+    WATCHDOG = "the watchdog of"
+    NETWORK = "/etc/network/interfaces on"
+    CEPH = "ceph.conf"
+    CEPH_POOL = "the redundancy of Ceph's pool"
+    STORAGE = "the definition of storage"
 
 
 def is_of_file(change: Change) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 from functools import cache, cached_property
 from typing import Final
@@ -11,40 +11,21 @@ from pytest_pveha.acceptance.changes import Versions, is_older
 from pytest_pveha.acceptance.concessions import other_drills, tightened
 from pytest_pveha.acceptance.counting.newest_results import NewestResults
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
-from pytest_pveha.acceptance.stored import Setting, Topic
-from pytest_pveha.judge.recovery_times import SUDDEN_LOSSES
+from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.results.comparison.changes import digests_differ
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms.configuration import Topic
+from pytest_pveha.terms.fault_kinds import KINDS, fault_kind
 from pytest_pveha.terms.lists import in_order, listed
 from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.requests import GUESTS
 from pytest_pveha.terms.watched_packages import Proofs
 
 EARLY: Final = 0.9
 """The part of the interval after which a job renews a proof. A weekly job then renews a quarter's before it expires."""
-LOSSES: Final = SUDDEN_LOSSES.union(
-    ("power-cut-by-peer", "daemon-killed", "daemons-frozen", "service-stopped"),
-    ("room-cut", "room-power-cut", "feed-cut"),
-)
-"""The kinds of fault that can take a node down without warning."""
-OF_A_FAILOVER: Final = (Topic.COROSYNC, Topic.FENCING, Topic.WATCHDOG)
 OF_A_FORECAST: Final = (Topic.COROSYNC, Topic.FENCING, Topic.SCHEDULER, Topic.WORKERS)
-DEPENDS_ON: Final[Mapping[str, tuple[Topic, ...]]] = {
-    **dict.fromkeys(LOSSES, OF_A_FAILOVER),
-    **dict.fromkeys(("link-loss", "qdevice-loss"), (Topic.COROSYNC,)),
-    **dict.fromkeys(("clean-reboot", "clean-power-off"), (Topic.SHUTDOWN_POLICY, Topic.MIGRATION)),
-    **dict.fromkeys(("guest-moved", "maintenance"), (Topic.MIGRATION,)),
-    **dict.fromkeys(("osd-killed", "osd-lost", "ceph-network-cut"), (Topic.CEPH, Topic.CEPH_POOL)),
-    "guest-restored": (Topic.BACKUP_STORAGE,),
-}
-"""Kind of fault → the settings that its proof depends on."""
-_REOPENED_WITH: Final[Mapping[str, Proofs]] = {
-    **dict.fromkeys((*LOSSES, "link-loss", "qdevice-loss"), Proofs.FAILOVER),
-    **dict.fromkeys(("clean-reboot", "clean-power-off", "guest-moved", "maintenance"), Proofs.MIGRATION),
-    **dict.fromkeys(("osd-killed", "osd-lost"), Proofs.OSD),
-    "guest-restored": Proofs.RESTORE,
-}
-"""Kind of fault → the proofs whose packages its own proof depends on. Any other kind depends on all packages."""
+_OF_TARGETS: Final = (Topic.WATCHDOG, Topic.NETWORK, Topic.STORAGE)
 
 
 class FreshResults(NewestResults):
@@ -87,7 +68,7 @@ class FreshResults(NewestResults):
         # The flags say which packages' updates make it stale. A test without a fault goes stale like a failover.
         proofs = Proofs(0) if result.faults else Proofs.FAILOVER
         for fault in result.faults:
-            proofs |= _REOPENED_WITH.get(fault, Proofs.ALL)
+            proofs |= fault_kind(fault).packages
         return self._why_outdated(result.run, proofs) or self._why_terms_differ(result)
 
     def _why_terms_differ(self, result: Result) -> str:
@@ -195,17 +176,19 @@ class FreshResults(NewestResults):
     def depends_on(self, result: Result) -> list[Setting]:
         """Return the settings whose change makes this pass stale.
 
-        Of the watchdogs only those of its targets count, and of the storages only the inventory's backup storage.
+        Of the nodes' and storages' own settings, only its targets' count. A fault that isn't ours depends on all.
         """
-        topics = set[Topic]().union(*(DEPENDS_ON.get(fault, ()) for fault in result.faults))
-        backup = self.inventory.model.backup
+        if not result.faults <= KINDS.keys():
+            return list(result.run.settings)
+        topics = set[Topic]().union(*(KINDS[fault].settings for fault in result.faults))
+        subjects = set(result.targets)
+        if result.targets.isdisjoint(result.run.nodes):  # a switch or a storage serves all nodes
+            subjects |= result.run.nodes
+        if (backup := self.inventory.model.backup) and any(sid.startswith(GUESTS) for sid in result.targets):
+            subjects.add(backup.storage)  # a guest is restored from there
         settings = []
         for setting in result.run.settings:
-            if setting.topic is Topic.WATCHDOG and setting.subject not in result.targets:
-                continue
-            if setting.topic is Topic.BACKUP_STORAGE and (backup is None or setting.subject != backup.storage):
-                continue
-            if setting.topic in topics:
+            if setting.topic in topics and (setting.topic not in _OF_TARGETS or setting.subject in subjects):
                 settings.append(setting)
         return settings
 
@@ -226,4 +209,4 @@ class FreshResults(NewestResults):
 
 def is_loss(result: Result, node: str) -> bool:
     """Return whether the result is a pass whose fault took that node down without warning."""
-    return result.is_accepted and node in result.targets and not result.faults.isdisjoint(LOSSES)
+    return result.is_accepted and node in result.targets and any(fault_kind(name).loses_node for name in result.faults)

@@ -14,7 +14,7 @@ from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.proving.restores import restorable
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.acceptance.stored import Setting, Topic
+from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.inventory.power import controls, means_of
 from pytest_pveha.judge.caveats import Caveat
@@ -25,6 +25,7 @@ from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import refusals
 from pytest_pveha.terms.come_back import PROCESS_ONLY
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.configuration import Topic
 from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pytest_ids import without_target

@@ -13,7 +13,7 @@ from functools import cached_property
 from math import ceil
 
 from pytest_pveha.acceptance.boots import lacked_alone, timed_in
-from pytest_pveha.acceptance.counting.expiry import OF_A_FAILOVER, OF_A_FORECAST
+from pytest_pveha.acceptance.counting.expiry import OF_A_FORECAST
 from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
 from pytest_pveha.acceptance.model import Proof, Requirement
 from pytest_pveha.acceptance.proving import gaps
@@ -32,6 +32,7 @@ from pytest_pveha.results.report.values import Forecast, Outcome
 from pytest_pveha.results.report.words import as_sentence
 from pytest_pveha.terms.come_back import SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
+from pytest_pveha.terms.fault_kinds import OF_A_FAILOVER
 from pytest_pveha.terms.found_guests import WITHOUT_HA
 from pytest_pveha.terms.guest_id import GuestId
 

@@ -10,20 +10,12 @@ from typing import Final
 from pytest_pveha.results.report.one_screen import COLUMNS, Cut, with_short_lists
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.fault_kinds import KINDS
 from pytest_pveha.terms.price import DAMAGE, LIVE, WITHOUT_QUORUM
 from pytest_pveha.terms.production import MODES, empties_nodes
 from pytest_pveha.terms.run_plan import Cost, EmptiedNode, GuestPrice, PlanEntry, Price, RunPlan, Stalls
 
 HEADING: Final = "What happens to production at worst, if the cluster works as it should:"
-
-_SLOW: Final = "Guests may be slow while a test loads or slows down their network or storage."
-SIDE_EFFECTS: Final = {
-    **dict.fromkeys(("guest-restored", "saturation", "ceph-load", "slow-network"), _SLOW),
-    "storage-path-loss": "Disk writes may pause when a path to their storage is cut.",
-    "storage-failover": "A storage's failover pauses the writes of all its users, in any cluster.",
-    "storage-cut": "Disk writes hang while their storage is cut off.",
-}
-"""Kind of fault → what it does to guests that keep running, which the price doesn't count."""
 
 _SECOND_FAILURE: Final = "A failed test, or a second failure during a test, can take more guests down."
 _SITE_RESET: Final = (
@@ -225,7 +217,7 @@ def _side_effects(tests: Sequence[PlanEntry]) -> Iterator[str]:
         kinds.update(kind for kind in test.breaks if kind != "storage-cut" or not test.emptied)
     if any(test.site_reset for test in tests):
         yield _SITE_RESET
-    yield from dict.fromkeys(effect for kind, effect in SIDE_EFFECTS.items() if kind in kinds)
+    yield from dict.fromkeys(kind.side_effect for name, kind in KINDS.items() if name in kinds and kind.side_effect)
     if any(not test.only_restores for test in tests):
         yield _SECOND_FAILURE
 

@@ -2,26 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
-from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
 import pytest
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import NotMet, PreflightRefused, RuledOut, SiteError
-from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.faults.backup_restore import GuestRestored, guest_restored
 from pytest_pveha.faults.catalogue import Faults, by_kind
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.means import POWER_CUT
 from pytest_pveha.faults.rooms import FeedCut, RoomPowerCut
-from pytest_pveha.faults.verbs import Broken
+from pytest_pveha.faults.verbs import DRY_RUNS, Broken, Target
 from pytest_pveha.handles.guests.guest import Guest
-from pytest_pveha.handles.network import bonds
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.storage_server import Served, served
+from pytest_pveha.handles.storage.storage_server import served
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.judge.endings import REFUSED
 from pytest_pveha.observe.condition import Condition
@@ -31,119 +30,55 @@ from pytest_pveha.run.planning.equipment import Equipment
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.ruled_out import reason_of
 from pytest_pveha.scenario.site_nodes import SiteNodes
-from pytest_pveha.scenario.target_needs import Kind, disks_of_one_node, paths_of_one_node
+from pytest_pveha.scenario.target_needs import disks_of_one_node, paths_of_one_node
+from pytest_pveha.terms.fault_kinds import KINDS
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNUSABLE
 
 TAG = "pveha-plan-dry"
 """Has the form of a real tag. No node ever gets it."""
 
-Make = Callable[[Faults, str, Any], AbstractContextManager[object]]
+
+class _Question(NamedTuple):
+    """A dry run with all that it depends on."""
+
+    make: Callable[..., Any]
+    of: Target
+    target: str
+    arguments: tuple[tuple[str, Hashable], ...]
+    losing_node: str | None
+    """The one node that loses a storage or a path: its name, or empty for the busiest. None if all nodes do."""
+
+    def calls(self, faults: Faults) -> list[AbstractContextManager[object]]:
+        """Call the verb with the target's handles, and return what each call has returned."""
+        site, make = faults.run.site, partial(self.make, faults, **dict(self.arguments))
+        if self.of == "cluster":
+            return [make()]
+        if self.of == "node":
+            return [make(site.nodes[self.target])]
+        if self.of == "guest":
+            return [make(_guest(site, self.target))]
+        storage, nodes = served(site, self.target, lambda: site.clock.deadline(READ)), SiteNodes(site, site.nodes)
+        if self.of == "storage":
+            return [make(storage)]
+        node = None
+        if self.losing_node is not None:
+            node = nodes[self.losing_node] if self.losing_node else nodes.busiest_on(storage)
+        if self.of == "disks":
+            return [make(storage, node=node)]
+        return [make(storage, link=link, node=node) for link in nodes.links_to(storage, node)]
 
 
-@dataclass(frozen=True, slots=True)
-class FaultFactory:
-    """How a kind of fault is made."""
-
-    make: Make
-    """Calls the verb, given a target and the variant."""
-    of: Kind
-    """The kind of that target. A fault of the cluster needs the same of all nodes, and is asked only once."""
-    variant: Callable[[SuiteTest], object] = lambda test: ""
-    """Reads from the test's marks and parameters what else the verb takes; None if they don't tell."""
-
-
-def _on_node(verb: str) -> FaultFactory:
-    return FaultFactory(lambda faults, node, _: getattr(faults, verb)(faults.run.site.nodes[node]), "node")
-
-
-def _guest(faults: Faults, sid: str) -> Guest:
-    site = faults.run.site
+def _guest(site: Site, sid: str) -> Guest:
     if site.standby is not None:
         return Guest(sid, site.standby.guests[sid].tier, None, ())
     return site.guests[sid]
 
 
-def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
-    site = faults.run.site
-    return served(site, name, lambda: site.clock.deadline(READ)), SiteNodes(site, site.nodes)
-
-
-def _storage(faults: Faults, name: str, variant: tuple[bool, str]) -> Broken:
-    storage, nodes = _served(faults, name)
-    of_one_node, pinned = variant
-    node = nodes[pinned] if pinned else nodes.busiest_on(storage)
-    return faults.storage_cut(storage, node=node if of_one_node else None)
-
-
-def _paths(faults: Faults, name: str, of_one_node: bool) -> AbstractContextManager[object]:
-    storage, nodes = _served(faults, name)
-    each = ExitStack()
-    node = nodes.busiest_on(storage) if of_one_node else None
-    for link in nodes.links_to(storage, node):
-        each.enter_context(faults.storage_path_loss(storage, link, node))
-    return each
-
-
-def _bond_members(faults: Faults, name: str, _: object) -> AbstractContextManager[object]:
-    node, each = faults.run.site.nodes[name], ExitStack()
-    for member in bonds.cards(node):
-        each.enter_context(faults.bond_member_loss(node, member))
-    return each
-
-
-def _ceph_network(faults: Faults, node: str, network: str) -> Broken:
-    return faults.ceph_network_cut(faults.run.site.nodes[node], network)
-
-
-def _link(faults: Faults, node: str, link: str) -> Broken:
-    nodes = faults.run.site.nodes
-    return faults.link_loss(nodes.only(nodes[node]), int(link))
-
-
-def _slow(faults: Faults, _: str, of_some_nodes: bool) -> Broken:
-    nodes = faults.run.site.nodes
-    return faults.slow_node(next(iter(nodes))) if of_some_nodes else faults.slow_link(nodes)
-
-
-def _parameter(name: str) -> Callable[[SuiteTest], object]:
-    return lambda test: test.params.get(name)
-
-
-MAKERS: Mapping[str, FaultFactory] = {
-    "guest-restored": FaultFactory(
-        lambda faults, sid, live: faults.guest_restored(_guest(faults, sid), live=live),
-        "guest",
-        lambda test: test.marked("live_restore"),
-    ),
-    "bridge-down": FaultFactory(lambda faults, sid, _: faults.bridge_down(_guest(faults, sid)), "guest"),
-    "storage-cut": FaultFactory(_storage, "storage", lambda test: (disks_of_one_node in test.needs, test.pin.node)),
-    "storage-path-loss": FaultFactory(_paths, "storage", lambda test: paths_of_one_node in test.needs),
-    "storage-failover": FaultFactory(
-        lambda faults, name, _: faults.storage_failover(_served(faults, name)[0]), "storage"
-    ),
-    "slow-network": FaultFactory(_slow, "cluster", lambda test: bool(test.role) or "node" in test.params),
-    "saturation": FaultFactory(
-        lambda faults, _, network: faults.saturation(network),
-        "cluster",
-        lambda test: "storage" if test.marked("storage_network") else "migration",
-    ),
-    "switch-pulled": FaultFactory(
-        lambda faults, _, switch: faults.switch_pulled(switch), "cluster", _parameter("switch")
-    ),
-    "switch-loss": FaultFactory(lambda faults, _, switch: faults.switch_loss(switch), "cluster", _parameter("switch")),
-    "bond-member-loss": FaultFactory(_bond_members, "node"),
-    "ceph-network-cut": FaultFactory(_ceph_network, "node", _parameter("network")),
-    "link-loss": FaultFactory(_link, "node", _parameter("link")),
-    **dict.fromkeys(
-        ("power-cut", "power-cut-by-peer", "clean-power-off", "room-power-cut", "isolation"), _on_node("power_cut")
-    ),
-    **dict.fromkeys(("mains-cut", "cord-pulled"), _on_node("mains_cut")),
-    "kernel-crash": _on_node("kernel_crash"),
-    **dict.fromkeys(("daemons-frozen", "daemon-killed"), _on_node("hang")),  # they need the same of a node
-}
-"""Kind of fault → how it is made. Of a test's faults the first one here counts. Other faults refuse only for what may
-change until their turn."""
+def _losing_node(test: SuiteTest, of: Target) -> str | None:
+    if of == "disks" and disks_of_one_node in test.needs:
+        return test.pin.node
+    return "" if of == "path" and paths_of_one_node in test.needs else None
 
 
 def _injected_on(node: Node, test: SuiteTest) -> list[str]:
@@ -187,7 +122,7 @@ class Preflights:
         self._observer = observer
         self._objections = objections
         self._equipment = Equipment(observer.site)
-        self._found: dict[tuple[Make, str, object], tuple[Finding, ...]] = {}
+        self._found: dict[_Question, tuple[Finding, ...]] = {}
         self._hardware_in_backups: dict[str, Mapping[str, str]] = {}
 
     def refusals(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
@@ -211,19 +146,19 @@ class Preflights:
 
     def _dry_run_refusals(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
         """Return what the dry run of the test's fault has against that target. Each such question is asked once."""
-        maker = next((maker for kind, maker in MAKERS.items() if kind in test.footprint.kinds), None)
-        if maker is None or not self._is_of_kind(target, maker.of, test):
+        dry_run = next((DRY_RUNS[kind] for kind in KINDS if kind in test.footprint.kinds and kind in DRY_RUNS), None)
+        if dry_run is None or not self._is_of_kind(target, dry_run.of, test):
             return ()
-        variant = maker.variant(test)
-        if variant is None:
+        arguments = {name: read(test) for name, read in dry_run.arguments.items()}
+        if None in arguments.values():
             return ()
-        subject = "" if maker.of == "cluster" else target
-        question = (maker.make, subject, variant)
+        subject = "" if dry_run.of == "cluster" else target  # it needs the same of all nodes, and is asked only once
+        question = _Question(dry_run.make, dry_run.of, subject, (*arguments.items(),), _losing_node(test, dry_run.of))
         if question not in self._found:
-            self._found[question] = tuple(self._dry_run(*question))
+            self._found[question] = tuple(self._dry_run(question))
         return self._found[question]
 
-    def _is_of_kind(self, target: str, kind: Kind, test: SuiteTest) -> bool:
+    def _is_of_kind(self, target: str, kind: Target, test: SuiteTest) -> bool:
         site = self._observer.site
         if kind == "guest":
             return target in (site.guests if site.standby is None else site.standby.guests)
@@ -231,12 +166,12 @@ class Preflights:
             return target in site.nodes
         return kind == "cluster" or target == test.params.get("served")
 
-    def _dry_run(self, make: Make, target: str, variant: object) -> Iterator[Finding]:
+    def _dry_run(self, question: _Question) -> Iterator[Finding]:
         """Build the faults without injecting them, and yield their refusals. Also notes a backup's boot settings."""
         try:
-            for fault in self._faults(make, target, variant):
+            for fault in self._faults(question):
                 if isinstance(fault, GuestRestored):
-                    self._hardware_in_backups[target] = dict(fault.boot_settings)
+                    self._hardware_in_backups[question.target] = dict(fault.boot_settings)
                 # only the fault knows the backup, its size and its storage, or the guests that hang with a storage
                 if fault.reach.restoring is not None or fault.reach.guests.hung:
                     yield from self._objections(fault.reach)
@@ -248,7 +183,7 @@ class Preflights:
         except (SiteError, NotMet, pytest.skip.Exception):  # the readiness checks, or the test, say why
             return
 
-    def _faults(self, make: Make, target: str, variant: object) -> list[Fault]:
+    def _faults(self, question: _Question) -> list[Fault]:
         """Return the faults that the test would inject.
 
         A plan asks about each restore twice: when it selects, and when it decides. Only the test guests differ then,
@@ -257,9 +192,9 @@ class Preflights:
 
         def build() -> list[Fault]:
             dry = _DryRun(self._observer)
-            with make(Faults(dry), target, variant):
+            with ExitStack() as in_force:
+                for call in question.calls(Faults(dry)):
+                    in_force.enter_context(call)
                 return dry.faults
 
-        if make is MAKERS[GuestRestored.kind].make:
-            return once_per_plan((make, target, variant), build)
-        return build()
+        return once_per_plan(question, build) if question.make is guest_restored else build()

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.terms.pytest_ids import without_file, without_target
-
-POWER = frozenset({"power-cut", "power-cut-by-peer"})
-"""Kinds of fault after which a node has lost power."""
 
 EVENT = "power_loss"
 """The event that hits the nodes that no other test takes the power from."""
@@ -48,6 +46,7 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
         nodes: how many the site has. One of them is CRM master, and has a power loss of its own.
         busy: returns how many of them run HA guests; it may ask the site. The others have a test of their own.
     """
+    by_bmc = {kind for kind, fault in by_kind().items() if fault.means == "bmc"}
     power_losses: list[tuple[SuiteTest, int]] = []
     other_cuts = set()
     for test in tests:
@@ -57,7 +56,7 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
         if _judges_event(test):
             power_losses.append((test, int(victim.removeprefix("other-"))))
         # riskier tests follow the master's loss, when the node that is left may have become master
-        elif test.footprint.risk is Risk.NODE and POWER & test.footprint.kinds:
+        elif test.footprint.risk is Risk.NODE and by_bmc & test.footprint.kinds:
             other_cuts.add(test.id)
     # one for each node besides the master that no other test cuts off
     needed = max(1, nodes - 1 - len(other_cuts))

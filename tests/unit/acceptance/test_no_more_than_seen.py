@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -18,7 +17,6 @@ from pytest_pveha.judge.stored_tests import Phase
 from pytest_pveha.logbook.kinds import RecordedConsent, Timed
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.opening import recorded_consent
-from pytest_pveha.run.plan import proves
 from pytest_pveha.terms.finding import Code
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
 from tests.unit.acceptance.test_completeness import CONSENT, answers
@@ -169,11 +167,3 @@ def test_a_backup_trial_on_one_node_says_nothing_of_the_others(lab: Lab, trials:
     results = [ResultRow(f"backup_trial[{nodes}]", Outcome.ACCEPTED, "") for nodes in trials]
     rows = untested.rows(replace(lab.combined(), results=results))
     assert any("The backup trial took one node." in failure for failure, _ in rows) == is_named
-
-
-def test_each_fault_of_the_suites_has_plain_words() -> None:
-    suites = Path(__file__).parents[3] / "suites"
-    marks = re.findall(r"breaks=\(([^)]*)\)", "".join(path.read_text() for path in suites.rglob("test_*.py")))
-    kinds = {proves(kind)[0] for kind in re.findall(r'"([a-z-]+)"', " ".join(marks))}
-    assert len(kinds) > 25
-    assert kinds - untested.FAULTS.keys() == set()

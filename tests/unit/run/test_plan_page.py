@@ -10,10 +10,11 @@ import pytest
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.results.report.one_screen import ROWS, with_short_lists
 from pytest_pveha.results.report.plan import PlanPage
-from pytest_pveha.results.report.price import HEADING, SIDE_EFFECTS
+from pytest_pveha.results.report.price import HEADING
 from pytest_pveha.run.plan import canonical, parse
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.limits import SLOW_RESTORE
+from pytest_pveha.terms.fault_kinds import KINDS
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.price import DAMAGE, STOPS
 from pytest_pveha.terms.run_plan import Gap, RunPlan
@@ -70,7 +71,8 @@ def test_a_night_for_40_guests_fits_one_screen_with_all_its_harm(guests: list[An
     assert max(map(len, rows)) <= 80
     assert (rows[0], rows[-1]) == (HEADING, "next: pveha run")
     production = " ".join(" ".join(rows[: rows.index("")]).split())
-    harm = [*going_down, *SIDE_EFFECTS.values(), "SHUT DOWN", "45 s", *(f"risk {number}" for number in range(5))]
+    side_effects = [kind.side_effect for kind in KINDS.values() if kind.side_effect]
+    harm = [*going_down, *side_effects, "SHUT DOWN", "45 s", *(f"risk {number}" for number in range(5))]
     assert [words for words in harm if words not in production] == []
     assert (DAMAGE in production) is (guests is CRASHED)
 
@@ -118,10 +120,6 @@ def test_a_plan_whose_estimate_exceeds_a_limit_does_not_say_that_it_foresees_not
     slow = SLOW_RESTORE("vm:101", seconds=7200, key="objectives.restore_rto", limit=3600)
     calm, warned = (" ".join(PlanPage(planned, "", exceeded_limits=found).lines()) for found in ([], [slow]))
     assert ("foresee" in calm, "foresee" in warned, slow.text in warned) == (True, False, True)
-
-
-def test_side_effects_belong_to_faults_that_exist() -> None:
-    assert SIDE_EFFECTS.keys() <= by_kind().keys()
 
 
 def test_only_long_lists_of_guests_are_shortened() -> None:
