@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 import pytest
@@ -15,6 +16,15 @@ from pytest_pveha.staging.moves.first_arp import PROGRAM
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs("busybox")]
 
 NAME, ADDRESS = "pveha-arp-test", "192.0.2.7"
+OFFER = f"""
+import socket
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+server.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"vmbr0")
+server.bind(("", 67))
+server.sendto(bytes([2, 1, 6]).ljust(16, bytes(1)) + socket.inet_aton("{ADDRESS}") + bytes(220), ("255.255.255.255", 68))
+"""
+"""Offers the VM's address by DHCP."""
 
 
 @pytest.fixture
@@ -50,8 +60,15 @@ def test_only_the_vms_own_packet_counts_and_nothing_is_read_after_it(node: Playe
     assert tool("ss", "-0", "-H", within=node.space) == ""
 
 
+def test_a_static_address_counts_after_a_network_boot_that_got_no_address(node: Played) -> None:
+    request_lease(node, "PXEClient:Arch:00007")
+    ask_for(NODE, node.copy)
+    assert report(node)["address"] == ADDRESS
+
+
 def test_firmware_that_boots_from_the_network_is_no_sign_of_life(node: Played) -> None:
     request_lease(node, "PXEClient:Arch:00007")
+    tool(sys.executable, "-c", OFFER, within=node.space)
     ask_for(NODE, node.copy)
     assert report(node) == {}
     request_lease(node, "MSFT 5.0")

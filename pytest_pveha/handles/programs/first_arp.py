@@ -22,8 +22,12 @@ from typing import Any
 
 ALL_TYPES, IPV4, ARP, UDP = 0x0003, 0x0800, 0x0806, 17
 TO_DHCP_SERVER = struct.pack("!HH", 68, 67)
+TO_DHCP_CLIENT = struct.pack("!HH", 67, 68)
 FIRMWARE = (b"PXEClient", b"HTTPClient")
 """How the DHCP vendor class of a network boot begins (RFC 4578, RFC 5970)."""
+NETWORK_BOOT = 60.0
+"""Seconds after the firmware's last DHCP request from which a question with its address is taken for the system's."""
+ARP_REQUEST = b"\0\1"
 TICK = 0.1
 LINGERS = 30.0
 """Seconds for which the process stays once it has reported the packet, in case that report is lost."""
@@ -33,8 +37,10 @@ class Listener:
     def __init__(self, nics: list[str]) -> None:
         self.missing = set(nics)
         self.ports: list[socket.socket] = []
-        self.boots_from_network = False
-        """Whether the last DHCP request was the firmware's, which sends ARP packets too."""
+        self.firmware_asked_at: float | None = None
+        """When the firmware last asked for an address; None if it never did, or if the system has asked since."""
+        self.offered: set[bytes] = set()
+        """The addresses that the firmware may have. It sends ARP packets too."""
         self.address, self.heard_at = "", 0.0
 
     def open_new_ports(self) -> None:
@@ -50,15 +56,23 @@ class Listener:
 
     def receive(self, port: socket.socket) -> None:
         data, (_, kind, direction, *_) = port.recvfrom(2048)
+        datagram = data[(data[0] & 15) * 4 :] if kind == IPV4 and data[9] == UDP else b""
         if direction == socket.PACKET_OUTGOING:
-            return
-        if kind == IPV4 and data[9] == UDP and data[(data[0] & 15) * 4 :].startswith(TO_DHCP_SERVER):
-            self.boots_from_network = any(vendor in data for vendor in FIRMWARE)
-        elif kind == ARP and any(data[14:18]) and not self.boots_from_network:
+            if datagram.startswith(TO_DHCP_CLIENT) and self.firmware_asked_at is not None:
+                self.offered.add(datagram[24:28])  # yiaddr (RFC 2131)
+        elif datagram.startswith(TO_DHCP_SERVER):
+            self.firmware_asked_at = time.monotonic() if any(vendor in data for vendor in FIRMWARE) else None
+        elif kind == ARP and any(data[14:18]) and not self.may_be_firmware(data):
             self.address, self.heard_at = socket.inet_ntoa(data[14:18]), time.monotonic()
             self.missing.clear()
             while self.ports:
                 self.ports.pop().close()
+
+    def may_be_firmware(self, arp: bytes) -> bool:
+        """A system with a static address sends no DHCP request, and may have the address that its firmware got."""
+        if self.firmware_asked_at is None or arp[14:18] not in self.offered:
+            return False
+        return arp[6:8] != ARP_REQUEST or time.monotonic() - self.firmware_asked_at < NETWORK_BOOT
 
     def report(self) -> dict[str, Any]:
         return {"address": self.address, "age": time.monotonic() - self.heard_at} if self.address else {}
