@@ -174,6 +174,8 @@ def site_afterwards(run: Run, verdict: Verdict) -> Styled:
         return Styled(
             f"We can't tell whether the cluster is healed, because the run couldn't confirm it.{advice}", "red"
         )
+    if verdict.may_have_left_down:
+        return Styled("Nothing is left to undo, but not every guest is back as it was.", "red")
     checked = "The run has read the nodes and guests again, and they are as it found them"
     checked += ", apart from what others have changed." if verdict.left.by_others else "."
     if any(line.kind == FaultInject.KIND for line in lines):

@@ -12,17 +12,21 @@ from pytest_pveha.logbook.kinds import (
     ChangeLine,
     FaultClose,
     FaultHealed,
+    OfferLine,
     RunClose,
     SnapshotLine,
     TestClose,
     TestOpen,
     Trial,
 )
+from pytest_pveha.logbook.open_runs import left_down
 
 CRASHED: Final = "crashed"
 """The ``exit_reason`` of a run whose journal a heal has closed."""
 
-_RESULTS_OF_A_HEAL: Final = tuple(model.KIND for model in (FaultHealed, FaultClose, ChangeLine, SnapshotLine, RunClose))
+_RESULTS_OF_A_HEAL: Final = tuple(
+    model.KIND for model in (FaultHealed, FaultClose, ChangeLine, OfferLine, SnapshotLine, RunClose)
+)
 
 
 def is_by_healer(line: Line) -> bool:
@@ -50,7 +54,7 @@ def lines_that_count(lines: Sequence[Line]) -> Sequence[Line]:
     kept_lines = _without_unfinished_passes(of_the_run, unchecked_tests)
     for line in filter(is_by_healer, lines):
         at_the_crash = replace(line, mono=crash.mono, utc=crash.utc, test=None)
-        if line.kind in _RESULTS_OF_A_HEAL:
+        if line.kind in _RESULTS_OF_A_HEAL or left_down([line]):
             kept_lines.append(at_the_crash)
         elif line.kind == AuditLine.KIND:
             kept_lines += _as_return_step(at_the_crash)

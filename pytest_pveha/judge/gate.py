@@ -101,6 +101,7 @@ def judge_end(facts: RunFacts, earlier: Sequence[JudgedTest], levels: Levels) ->
             check = GateCheck("ready", _END_TITLE, ready.answer, ready.saw, findings=ready.findings)
             findings += recorded.of_check(check)
         findings = levels.of([*findings, *facts.left.findings])
+    findings += levels.of(facts.left_down)
 
     verdicts = {test.verdict for test in earlier if test.verdict not in UNCOUNTED}
     if "dirty" not in verdicts:  # otherwise a test has already reported that

@@ -39,7 +39,7 @@ from pytest_pveha.logbook.kinds import (
     Took,
     WatchLine,
 )
-from pytest_pveha.logbook.open_runs import open_changes
+from pytest_pveha.logbook.open_runs import left_down, open_changes
 
 _COUNT_IF_DAMAGED: Final = (kinds.TestOpen, kinds.EventLine, ExpectLine, ClaimLine, AuditLine, TestClose, SceneLine)
 """The readable rest of such a line may still fail its test. Nothing is measured from a damaged observation."""
@@ -69,6 +69,7 @@ def gather(lines: Sequence[Line]) -> RunFacts:
         facts.first = lines[0]
         facts.last = lines[-1]
     _add_changes(facts, lines)
+    _add_restarts(facts, lines)
     faults_by_name: dict[str, FaultRecord] = {}
     open_moves: dict[str, tuple[str, str]] = {}  # id of an open move → its guest, and that guest's own node
     for line in lines:
@@ -104,6 +105,14 @@ def _add_changes(facts: RunFacts, lines: Sequence[Line]) -> None:
     for _, note in of_kind(lines, kinds.Note):
         if note.unhealed:
             facts.unhealed.append(note.text)
+
+
+def _add_restarts(facts: RunFacts, lines: Sequence[Line]) -> None:
+    """Store what restarted guests have lost, even if no test has seen it."""
+    facts.left_down = left_down(line for line in lines if not line.test)
+    for _, offer in of_kind(lines, kinds.OfferLine):
+        if offer.lost is not None and offer.lost.missing:
+            facts.lost_services.setdefault(offer.guest, offer.lost)
 
 
 def _track_move(open_moves: dict[str, tuple[str, str]], change: kinds.ChangeLine) -> None:
@@ -320,6 +329,8 @@ def _add_observation(test: TestFacts, data: LineData) -> bool:
             test.rings.append(data)
         case kinds.BootLine():
             test.boots.append(data)
+        case kinds.OfferLine():
+            test.offers.append(data)
         case kinds.NicLoad():
             test.nic_loads.append(data)
         case kinds.LoadLine():

@@ -241,6 +241,7 @@ class TestFacts:
     echoes: list[Echo] = field(default_factory=list)
     rings: list[kinds.RingLine] = field(default_factory=list)
     boots: list[kinds.BootLine] = field(default_factory=list)
+    offers: list[kinds.OfferLine] = field(default_factory=list)
     nic_loads: list[kinds.NicLoad] = field(default_factory=list)
     asks: dict[str, int] = field(default_factory=dict)
     """Step that people were asked to do → when they were asked (mono ns)."""
@@ -410,6 +411,10 @@ class RunFacts:
     standstills: list[kinds.Standstill] = field(default_factory=list)
     unhealed: list[str] = field(default_factory=list)
     """The message of each healing that has failed outside a test."""
+    left_down: list[Finding] = field(default_factory=list)
+    """The warnings about restarted guests that were compared outside a test."""
+    lost_services: dict[str, kinds.Services] = field(default_factory=dict)
+    """Guest → what it offered when it first came back without a service, also after a heal or an earlier run."""
 
     @property
     def opened(self) -> RunOpen:

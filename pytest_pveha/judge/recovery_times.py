@@ -91,7 +91,7 @@ def _offered_by_copies(facts: RunFacts) -> dict[str, Services]:
 
 def _lost_by_restarts(facts: RunFacts) -> dict[str, Services]:
     """Return what each guest offered that came back from one of our restarts without a service."""
-    lost: dict[str, Services] = {}
+    lost = dict(facts.lost_services)
     for test in facts.tests.values():
         for line in test.boots:
             if line.services and line.services.missing and not line.of_copy:
@@ -311,7 +311,7 @@ def _boot(test: TestFacts, sid: str, stay: ValuePeriod, rto: float | None, *, is
     (started, _), (_, ended_by) = stay.begin, stay.end
     reports = [line for line in _reports(test, sid, of_copy=False) if started <= line.at < ended_by]
     responded = _first_response(test, sid, stay)
-    if responded is None and not reports:
+    if not reports and (responded is None or _was_left_booting(test, sid)):
         return None
     observed_layers = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
     has_served = is_serving  # without a probe of the test, a move has watched the guest
@@ -327,6 +327,12 @@ def _boot(test: TestFacts, sid: str, stay: ValuePeriod, rto: float | None, *, is
         low = max(low, report.closed_at)
     boot = _between(stay.begin, (low, max(high, report.at)))
     return replace(boot, ended=has_ended, unfinished=not has_ended, services=report.services)
+
+
+def _was_left_booting(test: TestFacts, sid: str) -> bool:
+    """Return whether a move ended early, while we still waited for the guest's services."""
+    is_awaited = any(offer.guest == sid and offer.offered is not None for offer in test.offers)
+    return test.moves and is_awaited and any(close.error for close in test.closes)
 
 
 def _has_opened_too_late(report: BootLine, stay: ValuePeriod, rto: float | None) -> bool:

@@ -411,9 +411,14 @@ class Verdict(Shape):
         return lost
 
     @property
+    def unheard(self) -> list[str]:
+        """The VMs that we haven't heard since our restart."""
+        return sorted({warning.subject for warning in self.warnings if warning.code == UNHEARD.name})
+
+    @property
     def may_have_left_down(self) -> bool:
         """Whether a guest came back from a restart of this run without a service, or wasn't seen to come back."""
-        return bool(self.lost_services) or any(warning.code == UNHEARD.name for warning in self.warnings)
+        return bool(self.lost_services or self.unheard)
 
     @property
     def is_watched(self) -> bool:

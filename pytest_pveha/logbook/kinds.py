@@ -1135,6 +1135,30 @@ class BootLine(LineData):
 
 
 @model
+class OfferLine(LineData):
+    """What a guest offers before we stop it, or how it came back. The last line of each guest counts."""
+
+    KIND = "offer"
+    CONTROL = True
+
+    guest: str = ""
+    since: float = 0.0
+    """A moment before its stop (epoch s)."""
+    offered: Omitted[Mapping[str, Any] | None] = None
+    """The stored ``Offer``; None for a VM whose boot only an ARP packet shows."""
+    addresses: Omitted[Sequence[tuple[str, str, str]]] = ()
+    """The name and the MAC address of a NIC, with one of its IP addresses."""
+    listener: Omitted[tuple[str, str] | None] = None
+    """The node and the name of the program that waits for its ARP packet."""
+    settled: Omitted[bool] = False
+    """Whether it needs no further comparison."""
+    warned: Omitted[bool] = False
+    """Whether it has lost a service, or wasn't heard."""
+    lost: Omitted[Services | None] = None
+    """What it offered afterwards, if it has lost a service."""
+
+
+@model
 class Timed(Shape):
     """The bounds of a failover or a boot in seconds, and the run that measured them."""
 

@@ -15,6 +15,7 @@ from urllib.parse import quote
 from pytest_pveha.errors import EvidenceError, Unrecorded
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import (
+    AuditLine,
     ChangeLine,
     FaultClose,
     FaultEffect,
@@ -23,8 +24,11 @@ from pytest_pveha.logbook.kinds import (
     FaultInject,
     FaultLine,
     FaultPlan,
+    OfferLine,
 )
 from pytest_pveha.logbook.private import private_directory
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.move_harm import LEFT_DOWN
 
 _STATES: Final = {
     FaultInject.KIND: "injected",
@@ -79,6 +83,20 @@ def open_changes(lines: Iterable[Line]) -> list[ChangeLine]:
     return sorted(
         (latest for latest in last.values() if latest.state not in ended), key=lambda latest: latest.down_since is None
     )
+
+
+def open_offers(lines: Iterable[Line]) -> dict[str, OfferLine]:
+    """Return the guests that were to be stopped, and aren't compared after these lines."""
+    last = {offer.guest: offer for _, offer in of_kind(lines, OfferLine)}
+    return {sid: offer for sid, offer in last.items() if not offer.settled}
+
+
+def left_down(lines: Iterable[Line]) -> list[Finding]:
+    """Return the warnings about guests that came back without a service, or weren't heard again."""
+    warnings = []
+    for _, audit in of_kind(lines, AuditLine):
+        warnings += [finding for finding in audit.findings if finding.code in LEFT_DOWN]
+    return warnings
 
 
 def awaited_node(changes: Sequence[ChangeLine]) -> str:

@@ -16,7 +16,7 @@ from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.journal import Write
-from pytest_pveha.logbook.kinds import Note, Seen
+from pytest_pveha.logbook.kinds import Note, OfferLine, Seen
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
 from pytest_pveha.observe.fault_times import FaultTimes
@@ -94,6 +94,8 @@ class Observer:
         """Who made the changes that other people made. The cluster soon forgets its tasks."""
         self.left_to_others: set[str] = set()
         """Guests that people moved or stopped while a node was emptied. They stay as they are."""
+        self.open_offers: dict[str, OfferLine] = {}
+        """The guests that we have stopped, or are about to, until they are compared with what they were before."""
         self.closed_by_rule: set[tuple[str, str]] = set()
         """Each guest with a node to which HA has refused to move it, because its rule wants it elsewhere."""
         self.placed_by_people: dict[str, tuple[str, float]] = {}

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Any, Final
 
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import AgentAway, CannotRun, Inside
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
 
@@ -18,6 +20,14 @@ GUEST_TIMEOUT: Final = 30.0
 
 _OF_SESSIONS: Final = range(6010, 6064)
 """The ports that sshd opens for its users' X11 displays (sshd_config(5), X11DisplayOffset)."""
+
+
+@model
+class _StoredOffer(Shape):
+    ports: Sequence[int] = ()
+    idle_units: Sequence[str] | None = None
+    declared: bool = False
+    probed: Sequence[int] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +47,18 @@ class Offer:
     def is_from_inside(self) -> bool:
         """Whether the guest itself has told us."""
         return not self.declared and (bool(self.ports) or self.idle_units is not None)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the offer as the journal has it. Only ``from_json`` looks into that."""
+        idle_units = None if self.idle_units is None else sorted(self.idle_units)
+        return _StoredOffer(sorted(self.ports), idle_units, self.declared, sorted(self.probed)).to_json()
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> Offer:
+        """Return a stored offer, without the parts that can't be read."""
+        stored = _StoredOffer.from_json(data)
+        idle_units = None if stored.idle_units is None else frozenset(stored.idle_units)
+        return cls(frozenset(stored.ports), idle_units, stored.declared, frozenset(stored.probed))
 
     def lasting(self, later: Offer) -> Offer:
         """Return what two readings have in common, which leaves out the ports and units that come and go."""

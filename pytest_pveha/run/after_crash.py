@@ -19,6 +19,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.evidence.manifest import digest
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import GateLine, RunClose, SnapshotLine
+from pytest_pveha.logbook.open_runs import left_down
 from pytest_pveha.logbook.rules import other_rules, rules_of
 from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.observe.observer import Observer
@@ -33,6 +34,7 @@ from pytest_pveha.run.site_states import running_guests
 from pytest_pveha.run.unchecked_tests import unchecked_tests
 from pytest_pveha.staging.healing.heal_run import requested_of_ha, site_as_found
 from pytest_pveha.staging.healing.since_the_run import recall
+from pytest_pveha.staging.moves.late_comparison import compare_restarted
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pasting import shell_word
@@ -179,6 +181,9 @@ class CrashedRuns:
             self.sealed.append(folder)
 
     def _print_next_steps(self, run: UnsealedRun) -> None:
+        with suppress(EvidenceError):  # `pveha verify` tells of a damaged journal
+            for warning in left_down(read(run.folder / JOURNAL, tolerant_tail=True)):
+                self._tell(f"warning: {warning.text}. {warning.remedy}")
         steps = environment_of(run.folder, ()).get("next") or ()
         for step in steps:
             self._tell(f"next: {step['text']}")
@@ -213,6 +218,7 @@ def _last_look(inventory: InventoryFile, observer: Observer, lines: list[Line]) 
     checks = closing.FinalChecks()
     if has_changed_site:
         checks = closing.ask_again(RepeatedChecks(observer, inventory.levels, recorded=_gate(lines)), patient=True)
+    compare_restarted(observer)
     left = take_with_retries(observer, settings_too=True)
     comparison = at_the_end.compare(observer, found, left, hit=closing.blamed_nodes(lines))
     # the site was healed before, so a guest that is elsewhere now doesn't make it dirty

@@ -45,7 +45,7 @@ from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History
-from pytest_pveha.run import closing
+from pytest_pveha.run import closing, earlier_offers
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.cluster_hold import ClusterHold
@@ -70,6 +70,7 @@ from pytest_pveha.scenario.played_events import Event, Happening
 from pytest_pveha.scenario.roles import NodeChooser
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.staging.healing.site_as_found import heal_site
+from pytest_pveha.staging.moves.late_comparison import compare_restarted
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import require_undone
 from pytest_pveha.terms.finding import Finding, carrying, in_words, some
@@ -287,6 +288,7 @@ class Run:
         SnapshotLine("found", self.found.to_json()).write_to(self.journal.write)
         if not plan.destructive:
             return
+        earlier_offers.take_over(self.observer, self.folder, opening, history)
         if plan.staging.guests:
             production = self.guard.production()
             production.write_to(self.journal.write)
@@ -466,11 +468,17 @@ class Run:
         ``fresh_results`` are those of readiness checks that have just run, which the baseline needn't repeat.
         """
         require_lasting_token(self.declared, self.site)
+        self._compare_restarted()
         self._states.before_first_fault(fresh_results)
         self.stage.addresses = self._states.addresses
         self._listen_for_alerts()
         self._take_over_update()
         self.steering.when_ready()  # a hook for `pveha update`
+
+    def _compare_restarted(self) -> None:
+        """Make the comparisons that no step of this run or of an earlier one has finished."""
+        with writing_for(self.journal, None):
+            compare_restarted(self.observer)
 
     def _list_on_cluster(self, verdict: str = "", journal_sha256: str = "") -> None:
         """Add or update this run's entry in the list of runs that the cluster keeps."""
@@ -700,6 +708,9 @@ class Run:
         else:
             left, comparison = self._compare(hit=None)
             comparison = closing.as_work_of_others(comparison)
+
+        if not self.dirty:  # otherwise people must learn that at once, and their heal compares
+            self._compare_restarted()
 
         still_open = [change.told(self.clock.now().utc / SECOND) for change in self._open_changes.lines]
         line = closing.left_line(self.observer, self._states, left, comparison, [*still_open, *leftovers], checks)

@@ -10,6 +10,7 @@ from typing import Final
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Effect, Fault
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.restarts import Restarts
 
@@ -17,17 +18,18 @@ _MAY_RESTART: Final = frozenset({Effect.CRASH, Effect.RESET, Effect.REBOOT, Effe
 
 
 class RestartedGuests:
-    """The HA guests that the faults of one test have reached."""
+    """The production guests that the faults of one test have reached."""
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
         self._restarts = Restarts(observer, afterwards=True)
-        self._reached: set[str] = set()
+        self._reached: dict[str, Guest] = {}
 
     def before(self, fault: Fault) -> None:
         """Read what the fault's guests offer. An earlier reading stays, since that fault may have cost a service."""
         site, reach = self._observer.site, fault.reach
-        unread = {guest.sid for guest in site.guests if not guest.test_guest} - self._reached
+        production = [guest for guest in (*site.guests, *site.without_ha) if not guest.test_guest]
+        unread = {guest.sid: guest for guest in production if guest.sid not in self._reached}
         is_short_cut = bool(reach.act.undone_by)  # it ends before any watchdog expires
         if not unread or fault.effect not in _MAY_RESTART or is_short_cut or not site.cluster.proxmox:
             return
@@ -37,18 +39,18 @@ class RestartedGuests:
                 is_reached = sid in reach.guests.down or row.node in reach.nodes | reach.guests.emptied
                 if sid in unread and is_reached and row.status == "running":
                     places[sid] = row.node
-            self._reached.update(places)
+                    self._reached[sid] = unread[sid]
             self._restarts.before_stop(places)
 
     def compare(self) -> None:
-        """Wait for each guest's services, and name the lost ones. Other findings tell of a guest that is down."""
+        """Wait for each guest's services, and name the lost ones. The run's end compares those that are down now."""
         observer, site = self._observer, self._observer.site
         if not self._reached:
             return
         with observer.tolerating("we can't compare the guests' services after the fault", SiteError):
             rows = site.cluster.guests()
-            for sid in sorted(self._reached.intersection(rows)):
-                if rows[sid].status == "running" and not observer.guest_answers.silent(site.guests[sid]):
+            for sid in sorted(self._reached.keys() & rows.keys()):
+                if rows[sid].status == "running" and not observer.guest_answers.silent(self._reached[sid]):
                     self._restarts.responds(sid, rows[sid].node)
             self._restarts.look(rows)
             self._restarts.forget_unseen()

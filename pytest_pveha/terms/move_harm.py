@@ -37,6 +37,8 @@ UNHEARD: Final = define(
     "Look at its console now. Before the next run, give it a probe under `guests`",
     "warning",
 )
+LEFT_DOWN: Final = (SERVICES_LOST.name, UNHEARD.name)
+"""The codes which say that our restart may have left something down."""
 UNSEEN: Final = define(
     "moved-unseen",
     "we moved {subject}, and saw only that its process runs",

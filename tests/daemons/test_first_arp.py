@@ -22,7 +22,8 @@ server = socket.socket(type=socket.SOCK_DGRAM)
 server.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
 server.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"vmbr0")
 server.bind(("", 67))
-server.sendto(bytes([2, 1, 6]).ljust(16, bytes(1)) + socket.inet_aton("{ADDRESS}") + bytes(220), ("255.255.255.255", 68))
+reply = bytes([2, 1, 6]).ljust(16, bytes(1)) + socket.inet_aton("{ADDRESS}") + bytes(220)
+server.sendto(reply, ("255.255.255.255", 68))
 """
 """Offers the VM's address by DHCP."""
 

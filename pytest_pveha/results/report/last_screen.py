@@ -81,14 +81,17 @@ def each(need: Need, texts: Iterable[str], style: str = "") -> list[Part]:
 
 
 def lost_services(run: StoredRun) -> list[Part]:
-    """Return one line with the services that this run's restarts have left down. No exception or verdict hides it."""
+    """Return the lines about what our restarts may have left down. No exception or verdict hides them."""
     lost: dict[str, None] = {}
     for finding in run.verdict.lost_services:
         lost[f"{listed(strings(finding.fields.get('missing')))} in {finding.subject}"] = None
-    if not lost:
-        return []
-    text = f"DOWN NOW: our restart has left these down: {'; '.join(lost)}. Start them, and make them start at boot."
-    return each(Need.ALWAYS, [words.named(text, run.environment.guests)], "red")
+    texts = []
+    if lost:
+        down = "; ".join(lost)
+        texts.append(f"DOWN NOW: our restart has left these down: {down}. Start them, and make them start at boot.")
+    if unheard := run.verdict.unheard:
+        texts.append(f"MAY BE DOWN: we haven't heard {listed(unheard)} since our restart. Look at the console now.")
+    return each(Need.ALWAYS, [words.named(text, run.environment.guests) for text in texts], "red")
 
 
 def measured(summary: Summary) -> Iterator[Part]:

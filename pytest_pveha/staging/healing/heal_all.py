@@ -38,12 +38,13 @@ from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.logbook.healer import take
 from pytest_pveha.logbook.journal import Journal, read
 from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, Note, ProductionLine, RunOpen, SnapshotLine, StageLine
-from pytest_pveha.logbook.later_heals import changes_of_heals
+from pytest_pveha.logbook.later_heals import changes_of_heals, read_with_heals
 from pytest_pveha.logbook.lease import Lease
-from pytest_pveha.logbook.open_runs import OpenRuns, open_runs, state_home
+from pytest_pveha.logbook.open_runs import OpenRuns, left_down, open_runs, state_home
 from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.site_facts.renewals import unknown_certificates
 from pytest_pveha.staging.healing.heal_run import heal, run_id
+from pytest_pveha.terms.finding import in_words
 from pytest_pveha.terms.sealed import CHANGES
 
 Tell = Callable[[str], None]
@@ -325,7 +326,10 @@ def _heal_run(
     if not (path / "journal.jsonl").exists():
         raise EvidenceError(f"{path}: the run's journal is gone; look at the site, then remove its register")
     heal(path, site, runs, by=by, within=declared.model.objectives.settle, tell=tell, accept=accept, release=release)
-    tell(f"{path}: healed, the site is as it {'is meant to be' if accept else 'was found'}")
+    if warnings := left_down(read_with_heals(path)):
+        tell(f"{path}: healed, but {in_words(warnings, len(warnings))}")
+    else:
+        tell(f"{path}: healed, the site is as it {'is meant to be' if accept else 'was found'}")
 
 
 def _recall_questions(copies: RunOnNodes, tell: Tell) -> None:

@@ -29,6 +29,7 @@ from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.healing.site_as_found import accepted, heal_site
 from pytest_pveha.staging.moves.changes import Unproven, left_in, name_of
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
+from pytest_pveha.staging.moves.late_comparison import compare_restarted
 from pytest_pveha.staging.moves.maintenance import keep_unproven_out
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import remove_test_guests, require_undone, restore_production
@@ -176,6 +177,7 @@ def _heal_all(
         heal_site(observer, found, within, final=True)
     except HealFailed as error:
         raise _failure([error], observer, lines) from error
+    compare_restarted(observer)
     for name, fired in dead_men.clear().items():
         record_fired(observer.write, name, fired)
     observer.questions.clear()

@@ -7,7 +7,7 @@ from datetime import datetime
 
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, ProductionLine, RunOpen, SnapshotLine
-from pytest_pveha.logbook.open_runs import open_changes, open_faults
+from pytest_pveha.logbook.open_runs import open_changes, open_faults, open_offers
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.routes import software_at_opening
 from pytest_pveha.observe.state.attribution import keep_places
@@ -18,6 +18,7 @@ from pytest_pveha.observe.state.healed_run import HealedRun
 def recall(observer: Observer, lines: Sequence[Line]) -> None:
     """Tell the observer what the run found and when, and what other people have done to guests."""
     observer.healed_run = _times(lines)
+    observer.open_offers = open_offers(lines)
     if not any(of_kind(lines, NodeUpdate)):  # after an update, the versions at the opening excuse no migration
         for _, opening in of_kind(lines, RunOpen):
             observer.found_software = software_at_opening(opening)

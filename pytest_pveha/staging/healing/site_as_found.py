@@ -50,6 +50,7 @@ from pytest_pveha.observe.state.snapshot import (
 )
 from pytest_pveha.observe.storages import at_hand, without_unused
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa, starting
+from pytest_pveha.staging.moves.restarts import Restarts
 from pytest_pveha.staging.moves.way_home import WayHome
 from pytest_pveha.terms.durations import limit
 from pytest_pveha.terms.finding import carried_by
@@ -297,6 +298,9 @@ def _request_repairs(
             if why := obstacles.against_move(sid, guest.node, was.node, runs=ha_state == "started", restarts=relocates):
                 reasons_to_wait.add(why)
                 continue
+            is_restarted = ha_state == "started" and (relocates or GuestId.of(sid).is_container)
+            if is_restarted and not (sid in site.guests.sids and site.guests[sid].test_guest):
+                Restarts(observer).before_stop({sid: guest.node})
             move = site.cluster.relocate if relocates else site.cluster.migrate
             last_requests[sid] = attempt
             repairs.ask(_moving(sid, guest.node, was.node))

@@ -14,7 +14,7 @@ from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.changes import Stopped
 from pytest_pveha.staging.moves.failback import with_versions
-from pytest_pveha.staging.moves.first_arp import shows_its_boot
+from pytest_pveha.staging.moves.first_arp import before_shutdown, shows_its_boot
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import hold, to_hold
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
@@ -158,6 +158,8 @@ def _shut_down(guarded_moves: GuardedMoves, guests: Sequence[PlannedMove], *, ma
     """Record the undo, then shut these guests down together and wait. The result names those that didn't stop."""
     changes = guarded_moves.changes
     guarded_moves.restarts.before_stop({guest.sid: guest.source for guest in guests})
+    for guest in guests:
+        before_shutdown(changes.observer, guest.sid, guest.source, guest.liveness)
     heed_interrupt(changes.observer.site.clock)
     now = changes.observer.site.clock.now().utc / SECOND
     changes.open(

@@ -1,21 +1,25 @@
-"""Time the boot of a restarted VM that has neither an agent nor a probe, by the first ARP packet that it sends."""
+"""See the boot of a restarted VM that has neither an agent nor a probe, by the first ARP packet that it sends."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.clock import READ, SECOND, Deadline
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.backup.closed_network import connected_nics, port_of
 from pytest_pveha.handles.waiting_program import WaitingProgram
-from pytest_pveha.logbook.kinds import AuditLine, Seen
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.liveness import LivenessProbes
-from pytest_pveha.staging.moves.restarts import PATIENCE
-from pytest_pveha.terms.move_harm import AUDIT, UNHEARD
+from pytest_pveha.staging.moves.open_offers import keep_open, new_line, running_again, settle
+from pytest_pveha.staging.moves.restarts import OVERDUE, PATIENCE
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.move_harm import UNHEARD
 
 PROGRAM: Final = WaitingProgram("the program that waits for an ARP packet", programs.text("first_arp.py"))
 LISTENS: Final = 3600.0
@@ -38,42 +42,107 @@ def _ports(observer: Observer, sid: str, node: str) -> list[str]:
 
 
 class FirstArp:
-    """Listens on the node on which the VM will start."""
+    """Listens on the node on which the VM will start, or runs.
 
-    def __init__(self, observer: Observer, sid: str, node: str) -> None:
-        self._observer, self._clock = observer, observer.site.clock
+    Args:
+        name: that of a program which listens already.
+        times_boot: whether the VM will start there after ``listen``, so that the packet's time is worth recording.
+    """
+
+    def __init__(self, observer: Observer, sid: str, node: str, name: str = "", *, times_boot: bool = False) -> None:
+        self._observer, self._clock, self._times_boot = observer, observer.site.clock, times_boot
         self._sid, self._node = sid, observer.site.nodes[node]
         self._since = self._clock.now().mono
-        self._name = f"pveha-arp-{sid}-{self._since}"
+        self._name = name or f"pveha-arp-{sid}-{self._since}"
 
     def listen(self, present_node: str) -> bool:
-        """Start the program before the VM is shut down, and return whether it runs."""
-        with self._observer.tolerating(f"{self._sid} migrates live, because we wouldn't see it boot", SiteError):
+        """Start the program, record that we wait for the VM, and return whether the program runs."""
+        with self._observer.tolerating(f"we can't listen for the boot of {self._sid}", SiteError):
             ports = _ports(self._observer, self._sid, present_node)
             PROGRAM.start(self._node, self._clock.deadline(READ), name=self._name, nics=ports, seconds=LISTENS)
+            line = self._observer.open_offers.get(self._sid) or new_line(self._observer, self._sid)
+            keep_open(self._observer, replace(line, listener=(self._node.name, self._name)))
             return True
         return False
 
-    def wait(self) -> bool:
-        """Wait for the packet, record its time, and return whether it came.
+    def wait(self, patience: float = PATIENCE) -> bool:
+        """Wait for the packet, and return whether it came.
 
         Silence is only a warning, because a healthy VM may have nothing to send.
         """
         try:
-            wait_until(Condition(f"{self._sid} sends an ARP packet", lambda _: self._ask()), PATIENCE, self._observer)
+            wait_until(Condition(f"{self._sid} sends an ARP packet", lambda _: self.ask()), patience, self._observer)
         except (NotMet, CantTell):
-            unheard = UNHEARD(self._sid)
-            AuditLine(AUDIT, "no", unheard.text, (unheard,)).write_to(self._observer.write)
-            self._observer.tell("", unheard.text)
+            settle(self._observer, self._sid, UNHEARD(self._sid))
             return False
+        settle(self._observer, self._sid)
         return True
 
-    def _ask(self) -> Answer:
+    def ask(self) -> Answer:
+        """Return whether the packet has come. Raises SiteError, also if the program has ended."""
         asked = self._clock.now().mono
         report = PROGRAM.report(self._node, self._clock.deadline(READ), name=self._name)
         if not report.values:
             return no("it has sent none")
-        age, what = round(report.number("age") * SECOND), f"responds/{self._sid}"
-        Seen(what, None, "no", self._since, self._since, "move").write_to(self._observer.write)
-        Seen(what, "no", "yes", asked - age, self._clock.now().mono - age, "move").write_to(self._observer.write)
+        if self._times_boot:
+            age, what = round(report.number("age") * SECOND), f"responds/{self._sid}"
+            Seen(what, None, "no", self._since, self._since, "move").write_to(self._observer.write)
+            Seen(what, "no", "yes", asked - age, self._clock.now().mono - age, "move").write_to(self._observer.write)
         return yes(f"it has the address {report.word('address')}")
+
+
+def before_shutdown(observer: Observer, sid: str, node: str, probes: LivenessProbes) -> None:
+    """Record that we must hear the VM after its next start, if nothing else would show its boot."""
+    if probes.ways or not GuestId.of(sid).is_vm or sid in observer.open_offers:
+        return
+    with observer.tolerating(f"we won't listen for the boot of {sid}", SiteError):
+        if _ports(observer, sid, node):
+            keep_open(observer, new_line(observer, sid))
+
+
+def before_start(observer: Observer, sids: Iterable[str]) -> None:
+    """Listen for those of these guests that we must hear, because a VM may be quiet after its first packets."""
+    cluster = observer.site.cluster
+    for sid in sorted(_awaited(observer).intersection(sids)):
+        with observer.tolerating(f"we listen for {sid} after its start", SiteError):
+            row = cluster.guests().get(sid)
+            if row is not None and cluster.guest_status(sid, row.node) == "stopped":
+                FirstArp(observer, sid, row.node).listen(row.node)
+
+
+def hear_restarted(observer: Observer) -> None:
+    """Wait for a packet of each VM that runs again and wasn't heard yet. Name those that stay silent."""
+    listeners = []
+    for sid in sorted(_awaited(observer)):
+        with observer.tolerating(f"we can't listen for {sid} yet", SiteError):
+            if listener := _listener(observer, sid):
+                listeners.append(listener)
+    for first_arp, given_up in listeners:
+        first_arp.wait(max(given_up.remaining(), OVERDUE))
+
+
+def _awaited(observer: Observer) -> set[str]:
+    return {sid for sid, line in observer.open_offers.items() if line.offered is None}
+
+
+def _listener(observer: Observer, sid: str) -> tuple[FirstArp, Deadline] | None:
+    """Return the program to ask about a VM that runs again, and until when. Raises SiteError.
+
+    If the first program has ended or is on another node, a new one waits for any later packet.
+    """
+    line, clock = observer.open_offers[sid], observer.site.clock
+    running = running_again(observer, line)
+    if running is None:
+        return None
+    node, uptime = running
+    if line.listener is not None and line.listener[0] in observer.site.nodes.names:
+        former_node, name = line.listener
+        former = FirstArp(observer, sid, former_node, name)
+        with observer.tolerating(f"we listen for {sid} anew", SiteError):
+            if former.ask().verdict == "yes":
+                settle(observer, sid)
+                return None
+            if former_node == node:
+                return former, clock.deadline(max(PATIENCE - uptime, 0.0))
+    first_arp = FirstArp(observer, sid, node)
+    return (first_arp, clock.deadline(PATIENCE)) if first_arp.listen(node) else None

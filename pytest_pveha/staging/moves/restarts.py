@@ -4,23 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from ipaddress import ip_interface
 from typing import Final
 
 from pytest_pveha.clock import SECOND, Deadline
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.network.services import Cards
-from pytest_pveha.logbook.kinds import AuditLine
+from pytest_pveha.logbook.kinds import OfferLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import Offer, read_offer
 from pytest_pveha.observe.state.addresses import floated_away
+from pytest_pveha.staging.moves.open_offers import keep_open, new_line, running_again, settle
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed, named_ports
-from pytest_pveha.terms.move_harm import AUDIT, SERVICES_LOST
+from pytest_pveha.terms.move_harm import SERVICES_LOST
 
 PATIENCE: Final = 600.0
 """Seconds from a restarted guest's first response for which we wait for its system and its ports."""
@@ -35,6 +37,8 @@ AGAIN: Final = 2.0
 @dataclass(slots=True)
 class _Boot:
     watch: BootWatch
+    cards: Cards
+    """The addresses that the guest had before its stop."""
     given_up: Deadline
     next_look: Deadline
     is_overdue: bool = False
@@ -49,35 +53,54 @@ class Restarts:
 
     def __init__(self, observer: Observer, *, afterwards: bool = False) -> None:
         self._observer, self._clock, self._afterwards = observer, observer.site.clock, afterwards
-        self._offers: dict[str, Offer] = {}
-        """What each guest offered before our stop, until it runs again."""
-        self._cards: dict[str, Cards] = {}
-        """The addresses that each guest had before our last stop of it."""
+        self._stopped: set[str] = set()
+        """The guests that we stop, until they run again."""
         self._boots: dict[str, _Boot] = {}
 
     def before_stop(self, places: Mapping[str, str]) -> None:
-        """Read what these guests offer on these nodes. Of one that runs none of our programs, only probes will tell."""
+        """Record what these guests offer on these nodes. Of one that runs none of our programs, only probes will tell.
+
+        A guest that isn't compared since its last stop keeps that reading, because it may lack a service now.
+        """
         first_readings = {}
         for sid, node in places.items():
             self.forget(sid)
+            self._stopped.add(sid)
+            if sid in self._observer.open_offers:
+                continue
             offer = read_offer(self._observer, sid, node)
             if offer.is_from_inside:
                 first_readings[sid] = offer
         if first_readings:
             self._observer.pause(APART)
         for sid, offer in first_readings.items():
-            self._offers[sid] = offer.lasting(read_offer(self._observer, sid, places[sid]))
-            self._cards[sid] = self._read_cards(sid, places[sid])
+            offered = offer.lasting(read_offer(self._observer, sid, places[sid])).to_json()
+            addresses = _as_rows(self._read_cards(sid, places[sid]))
+            keep_open(self._observer, replace(new_line(self._observer, sid), offered=offered, addresses=addresses))
 
     def responds(self, sid: str, node: str) -> None:
         """Follow the rest of the guest's boot, if we have stopped it."""
-        if offer := self._offers.pop(sid, None):
-            watch = BootWatch(self._observer, sid, node, offer)
-            self._boots[sid] = _Boot(watch, self._clock.deadline(PATIENCE), self._clock.deadline(0))
+        if sid in self._stopped:
+            self._stopped.remove(sid)
+            self._follow(sid, node, PATIENCE)
+
+    def follow_all(self) -> None:
+        """Follow each guest that runs again and isn't compared yet, whoever has recorded its offer."""
+        for sid, line in list(self._observer.open_offers.items()):
+            with self._observer.tolerating(f"we can't compare the services of {sid} yet", SiteError):
+                if line.offered is not None and (running := running_again(self._observer, line)):
+                    node, uptime = running
+                    self._follow(sid, node, max(PATIENCE - uptime, 2 * OVERDUE))
+
+    def _follow(self, sid: str, node: str, patience: float) -> None:
+        line = self._observer.open_offers.get(sid)
+        if line is not None and line.offered is not None:
+            watch = BootWatch(self._observer, sid, node, Offer.from_json(line.offered))
+            self._boots[sid] = _Boot(watch, _as_cards(line), self._clock.deadline(patience), self._clock.deadline(0))
 
     def forget(self, sid: str) -> None:
-        """Stop following a guest that was harmed, or that somebody else has taken over."""
-        self._offers.pop(sid, None)
+        """Stop following a guest that was harmed, or that somebody else has taken over. Its offer stays open."""
+        self._stopped.discard(sid)
         self._boots.pop(sid, None)
 
     def forget_unseen(self) -> None:
@@ -89,7 +112,7 @@ class Restarts:
     def look(self, rows: Mapping[str, GuestRow]) -> None:
         """Ask each booting guest whose turn it is, and record the boots that are over."""
         for sid, boot in list(self._boots.items()):
-            if sid not in rows or sid in self._observer.left_to_others:
+            if sid not in rows:
                 self.forget(sid)
             elif boot.next_look.expired():
                 boot.watch.node, boot.next_look = rows[sid].node, self._clock.deadline(AGAIN)
@@ -125,7 +148,7 @@ class Restarts:
             return
         boot.is_overdue = True
         lacking = f"{sid} has booted, and doesn't listen on {named_ports(watch.services.closed)}"
-        if gone := floated_away(self._cards[sid], self._read_cards(sid, watch.node)):
+        if gone := floated_away(boot.cards, self._read_cards(sid, watch.node)):
             self._observer.tell("", f"{lacking}. That service may have moved with the address {listed(gone)}.")
             watch.lacks_floating_address = True
             self._conclude(sid)
@@ -143,10 +166,25 @@ class Restarts:
         return False
 
     def _conclude(self, sid: str) -> None:
-        """Record the guest's boot, and name what it has lost."""
+        """Record the guest's boot, and name what it has lost. If it can't be asked, its offer stays open."""
         watch = self._boots.pop(sid).watch
         watch.record(sid, of_copy=False, afterwards=self._afterwards)
         if watch.services and watch.services.missing:
-            lost = SERVICES_LOST(sid, missing=watch.services.missing)
-            AuditLine(AUDIT, "no", lost.text, (lost,)).write_to(self._observer.write)
-            self._observer.tell("", lost.text)
+            settle(self._observer, sid, SERVICES_LOST(sid, missing=watch.services.missing), watch.services)
+        elif watch.answer.verdict != "cant_tell":
+            settle(self._observer, sid)
+
+
+def _as_rows(cards: Cards) -> list[tuple[str, str, str]]:
+    rows = []
+    for (name, mac), addresses in cards.items():
+        rows += [(name, mac, str(address)) for address in addresses]
+    return sorted(rows)
+
+
+def _as_cards(line: OfferLine) -> Cards:
+    cards: Cards = {}
+    for name, mac, address in line.addresses:
+        with suppress(ValueError):  # a damaged address
+            cards = {**cards, (name, mac): frozenset({*cards.get((name, mac), ()), ip_interface(address)})}
+    return cards

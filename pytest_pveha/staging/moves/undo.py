@@ -30,6 +30,7 @@ from pytest_pveha.staging.moves.colleagues import (
     stopped_by_others,
 )
 from pytest_pveha.staging.moves.failback import barred_from_home, keep_ha_away
+from pytest_pveha.staging.moves.first_arp import before_start, hear_restarted
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import Held, is_held, release
 from pytest_pveha.staging.moves.liveness import learn
@@ -76,6 +77,8 @@ def restore_production(
         why_none_may_move = barred or "we can't tell whether the guests that we have started respond"
         with _trying(changes, []):
             why_none_may_move = guarded_moves.confirm_starts().danger or barred
+        with _trying(changes, []):  # before a move takes a VM away from the program that listens for it
+            hear_restarted(changes.observer)
         barred_by_version = _hold_for_older_homes(changes)
         _end_maintenance(changes, accept=accept)
         left_away = changes.of(Moved) if accept else []
@@ -120,6 +123,7 @@ def _start_in_order(changes: OpenChanges, stopped: Sequence[Stopped]) -> None:
             if not ours:
                 continue
             _pause(observer, "the start delay has passed", delay)  # that of the previous group
+            before_start(observer, [guest.sid for guest in ours])
             mover = Mover(observer, changes.dead_men, {guest.sid: Goal(state="running") for guest in ours})
             mover.reach("the guests that we stopped run again")
             _close_unless_failed(changes, ours, mover.failed)

@@ -27,7 +27,7 @@ def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[],
     site = changes.observer.site
     may_go()
     ignored = ignored_by_ha(site, move.sid, move.source)
-    first_arp = None if move.liveness.ways else FirstArp(changes.observer, move.sid, move.target)
+    first_arp = None if move.liveness.ways else FirstArp(changes.observer, move.sid, move.target, times_boot=True)
     if ignored is None:  # somebody has told HA otherwise since the decision
         return guarded_moves.move_all([move], leaving=True, may_go=may_go)
     if first_arp and (guarded_moves.unheard or not first_arp.listen(move.source)):

@@ -18,18 +18,22 @@ from tests.support.journal_builder import accepted_run, chained
 AS_FOUND = SiteAtEnd(compared=True)
 
 
-def said(left: SiteAtEnd = AS_FOUND, without: tuple[str, ...] = (), **state: bool) -> str:
+def said(left: SiteAtEnd = AS_FOUND, without: tuple[str, ...] = (), *, lost: bool = False, **state: bool) -> str:
     lines = [line for line in chained(accepted_run()) if not line.kind.startswith(without)]
     declared = SimpleNamespace(path=Path("site.yml"), updating=False)
     state = {"dirty": False, "registered": False} | state
     run: Any = SimpleNamespace(journal=SimpleNamespace(lines=lines), declared=declared, **state)
-    verdict: Any = SimpleNamespace(left=left)
+    verdict: Any = SimpleNamespace(left=left, may_have_left_down=lost)
     return site_afterwards(run, verdict).text
 
 
 def test_a_site_that_is_as_found_is_healed() -> None:
     assert said().startswith("The cluster is healed.")
     assert said(without=("fault.",)).startswith("Nothing needs healing.")
+
+
+def test_a_site_whose_guest_has_lost_a_service_is_not_called_as_found() -> None:
+    assert "not every guest is back" in said(lost=True)
 
 
 @pytest.mark.parametrize(

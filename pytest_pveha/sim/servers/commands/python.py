@@ -14,6 +14,8 @@ from pytest_pveha.sim.world.traffic import Neighbour
 
 _LINK_LOCAL = "fe80::be24:11ff:fe00:1"
 """A VM's firmware answers there too, while it tries to boot from the network."""
+_NEXT_ARP = 45.0
+"""Seconds until a VM that has booted renews a neighbour's entry (arp(7), base_reachable_time)."""
 
 
 @command("python3")
@@ -48,7 +50,7 @@ def _neighbour(call: Invocation) -> Result:
 
 
 def _first_arp(call: Invocation) -> Result:
-    """Play the program that waits for a VM's first ARP packet. It hears only a boot that began after its start."""
+    """Play the program that waits for a VM's first ARP packet, or for the next one of a VM that has booted."""
     world, node, job = call.facts.world, call.facts.node, json.loads(call.args[3])
     if call.args[2] == "start":
         node.arp_listeners[job["name"]] = ArpListener(job["nics"], world.timeline.now, node.life)
@@ -59,9 +61,14 @@ def _first_arp(call: Invocation) -> Result:
     for guest in world.guests.values():
         process = guest.processes.get(node.name)
         is_heard = any(bridges.port_of(guest, key) in listener.nics for key in bridges.nics(world, guest))
-        if process is None or process.booted_at < listener.since or not is_heard:
+        if process is None or not is_heard:
             continue
         if guest_services.has_network(world, guest) and world.points.ask("sends_arp", True, guest):
             age = (world.timeline.now - process.booted_at) / SECOND - process.boot_seconds * guest_services.EARLY
-            return Result(out=json.dumps({"address": world.network.guest_address(guest.vmid), "age": age}) + "\n")
+            listened = (world.timeline.now - listener.since) / SECOND
+            if age > listened:
+                age = listened - _NEXT_ARP
+            if age >= 0:
+                report = {"address": world.network.guest_address(guest.vmid), "age": age}
+                return Result(out=json.dumps(report) + "\n")
     return Result(out="{}\n")

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.inventory import load
+from pytest_pveha.logbook.open_runs import open_offers
 from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run.assignment import Staging
@@ -19,6 +20,7 @@ from pytest_pveha.run.preparation import Stage
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.staging.moves.changes import left_in
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
+from pytest_pveha.staging.moves.late_comparison import compare_restarted
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import remove_test_guests, restore_production
 from tests.support import plan_kit
@@ -93,8 +95,10 @@ class Night:
     def heal(self, **how):
         """Undo what the journal has, as another process does, and return the same."""
         self.changes = OpenChanges(Observer(self.site, self._write), DeadMen(self.site, RUN), left_in(self.lines))
+        self.changes.observer.open_offers = open_offers(self.lines)
         restore_production(GuardedMoves(self.changes, {}), 300, **how)
         remove_test_guests(self.changes)
+        compare_restarted(self.changes.observer)
         return sorted(line.change for line in self.changes.lines)
 
     def where(self, vmid):

@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import Interrupted
 from pytest_pveha.handles.guests.guest import Guest as WatchedGuest
 from pytest_pveha.logbook.kinds import BootLine, Seen, Services
+from pytest_pveha.logbook.open_runs import open_offers
 from pytest_pveha.sim.world.guest_services import EARLY
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.staging.moves.restarts import PATIENCE
@@ -165,3 +167,56 @@ def test_a_second_vm_without_a_probe_restarts_only_if_we_have_heard_the_first(se
     night.sim.replace("sends_arp", lambda sends, vm: sends_arp)
     night.empty()
     assert (len(night.told("guest_process_stop")), len(night.told("guest_migrated"))) == (restarts, 2 - restarts)
+
+
+def interrupt_in_its_boot(night: Night, *, unnoticed: float = 0) -> None:
+    """End the evacuation as soon as the run waits for guest 110 on its new node."""
+
+    def tell(waiting_for: str, saw: str) -> None:
+        if waiting_for and night.where(110) not in (None, "pve2"):
+            night.observer.tell = lambda waiting_for, saw: None
+            raise Interrupted("Ctrl-C")
+
+    night.observer.tell = tell
+    with pytest.raises(Interrupted):
+        night.empty()
+    night.site.clock.sleep(unnoticed)
+
+
+@pytest.mark.parametrize("ending", [Night.end, Night.heal])
+@pytest.mark.parametrize(("service", "harm"), [({"starts": "by hand"}, [(LOST, "ct:110")]), ({"late": 200}, [])])
+def test_after_an_interruption_a_guest_is_compared_with_its_first_offer(ending, service: dict, harm: list) -> None:
+    night = Night(guest(110, kind="ct", ha=True, services=[{"port": 5432, **service}]), blocks=CLEAN_STOP)
+    interrupt_in_its_boot(night)
+    assert (ending(night), night.harm, open_offers(night.lines)) == ([], harm, {})
+
+
+def test_a_heal_knows_the_floating_address_that_a_guest_had() -> None:
+    night = keepalived(returns=False)
+    interrupt_in_its_boot(night)
+    assert (night.heal(), night.harm, open_offers(night.lines)) == ([], [], {})
+
+
+@pytest.mark.parametrize("ending", [Night.end, Night.heal])
+@pytest.mark.parametrize("sends_arp", [True, False])
+def test_after_an_interruption_a_vm_without_an_agent_is_heard_or_named(ending, sends_arp: bool) -> None:
+    night = without_agent_or_probe()
+    night.sim.replace("sends_arp", lambda sends, vm: sends_arp)
+    interrupt_in_its_boot(night)
+    assert (ending(night), (UNHEARD, "vm:110") in night.harm, open_offers(night.lines)) == ([], not sends_arp, {})
+
+
+def test_a_heal_listens_anew_if_the_program_has_ended() -> None:
+    night = without_agent_or_probe()
+    interrupt_in_its_boot(night, unnoticed=200)
+    night.world.nodes[night.where(110)].arp_listeners.clear()
+    assert (night.heal(), (UNHEARD, "vm:110") in night.harm, open_offers(night.lines)) == ([], False, {})
+
+
+@pytest.mark.parametrize("sends_arp", [True, False])
+def test_a_vm_without_an_agent_that_we_shut_down_is_heard_or_named(sends_arp: bool) -> None:
+    night = Night(local(110, agent=False))
+    night.sim.replace("guest_reachable", lambda reachable, vm, node: reachable and vm.vmid != 110)
+    night.sim.replace("sends_arp", lambda sends, vm: sends_arp)
+    night.empty()
+    assert (night.end(), night.harm) == ([], [] if sends_arp else [(UNHEARD, "vm:110")])

@@ -12,6 +12,7 @@ from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.state.attribution import HealTarget
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.staging.healing.site_as_found import _LastRequest, _request_repairs
+from pytest_pveha.staging.moves.restarts import Restarts
 from tests.support.fake_site import ManualClock, fake_observer
 
 FOUND = Snapshot(
@@ -106,14 +107,18 @@ def test_each_is_asked_for_at_most_once_a_minute() -> None:
 
 
 @pytest.mark.parametrize(("allowed", "third"), [(True, "relocate"), (False, "migrate")])
-def test_a_guest_that_cannot_move_alive_is_relocated_if_that_is_allowed(allowed: bool, third: str) -> None:
+def test_a_guest_that_cannot_move_alive_is_relocated_if_that_is_allowed(
+    allowed: bool, third: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """HA recovered it elsewhere, and migrations home fail: after two it is stopped for one, once."""
-    healer, asked = Healer(), dict[str, _LastRequest]()
+    healer, asked, read = Healer(), dict[str, _LastRequest](), list[object]()
+    monkeypatch.setattr(Restarts, "before_stop", lambda _, places: read.append((places, len(healer.asked))))
     away = replace(FOUND, services={"vm:101": "started@pve2"}, guests={**FOUND.guests, "vm:101": "running@pve2"})
     for second in range(0, 245, 5):
         healer.clock.seconds = second
         healer.request(FOUND, away, asked, allowed)
     assert healer.asked == [f"{move} vm:101 pve1" for move in ("migrate", "migrate", third, "migrate")]
+    assert read == ([({"vm:101": "pve2"}, 2)] if allowed else []), "Its services are read right before its restart."
 
 
 def test_a_guest_that_keeps_leaving_its_home_is_never_relocated() -> None:
