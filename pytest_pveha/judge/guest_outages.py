@@ -67,7 +67,9 @@ def guest_outages(facts: RunFacts) -> list[Outage]:
         # without the run's own test guests
         for sid in scene.running(test).keys() - production.own(facts):
             for within_test in _of_guest(test, sid):
-                outage = _until_it_responds(facts, test, sid, within_test) if test.moves else within_test
+                outage = within_test
+                if test.moves:
+                    outage = _until_it_responds(facts, test, sid, _with_its_boot(test, sid, outage))
                 rows.append((outage.began_by, sid, _row(facts, name, test, sid, outage)))
     rows.sort(key=lambda entry: entry[:2])  # by time and guest; the rows themselves can't be compared
     return _with_late_services(facts, rows) + _rows_of_heals(facts)
@@ -119,6 +121,24 @@ def _row(facts: RunFacts, name: str, test: TestFacts, sid: str, outage: Downtime
 def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:
     """Return the tests with faults or moves by their ids. Those that judge one event count once, under its id."""
     return {test.event or test.id: test for test in facts.tests.values() if test.faults or test.moves}
+
+
+def _with_its_boot(move: TestFacts, sid: str, outage: Downtime) -> Downtime:
+    """Extend the outage of a VM that we restarted in a move until its first ARP packet. Without one, it has no end.
+
+    It still counts as seen by its ``process``, because the rest of its boot comes on top.
+    """
+    was_listened_for = any(offer.guest == sid and offer.listener for offer in move.offers)
+    if outage.observed != "process" or not was_listened_for or not outage.spell.has_ended:
+        return outage
+    begin = _with_shutdown(move, sid, outage.spell.begin)
+    started_from, _ = outage.spell.end
+    for responding in spells_of(move, f"responds/{sid}", value="yes", until=NEVER):
+        earliest, latest = responding.begin
+        if latest > started_from:
+            spell = ValuePeriod(begin, (max(earliest, started_from), latest))
+            return replace(outage, spell=spell, low=max(0, spell.shortest), high=spell.longest)
+    return replace(outage, high=None)
 
 
 def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage: Downtime) -> Downtime:

@@ -22,7 +22,7 @@ _UNSEEN: Final = "live migration only"
 _SEEN_BY: Final = {
     "application": "probes of its application",
     "port": "probes of its ports",
-    "process": "its process; the guest's boot comes on top",
+    "process": "its process or first ARP packet; the guest's boot comes on top",
     "move": "its address or agent, after we had moved it",
     "migration": "a live migration, whose pause no probe saw",
 }

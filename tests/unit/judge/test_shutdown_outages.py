@@ -49,6 +49,20 @@ def test_the_outage_has_the_boot_or_says_that_it_was_longer(watched, bounds, sai
     assert downtime.length([row]).startswith("at least") == said.startswith("at least")
 
 
+@pytest.mark.parametrize(
+    ("heard", "bounds"), [([(None, "no", 0, 0), ("no", "yes", 129, 130)], (89, 130)), ([], (0, None))]
+)
+def test_the_restart_of_a_vm_without_an_agent_lasts_at_least_until_its_arp_packet(heard, bounds) -> None:
+    listening = Entry("offer", {"guest": SID, "since": 1.0, "listener": ["pve1", "pveha-arp"]})
+    shutdown = Entry("tasks", {"tasks": [task("qmshutdown", "104", 0, 40)]})
+    stays = [*runs(SID, "pve2", -20, 40), *runs(SID, "pve1", 45)]
+    packets = [seen(RESPONDS, *look) for look in heard]
+    evacuation = step("evacuation[pve2]", ON_PVE2, listening, *stays, *packets, shutdown)
+    (row,) = guest_outages(gather(chained([run_open(), *evacuation])))
+    assert (row.low, row.high) == pytest.approx(bounds, abs=5)
+    assert downtime.lacks_its_boot(row)
+
+
 def left_open(kind: str) -> Entry:
     return Entry("change", {"change": f"{kind.lower()} {SID}", "guest": SID, "type": kind, "down_since": 1.0})
 
