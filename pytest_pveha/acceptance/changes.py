@@ -13,10 +13,10 @@ from pytest_pveha.terms.configuration import Configured, changes, in_words
 from pytest_pveha.terms.ha_defaults import same_setting
 from pytest_pveha.terms.requests import GROUP, POOL, RESOURCE, RULE
 from pytest_pveha.terms.versions import version_numbers
-from pytest_pveha.terms.watched_packages import REOPENS_ONLY, Proofs
+from pytest_pveha.terms.watched_packages import ALL_LINKS, NIC_NAME, NICS, REOPENS_ONLY, Proofs, not_asked
 
 _FILES: Final = ("corosync.conf", "ceph.conf", "datacenter.cfg", "storage.cfg", "replication.cfg")
-_OF_ONE_NODE: Final = ("firmware", "watchdog", "network cards", "hardware")
+_OF_ONE_NODE: Final = ("firmware", "watchdog", NICS, "hardware")
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,12 +58,18 @@ class NodeVersions:
     """Those that a failover depends on."""
     own_parts: Mapping[str, str]
     """What no other node can stand for, such as its firmware."""
+    links: Collection[str]
+    """The names of its NICs. Runs up to 0.7.0 also have VNets and bridges among them."""
 
     def has_software_of(self, other: NodeVersions) -> bool:
-        """Return whether this node is known to have each of the other's versions. It may have more packages."""
+        """Return whether this node is known to have each of the other's versions. It may have more packages.
+
+        A package that we didn't watch yet when this node was read isn't compared.
+        """
         is_known = other.pve not in ("", "unknown") and bool(other.kernel and other.packages)
         is_same = (self.pve, self.kernel) == (other.pve, other.kernel)
-        return is_known and is_same and other.packages.items() <= self.packages.items()
+        differing = {name for name, version in other.packages.items() if self.packages.get(name) != version}
+        return is_known and is_same and differing == not_asked(differing, self.packages)
 
     def has_hardware_of(self, other: NodeVersions) -> bool:
         """Return whether both are known to have the same hardware, and use the same watchdog."""
@@ -76,6 +82,10 @@ class NodeVersions:
         for part, now in self.own_parts.items():
             if now and earlier.own_parts[part] not in ("", now):
                 changed.append(part)
+        # If the earlier run has mixed NICs and bridges, only a name that is certainly a NIC's can be missed.
+        gone = filter(NIC_NAME.fullmatch, set(earlier.links).difference(self.links))
+        if self.links and any(gone) and NICS not in changed:
+            changed.append(NICS)
         return changed
 
 
@@ -104,6 +114,7 @@ class Versions:
             kernel=text(parts.get("kernel")),
             packages={name: version for name, version in packages.items() if Proofs.FAILOVER & _reopened_by(name)},
             own_parts={part: text(parts.get(part)) for part in _OF_ONE_NODE},
+            links=text(parts.get(NICS) or parts.get(ALL_LINKS)).split(),
         )
 
     def by_part(self) -> dict[str, str]:

@@ -91,7 +91,7 @@ class PlannedTest(Protocol):
 
     @property
     def role(self) -> str:
-        """The role of the nodes that it hits; empty if it has none."""
+        """See ``SuiteTest.role``."""
 
     def marked(self, word: str) -> bool:
         """Return whether its mark ``needs`` has that argument."""

@@ -90,6 +90,7 @@ ANSWERS: dict[str, Point] = {
     # nodes
     "node_version": _point("the version of Proxmox VE on the node", "node"),
     "package_versions": _point("the version of each installed package, by its name", "node"),
+    "storage_plugins": _point("the names of the packages that bring a storage plugin", "node"),
     "pending_packages": _point("the names of the packages that a full upgrade would install", "node"),
     "unfinished_packages": _point("the names of the packages that dpkg has failed to configure", "node"),
     "node_memory": _point("bytes of memory that the node's kernel has found", "node"),

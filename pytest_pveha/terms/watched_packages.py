@@ -1,6 +1,7 @@
-"""The packages that a recovery depends on, and which proofs another version of each reopens."""
+"""The packages and other parts of a node that a recovery depends on, and which proofs a change of each reopens."""
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Mapping
 from enum import Flag, auto
 from typing import Final
 
@@ -23,6 +24,14 @@ _FURTHER: Final = """
     openssh-server pve-edk2-firmware-ovmf systemd
 """
 
+_OF_STORAGES_AND_BOOT: Final = """
+    drbd-utils linstor-proxmox linstor-satellite linstor-controller nfs-common cifs-utils glusterfs-client nvme-cli
+    libiscsi7 dmsetup thin-provisioning-tools btrfs-progs ocfs2-tools dlm-controld ceph-mgr ceph-mds libqb100
+    grub-common grub-pc grub-efi-amd64 grub-efi-amd64-signed shim-signed systemd-boot systemd-boot-efi
+    initramfs-tools zfs-initramfs
+"""
+"""We also watch each kernel module that DKMS builds, such as DRBD's, and each package with a storage plugin."""
+
 _HARMLESS: Final = """
     libjs-extjs proxmox-widget-toolkit pve-docs pve-i18n novnc-pve pve-xtermjs spiceterm vncterm
     libproxmox-acme-perl libpve-notify-perl proxmox-mail-forward proxmox-mini-journalreader smartmontools
@@ -31,7 +40,14 @@ _HARMLESS: Final = """
 """
 """By line: the web interface; certificates and messages; packaging; tools that no failover or whole restore uses."""
 
-PACKAGES: Final = tuple(sorted({*_OF_PROXMOX.split(), *_FURTHER.split()} - {*_HARMLESS.split()}))
+PACKAGES: Final = frozenset((_OF_PROXMOX + _FURTHER + _OF_STORAGES_AND_BOOT).split()) - {*_HARMLESS.split()}
+
+NICS, CEPH_DAEMONS = "NICs", "Ceph daemons"
+"""Parts of a node's software: the names of its physical NICs, and the versions that its mons and OSDs run."""
+ALL_LINKS: Final = "network cards"
+"""What runs up to 0.7.0 stored instead of ``NICS``. It also has VNets, and bridges with free names."""
+NIC_NAME: Final = re.compile(r"(?:en[ospP]|ib[ops]?|eth|nic)\d+(?:[a-z]{1,2}\d+)*|enx[0-9a-f]{12}")
+"""The names that the kernel, udev (systemd.net-naming-scheme(7)) and Proxmox's pinning give to a NIC."""
 
 _FIRST_ASKED: Final = frozenset({
     "pve-manager", "pve-ha-manager", "pve-cluster", "corosync", "libknet1t64", "libknet1", "qemu-server",
@@ -42,8 +58,21 @@ _THEN_ASKED: Final = frozenset({
     "pve-edk2-firmware", "pve-edk2-firmware-ovmf", "swtpm", "libpve-common-perl", "libpve-network-perl", "frr",
     "multipath-tools", "open-iscsi", "lvm2", "proxmox-backup-client", "libproxmox-backup-qemu0", "corosync-qdevice",
 })  # fmt: skip
-ADDED_PACKAGES: Final = (_THEN_ASKED, frozenset(PACKAGES) - _FIRST_ASKED - _THEN_ASKED)
-"""Each group that runs of earlier versions didn't ask about. Every node of Proxmox VE has some of each."""
+_ASKED_SINCE: Final = {
+    **dict.fromkeys((_OF_PROXMOX + _FURTHER).split(), 2),
+    **dict.fromkeys(_THEN_ASKED, 1),
+    **dict.fromkeys(_FIRST_ASKED, 0),
+}
+"""Package → the group with which we began to watch it. All others are the newest group."""
+
+
+def not_asked(packages: Iterable[str], recorded: Iterable[str]) -> set[str]:
+    """Return those of the packages that a run didn't ask about, going by the ones that it has recorded.
+
+    Every node of Proxmox VE has some package of each group.
+    """
+    asked_groups = {0, *map(_ASKED_SINCE.get, recorded)}
+    return {name for name in packages if _ASKED_SINCE.get(name) not in asked_groups}
 
 
 class Proofs(Flag):
@@ -72,6 +101,8 @@ REOPENS_ONLY: Final[Mapping[str, Proofs]] = {
     # migrations go through an SSH tunnel: qemu-server, PVE/QemuMigrate.pm
     "openssh-server": Proofs.MIGRATION,
     "proxmox-backup-client": Proofs.RESTORE,
+    # Their packages reopen everything. A test that boots a node restarts them, and must not end its own proof.
+    CEPH_DAEMONS: Proofs.OSD,
     **dict.fromkeys(_MEMBERSHIP, Proofs.FAILOVER | Proofs.MIGRATION),
     **dict.fromkeys(_NETWORK, Proofs.FAILOVER | Proofs.MIGRATION | Proofs.OSD),
     **dict.fromkeys(_GUEST_START, Proofs.FAILOVER | Proofs.MIGRATION | Proofs.RESTORE),

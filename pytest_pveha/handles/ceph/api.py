@@ -77,6 +77,19 @@ class Ceph:
         flags = once(((row.word("name"), row.truth("value", False)) for row in rows), f"GET {path}")
         return frozenset(name for name, is_set in flags.items() if is_set)
 
+    def running_versions(self, deadline: Deadline | None = None) -> dict[str, set[str]]:
+        """Return node → the versions with which its mons and OSDs last started. An update doesn't restart them.
+
+        Source: pve-manager, API2/Cluster/Ceph.pm, metadata.
+        """
+        path = "/cluster/ceph/metadata"
+        reply = an_object(self._get_from_any_node(path, deadline), f"GET {path}")
+        versions: dict[str, set[str]] = {}
+        for daemon in (*dict(reply.part("mon").parts()).values(), *reply.rows("osd")):
+            if version := daemon.word("ceph_version_short", ""):
+                versions.setdefault(daemon.word("hostname", ""), set()).add(version)
+        return versions
+
     def daemons(self, nodes: Iterable[str], deadline: Deadline | None = None) -> CephDaemons:
         """Return each node's daemons, according to the first of these nodes that has Ceph."""
         return _ask_first_with_ceph(nodes, lambda node: self._daemons(node, deadline))

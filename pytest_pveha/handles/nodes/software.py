@@ -1,38 +1,32 @@
-"""What an update of a node changes: packages, kernel, firmware, watchdog driver, names of network cards, new errors.
+"""What an update of a node changes: packages, kernel, firmware, watchdog driver, names of NICs, new errors.
 
 The paths are those of the kernel's DMI and watchdog classes (Documentation/ABI/testing/sysfs-class-watchdog).
 """
 
 from __future__ import annotations
 
+import json
 import re
 from contextlib import suppress
 from typing import Any, Final
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.logs import kinds_of_lines
 from pytest_pveha.handles.nodes.watchdog import IDENTITY
 from pytest_pveha.handles.shell import ShellLine, quote
-from pytest_pveha.handles.shell_reading import Reading, printed
+from pytest_pveha.handles.shell_reading import Reading, printed, whatever_printed
 from pytest_pveha.handles.wire import redaction
 from pytest_pveha.terms.versions import version_numbers
-from pytest_pveha.terms.watched_packages import PACKAGES
+from pytest_pveha.terms.watched_packages import NIC_NAME, NICS, PACKAGES
 
 _WEEK: Final = 7 * 86400
 _MOST_LINES: Final = 500
 _MOST_KINDS: Final = 50
-_MADE_BY_PROXMOX: Final = re.compile(r"lo|tap.*|veth.*|fw(?:br|ln|pr).*|vmbr.*|bond\d+|dummy.*|wg.*|vxlan.*|.*[.@].*")
 _CONTROLLER: Final = re.compile(r"^\S+ (?:02\w\w|0c04|01(?!08)\w\w): (\w{4}:\w{4})", re.MULTILINE)
 """A NIC, or a controller of Fibre Channel or of disks, by its class in pci.ids. NVMe drives don't count."""
-_CARD: Final = re.compile(r"^\d+: (\S+?):.*link/(?:ether|infiniband)", re.MULTILINE)
-
-
-def _whatever(*words: str) -> Reading[str]:
-    """Return a reading of a command's output, whatever its status."""
-    line = quote(*words)
-    return Reading(lambda _: line, lambda node, result: result.stdout.decode(errors="replace"))
 
 
 def _errors(seconds: int) -> ShellLine:
@@ -40,19 +34,21 @@ def _errors(seconds: int) -> ShellLine:
     return quote("timeout", str(seconds), "journalctl", "-o", "short-unix", "--no-pager", "-p", "err", *span)
 
 
-_INSTALLED = _whatever("dpkg-query", "-W", "-f", "${Package} ${Version}\\n", *PACKAGES)  # fails if one is missing
+_INSTALLED = whatever_printed("dpkg-query", "-W", "-f", "${Package} ${Version}\\n")
+_WITH_PLUGINS = whatever_printed("dpkg-query", "-S", "/usr/share/perl5/PVE/Storage/Custom")
+"""The packages with files in the folder from which Proxmox loads storage plugins (pve-storage, PVE/Storage.pm)."""
 _KERNEL = printed("uname", "-r")
 _FIRMWARE = printed("cat", "/sys/class/dmi/id/bios_version")
 _WATCHDOG = printed("cat", IDENTITY)
 _MODEL = printed("cat", "/sys/class/dmi/id/product_name")
 _PROCESSORS = printed("grep", "^model name", "/proc/cpuinfo")
 _DEVICES = printed("lspci", "-n")  # pve-manager depends on pciutils
-_LINKS = printed("ip", "-o", "link", "show")
+_LINKS = printed("ip", "-j", "-d", "link", "show")
 _ERRORS: Reading[str] = Reading(_errors, lambda node, result: result.stdout.decode(errors="replace"))
 
 
 def installed(node: Node) -> dict[str, str]:
-    """Return the version of each watched package that the node has. Raises SiteError."""
+    """Return the version of each package that the node has. Raises SiteError."""
     return _packages(node.ask_all(None, _INSTALLED).of(_INSTALLED))
 
 
@@ -73,16 +69,15 @@ def read(node: Node, deadline: Deadline | None = None) -> dict[str, Any]:
     Raises:
         SiteError: the node doesn't answer.
     """
-    replies = node.ask_all(
-        deadline, _INSTALLED, _KERNEL, _FIRMWARE, _WATCHDOG, _MODEL, _PROCESSORS, _DEVICES, _LINKS, _ERRORS
-    )
-    versions: dict[str, Any] = {"packages": _packages(replies.of(_INSTALLED))}
+    of_hardware = (_FIRMWARE, _WATCHDOG, _MODEL, _PROCESSORS, _DEVICES, _LINKS)
+    replies = node.ask_all(deadline, _INSTALLED, _WITH_PLUGINS, _KERNEL, *of_hardware, _ERRORS)
+    versions: dict[str, Any] = {"packages": _watched(replies.of(_INSTALLED), replies.of(_WITH_PLUGINS))}
     for name, reading in (("kernel", _KERNEL), ("firmware", _FIRMWARE), ("watchdog", _WATCHDOG)):
         with suppress(ProtocolError):
             versions[name] = replies.of(reading).strip()
-    with suppress(ProtocolError):
-        links = _CARD.findall(replies.of(_LINKS))
-        versions["network cards"] = " ".join(sorted(name for name in links if not _MADE_BY_PROXMOX.fullmatch(name)))
+    with suppress(ProtocolError, ValueError):
+        links = some_rows(json.loads(replies.of(_LINKS)), f"node {node.name}: its links")
+        versions[NICS] = " ".join(sorted(link.word("ifname") for link in links if _is_nic(link)))
     with suppress(ProtocolError):
         processor = replies.of(_PROCESSORS).partition("\n")[0].partition(":")[2]
         controllers = " ".join(sorted(set(_CONTROLLER.findall(replies.of(_DEVICES)))))
@@ -112,6 +107,23 @@ def pending_packages(node: Node) -> int:
     """
     simulation = printed("apt-get", "-s", "dist-upgrade")
     return sum(line.startswith("Inst ") for line in node.ask_all(None, simulation).of(simulation).splitlines())
+
+
+def _watched(listing: str, plugin_owners: str) -> dict[str, str]:
+    """Return the versions of the packages that a recovery depends on. ``plugin_owners`` is like "a, b: /path"."""
+    watched = PACKAGES.union(plugin_owners.partition(": ")[0].split(", "))
+    return {name: version for name, version in _packages(listing).items() if name in watched or name.endswith("-dkms")}
+
+
+def _is_nic(link: JsonObject) -> bool:
+    """Return whether a row of ``ip -j -d link show`` is a physical NIC.
+
+    Like Proxmox, we take an Ethernet link without a kind, or go by its name (pve-common, Network/Interfaces.pm). The
+    name counts only for InfiniBand and for the veth of a node that is a container, because a VNet may have any name.
+    """
+    if kind := link.part("linkinfo").word("info_kind", ""):
+        return kind in ("veth", "ipoib") and bool(NIC_NAME.fullmatch(link.word("ifname")))
+    return link.word("link_type", "") in ("ether", "infiniband")
 
 
 def _packages(listing: str) -> dict[str, str]:

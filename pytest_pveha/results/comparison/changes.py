@@ -11,7 +11,7 @@ from pytest_pveha.judge.records import mapping, strings
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX, software_of
 from pytest_pveha.terms.ha_defaults import same_resource
 from pytest_pveha.terms.requests import RESOURCES
-from pytest_pveha.terms.watched_packages import ADDED_PACKAGES
+from pytest_pveha.terms.watched_packages import ALL_LINKS, CEPH_DAEMONS, NICS, not_asked
 
 _MOST: Final = 20
 """How many changes of one kind are listed."""
@@ -55,13 +55,11 @@ def updates(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
 
     A part that only one run has is compared only if both runs asked for it.
     """
-    both_list_packages = _has_packages(old) and _has_packages(new)
-    parts = {*old, *new} if both_list_packages else old.keys() & new.keys()
-    for group in ADDED_PACKAGES:  # earlier versions didn't record these packages
-        newly_recorded = {PACKAGE + name for name in group}
-        if newly_recorded.isdisjoint(old) or newly_recorded.isdisjoint(new):
-            parts -= newly_recorded
-    parts.discard(f"{PACKAGE}pve-manager")  # the version of Proxmox VE is that of this package
+    old_packages, new_packages = _packages(old), _packages(new)
+    parts = {*old, *new} if old_packages and new_packages else old.keys() & new.keys()
+    unasked = not_asked(new_packages, old_packages) | not_asked(old_packages, new_packages)
+    parts -= {PACKAGE + name for name in (*unasked, "pve-manager")}  # Proxmox VE has the version of pve-manager
+    parts -= {ALL_LINKS} | ({NICS, CEPH_DAEMONS} & (old.keys() ^ new.keys()))
     rows = []
     for part in sorted(parts, key=lambda part: (part != PROXMOX, part.startswith(PACKAGE), part)):
         if old.get(part) != new.get(part):
@@ -69,8 +67,8 @@ def updates(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
     return rows
 
 
-def _has_packages(software: Mapping[str, str]) -> bool:
-    return any(part.startswith(PACKAGE) for part in software)
+def _packages(software: Mapping[str, str]) -> list[str]:
+    return [part.removeprefix(PACKAGE) for part in software if part.startswith(PACKAGE)]
 
 
 def _configuration(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:

@@ -6,10 +6,11 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from pytest_pveha.judge.records import mapping, text
+from pytest_pveha.terms.watched_packages import ALL_LINKS, CEPH_DAEMONS, NICS
 
 PROXMOX: Final = "Proxmox VE"
 PACKAGE: Final = "package "
-_PARTS: Final = ("kernel", "firmware", "watchdog", "network cards")
+_PARTS: Final = ("kernel", "firmware", "watchdog", NICS, ALL_LINKS, CEPH_DAEMONS)
 
 
 def software_of(opened: Mapping[str, Any]) -> dict[str, str]:

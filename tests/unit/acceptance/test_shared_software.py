@@ -32,7 +32,7 @@ OLD = {
     "packages": {"corosync": "1", "openssh-server": "1"},
     "firmware": "2.19",
     "watchdog": "iTCO_wdt",
-    "network cards": "eno1",
+    "NICs": "eno1",
     "hardware": "R650",
 }
 PATCH = {"packages": {"corosync": "2", "openssh-server": "1"}}
@@ -132,12 +132,12 @@ def test_nothing_is_claimed_of_a_node_that_no_trial_saw_healthy_since_its_update
     "pve3",
     [
         {"packages": OLD["packages"]},
-        {"packages": {"corosync": "2", "openvswitch-switch": "1"}},
+        {"packages": {"corosync": "2", "ceph-osd": "1"}},
         {"packages": {}},
         KERNEL,
         {"firmware": "2.20"},
         {"watchdog": "Software Watchdog"},
-        {"network cards": "enp1s0"},
+        {"NICs": "enp1s0"},
         {"hardware": "R650, another NIC"},
     ],
 )
@@ -147,6 +147,28 @@ def test_a_node_with_other_versions_or_changed_parts_needs_its_own_loss(lab: Lab
     assert "pve3" in job(lab, versions).nodes
     lose(lab, "pve1", versions)
     assert unproven(lab) == ["pve3"]
+
+
+def test_a_loss_still_stands_for_other_nodes_when_we_begin_to_watch_more_packages(lab: Lab) -> None:
+    accept(lab)
+    lose(lab, "pve1", software(PATCH))
+    today = software({"packages": PATCH["packages"] | {"grub-common": "1", "drbd-dkms": "1"}})
+    assert unproven(lab, software=today) == []
+
+
+@pytest.mark.parametrize(
+    ("today", "left"),
+    [
+        ({"NICs": "eno1 lan0"}, []),
+        ({"network cards": "eno1 lan0 other"}, []),
+        ({"NICs": "enp1s0 lan0"}, ["pve3"]),
+        ({"network cards": "dmz enp1s0 lan0"}, ["pve3"]),
+    ],
+)
+def test_bridges_among_the_nics_of_a_released_run_are_no_change(lab: Lab, today: dict, left: list[str]) -> None:
+    stored = {"NICs": "", "network cards": "dmz eng eno1 lan0"}
+    accept(lab, **dict.fromkeys(NODES, stored))
+    assert unproven(lab, software=software({"NICs": "eno1 lan0"}, pve3={"NICs": ""} | today)) == left
 
 
 def test_a_package_that_no_failover_needs_may_differ(lab: Lab) -> None:

@@ -11,7 +11,7 @@ from pytest_pveha.acceptance.changes import Versions
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.terms.completeness import State
-from pytest_pveha.terms.watched_packages import PACKAGES, REOPENS_ONLY, Proofs
+from pytest_pveha.terms.watched_packages import CEPH_DAEMONS, PACKAGES, REOPENS_ONLY, Proofs
 from tests.unit.acceptance.conftest import NODES, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, answers, passed, spared, turn
 from tests.unit.acceptance.test_what_counts import REBOOT
@@ -23,8 +23,9 @@ FAILOVER = {"power-cut", *NODES, "vm:101", "vm:102"}
 
 
 def software(updated: str = "") -> dict[str, Any]:
-    versions = {name: "2" if name == updated else "1" for name in (*PACKAGES, "kernel")}
-    return {node: {"kernel": versions["kernel"], "packages": versions} for node in NODES}
+    versions = {name: "2" if name == updated else "1" for name in (*PACKAGES, "kernel", "drbd-dkms", CEPH_DAEMONS)}
+    daemons = versions.pop(CEPH_DAEMONS)
+    return {node: {"kernel": versions["kernel"], CEPH_DAEMONS: daemons, "packages": versions} for node in NODES}
 
 
 @pytest.fixture
@@ -53,6 +54,8 @@ def test_each_package_reopens_only_what_depends_on_it(tested: Lab) -> None:
     assert reopened(tested, "proxmox-backup-client") == {"restore"}
     assert reopened(tested, "corosync") == reopened(tested, "pve-ha-manager") == {*FAILOVER, "reboot"}
     assert reopened(tested, "kernel") == reopened(tested, "lvm2") == {*FAILOVER, "reboot", "osd-failure", "restore"}
+    assert reopened(tested, "drbd-dkms") == reopened(tested, "grub-efi-amd64") == reopened(tested, "kernel")
+    assert reopened(tested, CEPH_DAEMONS) == {"osd-failure"}
 
 
 def test_the_packages_of_known_regressions_reopen_the_proofs_that_they_broke(tested: Lab) -> None:
@@ -96,7 +99,7 @@ def test_the_manual_has_the_same_table() -> None:
 
 def test_what_a_recovery_uses_is_watched_and_the_web_interface_is_not() -> None:
     used = {"libpve-guest-common-perl", "libpve-rs-perl", "librbd1", "openvswitch-switch", "intel-microcode"}
-    assert {*used, *REOPENS_ONLY} <= set(PACKAGES)
+    assert {*used, *REOPENS_ONLY} <= {*PACKAGES, CEPH_DAEMONS}
     assert {"pve-docs", "proxmox-widget-toolkit"}.isdisjoint(PACKAGES)
 
 
@@ -107,3 +110,11 @@ def test_a_package_that_the_earlier_run_did_not_record_is_not_compared() -> None
     released, first, second = versions(), versions(librbd1="1"), versions(librbd1="2")
     assert (second.updates_since(released), updates(released.by_part(), second.by_part())) == ([], [])
     assert second.updates_since(first) == updates(first.by_part(), second.by_part()) == ["librbd1: 1 → 2"]
+
+
+def test_what_we_have_watched_only_since_a_released_run_is_no_change() -> None:
+    packages = {"corosync": "1", "lvm2": "1", "librbd1": "1"}
+    released = Versions(software={"pve1": {"packages": packages, "network cards": "dmz eno1"}})
+    more = {"nfs-common": "1", "drbd-dkms": "1", "some-storage-plugin": "1"}
+    today = Versions(software={"pve1": {"packages": packages | more, "NICs": "eno1", CEPH_DAEMONS: "19.2.3"}})
+    assert (today.updates_since(released), updates(released.by_part(), today.by_part())) == ([], [])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from typing import Any
 
 from pytest_pveha.sim.servers.commands.guest_processes import processes_here
 from pytest_pveha.sim.servers.commands.registry import command
@@ -37,7 +38,7 @@ def _ip(call: Invocation) -> Result:
         case ["neigh", "show", "to", address]:
             return Result(out=_neighbour(facts, address))
         case ["-j", "-d", "link", "show"]:
-            return Result(out=f"{json.dumps(links(facts))}\n")
+            return Result(out=f"{json.dumps(_detailed(facts))}\n")
         case ["-j", "-d", "addr", "show"]:
             return Result(out=f"{json.dumps(links_with_addresses(facts))}\n")
         case ["-j", "route", "get", address]:
@@ -149,6 +150,19 @@ def _lines(facts: NodeFacts) -> dict[str, str]:
         master = f" master {link['master']}" if "master" in link else ""
         cards[name] = _alone(at, name).replace(" state ", f"{master} state ")
     return cards | {name: _alone(at, name, up=up) for at, (name, up) in enumerate(_others(facts), 100)}
+
+
+def _detailed(facts: NodeFacts) -> list[dict[str, Any]]:
+    """``ip -j -d link show``. Only virtual links have a kind."""
+    kinds = dict.fromkeys(facts.world.points.ask("bridges", ["vmbr0"], facts.node), "bridge")
+    kinds |= {name: "tun" if name.startswith("tap") else "veth" for name in _guests_cards(facts)}
+    details = {name: {"linkinfo": {"info_kind": kind}} for name, kind in kinds.items()}
+    details |= {name: {"linkinfo": link["linkinfo"]} for name, link in further_links(facts).items()}
+    details |= {link["ifname"]: link for link in links(facts)}
+    return [
+        {"ifname": name, "link_type": "loopback" if name == "lo" else "ether", **details.get(name, {})}
+        for name in _lines(facts)
+    ]
 
 
 def _others(facts: NodeFacts) -> Iterator[tuple[str, bool]]:

@@ -17,6 +17,9 @@ _PACKAGES = {
     "proxmox-ve": "9.1.0",
     "openssh-server": "1:10.0p1-7",
     "systemd": "257.9-1~deb13u1",
+    "grub-common": "2.12-9+pmx2",
+    "initramfs-tools": "0.148.3",
+    "nfs-common": "1:2.8.3-1",
     "ifupdown2": "3.3.0-1+pmx12",
     "libpve-access-control": "9.0.7",
     "libpve-common-perl": "9.1.11",
@@ -39,6 +42,8 @@ _OLDER: dict[tuple[int, ...], dict[str, str]] = {
 
 @command("dpkg-query")
 def _dpkg_query(call: Invocation) -> Result:
+    if "-S" in call.args:
+        return _owners(call, call.args[-1])
     form = option(call.args, "-f", "--showformat") or "${Package}\t${Version}\n"
     names = [arg for at, arg in enumerate(call.args) if not arg.startswith("-") and call.args[at - 1] not in ("-f",)]
     version = call.facts.world.version_of(call.facts.node)
@@ -58,6 +63,14 @@ def _dpkg_query(call: Invocation) -> Result:
         values = {"Package": name, "Version": versions[name], "Status": status, "Architecture": "amd64"}
         out += _filled(form, values).replace("\\n", "\n").replace("\\t", "\t")
     return Result(1 if err else 0, out, err)
+
+
+def _owners(call: Invocation, path: str) -> Result:
+    """``dpkg-query -S``. We know only the owners of the folder with further storage plugins."""
+    plugins = call.facts.world.points.ask("storage_plugins", (), call.facts.node)
+    if not plugins or not path.endswith("/PVE/Storage/Custom"):
+        return Result(1, err=f"dpkg-query: no path found matching pattern {path}\n")
+    return Result(out=f"{', '.join(plugins)}: {path}\n")
 
 
 @command("apt-get")

@@ -96,7 +96,7 @@ NODE = {
     "kernel": "6.17.2-1-pve",
     "firmware": "2.19.1",
     "watchdog": "iTCO_wdt",
-    "network cards": "eno1 eno2",
+    "NICs": "eno1 eno2",
     "errors": ["kernel: old error #"],
 }
 
@@ -119,13 +119,13 @@ def test_what_changed_is_named() -> None:
         watchdog="IPMI",
         errors=["kernel: new error #"],
         memory="3",
-        **{"network cards": "eno1 enp2s0"},
+        NICs="eno1 enp2s0",
     )
     assert changes(begun(), now) == [
         "Proxmox VE: 9.1.9 → 9.1.10 on pve2; 9.1.9 on pve1",
+        "NICs: eno1 eno2 → eno1 eno2 on pve1; eno1 enp2s0 on pve2",
         "firmware: 2.19.1 → 2.19.1 on pve1; 2.20 on pve2",
         "kernel: 6.17.2-1-pve → 6.17.2-1-pve on pve1; 6.17.4-1-pve on pve2",
-        "network cards: eno1 eno2 → eno1 eno2 on pve1; eno1 enp2s0 on pve2",
         "watchdog: iTCO_wdt → IPMI on pve2; iTCO_wdt on pve1",
         "corosync: 3.1.9 → 3.1.10 on pve2; 3.1.9 on pve1",
         "configuration: vm:101: memory",
