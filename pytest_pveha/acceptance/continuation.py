@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import asdict
+from datetime import datetime
 
 from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.concessions import conceded, lowered, relaxed
@@ -22,6 +23,11 @@ def continuation(status: Status, earlier: EarlierRecord) -> Continuation:
     changes = updates(earlier.software, site.versions.by_part())
     if last_run := next((run for run in site.runs if run.folder == earlier.last_run), None):
         changes += differences(last_run.state, site.state)
+    written = datetime.fromisoformat(earlier.folder.partition("-")[0])
+    for outage in reversed(site.incidents):
+        began = datetime.fromisoformat(outage.at)
+        if outage.is_unplanned and began > written:
+            changes.append(f"an outage on {began:%Y-%m-%d at %H:%M} UTC")
     return Continuation(
         folder=earlier.folder,
         sha256=earlier.sha256,

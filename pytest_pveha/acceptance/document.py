@@ -415,6 +415,8 @@ def _guests(record: Record) -> Iterator[RecordTable]:
 
 def _incident(row: Incident) -> list[str]:
     what = _lines(row.headline.rstrip("."), f"during the tests of run {row.during_run}" if row.during_run else "")
+    if row.is_unplanned:
+        what = _lines(what, *row.consequences)
     return [_minute(row.at), what, ", ".join(row.rto_missed), row.folder]
 
 

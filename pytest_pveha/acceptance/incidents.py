@@ -1,28 +1,37 @@
-"""The real outages that ``pveha incident`` has sealed."""
+"""The real outages that a job or ``pveha incident`` has sealed."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_pveha.acceptance.rows import Incident
+from pytest_pveha.acceptance.rows import GuestRestart, Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.errors import EvidenceError
+from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS
 from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.whole_files import write_whole
 
 _SAME: Final = 60.0
 """Seconds by which two analyses may differ about the beginning of one outage."""
+_SHUTDOWNS: Final = ("reboot", "shutdown", "unfinished-shutdown", "left")
+"""The kinds of a node's loss that begin with somebody's command, unless the loss has a cause."""
+_GUESTS_RUN_ON: Final = ("ha-daemon", "watchdog")
+"""The kinds that count from a minute before the node stops."""
+_SEARCH: Final = ".last-search.json"
 
 
 def read_incidents(
     reports: Path, site: DeclaredSite, runs: Sequence[SourceRun]
 ) -> tuple[list[Incident], list[MissingRun]]:
-    """Return the outages, newest first and each by its newest analysis, and the folders that can't be used."""
+    """Return the outages, newest first and each by the analysis that shows most, and the unusable folders."""
     return read_analyses(analyses_in(reports / site.site), site, runs)
 
 
@@ -38,7 +47,8 @@ def read_analyses(
     gaps = []
     for folder in sorted(folders, reverse=True):
         try:
-            outages += [row for row in _outages(folder, site, runs) if not any(_same(row, old) for old in outages)]
+            added = [row for row in _outages(folder, site, runs) if adds_to(outages, row)]
+            outages = [old for old in outages if not any(_same(row, old) for row in added)] + added
         except EvidenceError as error:
             gaps.append(MissingRun(f"{INCIDENTS}/{folder.name}", str(error)))
         except (OSError, ValueError, LookupError, TypeError) as error:
@@ -53,18 +63,29 @@ def _outages(folder: Path, site: DeclaredSite, runs: Sequence[SourceRun]) -> lis
     content = json.loads((folder / INCIDENT).read_bytes())
     if (content["site"], content["cluster"], content["simulated"]) != (site.site, site.cluster, site.simulated):
         raise EvidenceError("it is about another site")
-    return [
-        Incident(
-            at=_moment(outage).isoformat(),
-            headline=outage["headline"],
-            planned=outage["planned"],
-            nodes=sorted(node["node"] for node in outage["nodes"]),
-            rto_missed=[guest["sid"] for guest in outage["guests"] if guest["rto_missed"]],
-            during_run=next((run.id for run in runs if _caused(run, outage)), None),
-            folder=f"{INCIDENTS}/{folder.name}",
-        )
-        for outage in content["outages"]
-    ]
+    return [outage_row(outage, f"{INCIDENTS}/{folder.name}", runs) for outage in content["outages"]]
+
+
+def outage_row(outage: Mapping[str, Any], folder: str, runs: Sequence[SourceRun]) -> Incident:
+    """Return an outage of the incident.json in that folder as the record has it."""
+    losses = outage["nodes"]
+    was_shut_down = bool(losses) and all(loss.get("kind") in _SHUTDOWNS and not loss["cause"] for loss in losses)
+    failed_over = {loss["node"] for loss in losses if loss.get("fenced") and loss["kind"] not in _GUESTS_RUN_ON}
+    restarts = []
+    for guest in outage["guests"]:
+        if guest.get("ran") and guest["rto"] is not None:
+            at_least, at_most = guest["after"]
+            restarts.append(GuestRestart(guest["sid"], at_least or 0.0, at_most, guest["from"] in failed_over))
+    return Incident(
+        at=_moment(outage).isoformat(),
+        headline=outage["headline"],
+        planned=outage["planned"] or was_shut_down or outage.get("by_test", False),
+        nodes=sorted(loss["node"] for loss in losses),
+        rto_missed=[guest["sid"] for guest in outage["guests"] if guest["rto_missed"]],
+        during_run=next((run.id for run in runs if _caused(run, outage)), None),
+        folder=folder,
+        restarts=restarts,
+    )
 
 
 def _caused(run: SourceRun, outage: Mapping[str, Any]) -> bool:
@@ -74,10 +95,55 @@ def _caused(run: SourceRun, outage: Mapping[str, Any]) -> bool:
     return _moment(run.verdict, "started") <= _moment(outage) <= _moment(run.verdict, "finished")
 
 
+def adds_to(known: Sequence[Incident], outage: Incident) -> bool:
+    """Return whether the outage is none of the known ones, or its analysis shows more."""
+    return all(_extent(outage) > _extent(other) for other in known if _same(outage, other))
+
+
+def _extent(outage: Incident) -> tuple[int, ...]:
+    """Return how much an analysis shows. One that lacked journals, or came too early, shows less."""
+    seconds = [int(guest.at_least) for guest in outage.restarts if guest.at_most is not None]
+    return outage.is_unplanned, len(outage.rto_missed), len(seconds), sum(seconds), len(outage.nodes)
+
+
 def _same(first: Incident, second: Incident) -> bool:
     apart = datetime.fromisoformat(first.at) - datetime.fromisoformat(second.at)
-    return first.nodes == second.nodes and abs(apart.total_seconds()) <= _SAME
+    if abs(apart.total_seconds()) > _SAME:
+        return False
+    # without a lost node, the headline names the guest that died
+    return not set(first.nodes).isdisjoint(second.nodes) or first.headline == second.headline
 
 
 def _moment(row: Mapping[str, Any], key: str = "at") -> datetime:
     return datetime.fromisoformat(row[key])
+
+
+@dataclass(frozen=True, slots=True)
+class JournalSearch:
+    """How far the nodes' journals were searched for outages. Without this note, a search only has more to read."""
+
+    until: float = 0.0
+    """Every outage before then (epoch s) is sealed; 0 if that is unknown."""
+    unread: str = ""
+    """Why the last search couldn't read them all."""
+    analyses: Sequence[str] = ()
+    """The folders that have those outages."""
+
+    @classmethod
+    def last(cls, reports: Path, inventory: InventoryFile) -> JournalSearch:
+        with suppress(OSError, ValueError, LookupError, TypeError, RecursionError):
+            content = json.loads((reports / inventory.name / _SEARCH).read_bytes())
+            if (content["cluster"], content["simulated"]) == (inventory.model.cluster.name, inventory.simulated):
+                return cls(float(content["until"]), str(content["unread"]), list(content["analyses"]))
+        return cls()
+
+    def store(self, reports: Path, inventory: InventoryFile) -> None:
+        content = {"cluster": inventory.model.cluster.name, "simulated": inventory.simulated, **asdict(self)}
+        with suppress(OSError):  # an archive of runs may be read-only
+            write_whole(reports / inventory.name / _SEARCH, json.dumps(content).encode(), 0o600)
+
+    @property
+    def warning(self) -> str:
+        if not self.unread:
+            return ""
+        return f"A real outage may have gone unnoticed, because the journals couldn't all be read ({self.unread})"

@@ -9,7 +9,7 @@ from typing import Final
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.attestation import who_stood_for_whom
 from pytest_pveha.acceptance.model import READY
-from pytest_pveha.acceptance.rows import ClassicRow, ConsentRow, Record, ResultRow
+from pytest_pveha.acceptance.rows import ClassicRow, ConsentRow, Incident, Record, ResultRow
 from pytest_pveha.acceptance.warnings import by_code
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.stored_tests import JudgedTest
@@ -260,13 +260,19 @@ def _named_history(record: Record) -> Iterator[str]:
             f"{row.objective} from {limit(row.old, row.unit)} to {limit(row.new, row.unit)}" for row in record.relaxed
         ],
         "Waived tests": [results.name(row.test) for row in record.waivers],
-        "Unplanned outages": [f"{day(row.at)} (RTO missed)" if row.rto_missed else day(row.at) for row in outages],
+        "Unplanned outages": [_outage(row) for row in outages],
         "Changes since a test": [row.change for row in record.reconfigured],
         "Own tests that were removed without a clear result": [results.name(row.id) for row in record.removed_tests],
     }
     for title, items in named.items():
         if items:
             yield f"{title}: {listed(list(dict.fromkeys(items)), 2)}."
+
+
+def _outage(row: Incident) -> str:
+    if row.rto_missed:
+        return f"{day(row.at)} (RTO missed)"
+    return f"{day(row.at)} (signed time missed)" if row.late else day(row.at)
 
 
 def _counted_history(record: Record) -> Iterator[str]:

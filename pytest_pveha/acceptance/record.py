@@ -85,7 +85,7 @@ def combine(status: Status) -> Record:
         test_guest_ids=sorted(set[str]().union(*(run.test_guests for run in runs))),
         warnings=warnings(site),
         reconfigured=_reconfigured(site),
-        incidents=site.incidents,
+        incidents=site.outages,
         runs=[_run(run) for run in runs],
         unusable=[rows.UnusableRun(gap.name, gap.why, gap.verdict) for gap in (*site.gaps, *site.unusable_incidents)],
     )

@@ -450,6 +450,8 @@ class _Job:
                     yield _Reason(_text(guest))
             elif proving_run.restore:
                 yield from self._restore(guest)
+                if self.reached and _needs_a_new_failover(self.site, guest.id):
+                    yield _Reason(_text(guest))
             elif self._can_take_down(proving_run.node) and not _was_tried(self.site, guest.id, proving_run.node):
                 yield _Reason(_text(guest), node=proving_run.node)
 
@@ -494,6 +496,12 @@ def restores_in_vain(site: Evidence, sid: str) -> int:
 def _needs_no_run(classic: AdvisedRequirement) -> bool:
     """Return whether no run can prove the classic test, and it rests on no pass that could expire."""
     return classic.state in (State.UNPROVABLE, State.EXCEPTED) and classic.since is None
+
+
+def _needs_a_new_failover(site: Evidence, sid: str) -> bool:
+    """Return whether the guest has failed to come back since the last failover, so that its boot alone won't do."""
+    failovers = [run for run in site.fresh_runs if run.entry.times.failovers]
+    return bool(failovers and site.setback_since(sid, failovers[-1])) and not _was_tried(site, sid, "")
 
 
 def _was_tried(site: Evidence, sid: str, node: str) -> bool:

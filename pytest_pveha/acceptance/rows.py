@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass
 from datetime import date, timedelta
+from math import ceil
 from typing import Any, Final, TypedDict
 
 from pytest_pveha.acceptance.sealed_runs import SourceRun
@@ -14,7 +15,9 @@ from pytest_pveha.logbook.evidence import timestamp
 from pytest_pveha.results.report.answer import Answer
 from pytest_pveha.results.report.values import ClassicTest, Forecast, Outcome
 from pytest_pveha.terms.completeness import Completeness, Kind
+from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.lists import listed
 
 FORMAT: Final = 1
 
@@ -240,6 +243,17 @@ class ChangeRow(OfRun):
 
 
 @dataclass(frozen=True)
+class GuestRestart:
+    """The seconds from a real failure to a guest's next start."""
+
+    sid: str
+    at_least: float
+    at_most: float | None
+    is_failover: bool
+    """Whether its node failed and was fenced, which is the case that a record gives a time for."""
+
+
+@dataclass(frozen=True)
 class Incident:
     at: str
     headline: str
@@ -248,10 +262,30 @@ class Incident:
     rto_missed: Sequence[str]
     during_run: str | None
     folder: str
+    restarts: Sequence[GuestRestart] = ()
+    """Its HA guests that ran before."""
+    late: Sequence[str] = ()
+    """Those that kept their RTO as far as we know, but started only after the time that the record gives them."""
 
     @property
     def is_unplanned(self) -> bool:
         return not (self.planned or self.during_run)
+
+    @property
+    def consequences(self) -> list[str]:
+        """Sentences on what became of its HA guests."""
+        sentences = []
+        if self.rto_missed:
+            sentences.append(f"The RTO was missed by {listed(self.rto_missed)}.")
+        if self.late:
+            sentences.append(f"The signed time was missed by {listed(self.late)}.")
+        others = [guest for guest in self.restarts if guest.sid not in (*self.rto_missed, *self.late)]
+        if started := {guest.sid: guest.at_most for guest in others if guest.at_most is not None}:
+            longest = length(ceil(max(started.values())))
+            sentences.append(f"HA started {listed(list(started))} again within {longest}; the logs show no boot.")
+        if unseen := [guest.sid for guest in others if guest.at_most is None]:
+            sentences.append(f"No line shows the start of {listed(unseen)}.")
+        return sentences
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,7 @@ from typing import Final
 from pytest_pveha.acceptance.corrected_limits import with_present_limits
 from pytest_pveha.acceptance.counting.check_answers import lasting_answer
 from pytest_pveha.acceptance.earlier_records import newest_record
-from pytest_pveha.acceptance.incidents import read_incidents
+from pytest_pveha.acceptance.incidents import JournalSearch, read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.rows import Incident
@@ -85,6 +85,7 @@ def read_archive(
         every_run: also read the runs that change no state, for a record that lists them.
     """
     present = _or_last_look(reports, inventory, present)
+    present = replace(present, unread_journals=JournalSearch.last(reports, inventory).warning)
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, tell, every=every_run)
     if present.is_live and present.checks and runs:  # store this look for the commands that don't connect
         present = _with_open_failures(present, _last_look(reports, inventory), runs)
@@ -121,6 +122,7 @@ def evidence_of(inventory: InventoryFile, archive: Archive, present: PresentSite
             checks=present.checks,
             after=present.after,
             takeovers=present.takeovers,
+            unread_journals=present.unread_journals,
         )
     if inventory.lacks_guests:
         inventory = _with_found_guests(inventory, runs, present)

@@ -24,6 +24,8 @@ def warnings(site: Evidence) -> list[WarningRow]:
     observed = [warning for warning in of_tests if _topic(warning) not in checked]
     observed.sort(key=lambda warning: warning.code)
     of_checks.sort(key=lambda warning: (warning.run is not None, warning.code))  # new ones come before the known ones
+    if unread := site.present.unread_journals:
+        observed.insert(0, WarningRow("outages-unread", unread, ""))
     return [*observed, *of_checks]
 
 

@@ -9,6 +9,7 @@ from functools import cached_property
 import pytest
 
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.new_outages import news, search_journals
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.acceptance.whose_turn import with_agenda
 from pytest_pveha.clock import LiveClock
@@ -16,7 +17,8 @@ from pytest_pveha.errors import PvehaError
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.history import History, history
-from pytest_pveha.run.folder import reports
+from pytest_pveha.results.report.words import clean
+from pytest_pveha.run.folder import given_key, reports
 from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.new_kernels import with_certain_new_kernel
 from pytest_pveha.run.planning.pace import Pace, read_pace
@@ -50,7 +52,22 @@ class SiteLook:
         if self.may_connect and self._status_needs_the_cluster:
             with self._progress.busy("reading the cluster, to see what is due"):
                 present = look(self._inventory)
-        return read_status(reports(self._config), self._inventory, present, LiveClock().utc())
+        folder = reports(self._config)
+        searches = self.may_connect and self._status_needs_outages and (present is None or present.is_live)
+        if searches:
+            with self._progress.busy("searching the journals for outages"):
+                search_journals(folder, self._inventory, given_key(self._config))
+        status = read_status(folder, self._inventory, present, LiveClock().utc())
+        if searches:
+            for line in news(self._progress.path(folder), status.evidence):
+                self._progress.prose(clean(line), "yellow")
+        return status
+
+    @property
+    def _status_needs_outages(self) -> bool:
+        """Whether the session decides what is due, or will write a record."""
+        writes_record = self._request.preset.ends_with_record and not self._request.only_plans
+        return writes_record or self._config.option.pveha_if_due
 
     @property
     def _status_needs_the_cluster(self) -> bool:

@@ -138,15 +138,19 @@ def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[Jou
     """Return each node's lines that are early warnings, without those that a test or planned work explains.
 
     Lines from before the last destructive test don't count, because another machine may have run that test. Nor do
-    lines that planned work causes, if a node left or joined at that time.
+    lines that planned work causes, if a node left or joined at that time. A member that HA went on to fence has had an
+    outage, which is no early sign of trouble on the nodes that survived it.
     """
     all_lines = list(chain(*logs.values()))
     last_test = max((line.at for line in all_lines if line.unit == OURS), default=-math.inf)
     membership_changes = sorted(line.at for line in all_lines if _MEMBERS.search(line.text))
+    last_fence = max((line.at for line in all_lines if HEADLINES["fenced"].matches(line)), default=-math.inf)
 
     def warns(line: JournalLine) -> bool:
         kind = headline(line)
         if kind is None or kind.warns == NEVER or line.at <= last_test:
+            return False
+        if kind.name == "member-lost" and line.at <= last_fence:
             return False
         # how many nodes left or joined around the time of the line
         first_near = bisect_left(membership_changes, line.at - AFTER)

@@ -52,3 +52,17 @@ def add_ha_guest(world: World, like: int, vmid: int, node: str) -> None:
     identities.reserve(world, guest)
     world.pmxcfs.store.resources[guest.sid] = {"sid": guest.sid, "state": "started", "type": spec.kind}
     wait(world, 120)
+
+
+def real_outage(world: World, node: str, without_quorum: float = 0) -> None:
+    """Cut the node's power until HA has recovered its guests. The other nodes may first lose each other for so long."""
+    others = sorted(world.nodes.keys() - {node})
+    wait(world, 60)
+    world.chassis(node, "off")
+    if without_quorum:
+        world.cut_network(others[0])
+        wait(world, without_quorum)
+        world.restore_network(others[0])
+    wait(world, 600)
+    world.chassis(node, "on")
+    wait(world, 900)

@@ -24,7 +24,7 @@ INSIDE = {
     "staging": {"provision", "moves", "trials", "healing"},
     "results": {"report", "history", "comparison", "overview"},
     "run": {"selection", "planning", "forecast", "update"},
-    "cli": {"assess", "incident", "runbook", "describe"},
+    "cli": {"assess", "runbook", "describe"},
 }
 """Package → its subpackages that are parts with rules of their own. Any other subpackage belongs to its package."""
 
@@ -92,7 +92,7 @@ ALLOWED: dict[str, set[str]] = {
     "incident": {"inventory", "handles", "observe", "forecast", "evidence", "report", "run", "__init__"},
     "acceptance": {
         *RESULTS, "inventory", "logbook", "observe", "readiness", "faults", "overview", "scenario", "selection", "run",
-        "build", "__init__",
+        "incident", "handles", "forecast", "build", "__init__",
     },
     "update": {*FIELD, "faults", "moves", "healing", "scenario", "selection", "run", "planning", "readiness", "trials"},
     "event": {"faults", "scenario", "selection", "run"},

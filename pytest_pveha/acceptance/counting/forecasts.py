@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Final
 
 from pytest_pveha.acceptance.counting.expiry import FreshResults
+from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.judge import shown_on_nodes
 from pytest_pveha.logbook.kinds import GuestOutlook
@@ -129,10 +130,27 @@ class GuestForecasts(FreshResults):
         nodes = {node for node, at in failed_starts.items() if datetime.fromtimestamp(at, UTC) > run.finished}
         if nodes:
             return f"It failed to start on {in_order(nodes)} after it was tested."
-        for outage in self.incidents:
-            if outage.is_unplanned and sid in outage.rto_missed and datetime.fromisoformat(outage.at) > run.finished:
-                return "It missed its RTO in a real outage after it was tested."
+        for outage in self.outages:
+            if outage.is_unplanned and datetime.fromisoformat(outage.at) > run.finished:
+                if sid in outage.rto_missed:
+                    return "It missed its RTO in a real outage after it was tested."
+                if sid in outage.late:
+                    return "It missed its signed time in a real outage after it was tested."
         return ""
+
+    @cached_property
+    def outages(self) -> list[Incident]:
+        """The sealed outages, each with the guests that started later than their answers promise."""
+        return [replace(outage, late=self._late_in(outage)) for outage in self.incidents]
+
+    def _late_in(self, outage: Incident) -> list[str]:
+        late = []
+        for guest in outage.restarts:
+            if outage.is_unplanned and guest.is_failover and guest.sid not in outage.rto_missed:
+                promised = self.answers[guest.sid].forecast.latest if guest.sid in self.answers else None
+                if promised is not None and guest.at_least > promised:
+                    late.append(guest.sid)
+        return late
 
     def is_repaired_since(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found that HA might not bring the guest back, and the cause is seen to be gone."""

@@ -23,8 +23,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="combine a cluster's runs into one record to sign",
         description="Verifies the cluster's sealed runs, and combines the newest result of each test into one sealed "
         "record: a PDF with one page to sign, a page and JSON. Says what a complete acceptance still needs, and prints "
-        "the commands that add it. Asks the readiness checks, and reads versions and settings; page one says if "
-        "it couldn't. Exit code 0: accepted, even if not yet complete; 1: rejected; "
+        "the commands that add it. Asks the readiness checks, and reads versions, settings and real outages; page one "
+        "says if it couldn't. Exit code 0: accepted, even if not yet complete; 1: rejected; "
         "6: a result is missing, stale or unclear; 7: a test left the cluster changed.",
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
@@ -56,6 +56,7 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     """Write, seal and print the record, or with ``brief`` only its verdict. Return the verdict's exit code."""
     from pytest_pveha.acceptance.after_a_job import take_mark_of_job
     from pytest_pveha.acceptance.folder import PAGE, write_record
+    from pytest_pveha.acceptance.new_outages import search_journals
     from pytest_pveha.acceptance.requirements import by_name
     from pytest_pveha.extensions import load_usable
     from pytest_pveha.inventory import load
@@ -68,6 +69,8 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     follows_a_job = take_mark_of_job(options.reports / inventory.name)
     is_a_person = options.accept or options.withdraw or (sys.stdin is not None and sys.stdin.isatty())
     site_now = unseen(inventory, "--no-connect") if options.no_connect else look(inventory)
+    if site_now.is_live:
+        search_journals(options.reports, inventory, options.signing_key)
     written = write_record(
         options.reports,
         inventory,

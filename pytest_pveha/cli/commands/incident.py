@@ -17,7 +17,7 @@ from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
-    from pytest_pveha.cli.incident.outages import Incident
+    from pytest_pveha.incident.outages import Incident
     from pytest_pveha.inventory import InventoryFile
 
 _WEEK = "7 days"
@@ -55,8 +55,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Print the outages; return the exit code."""
     from pytest_pveha import extensions
-    from pytest_pveha.cli.incident import files, outages, page, stored, text
     from pytest_pveha.clock import SECOND, LiveClock
+    from pytest_pveha.incident import files, outages, page, stored, text
     from pytest_pveha.inventory import load
     from pytest_pveha.run.result_files import ResultFiles
 
@@ -142,11 +142,11 @@ def parse_since(text: str, now: float) -> float:
 
 def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
     """Read the nodes' journals as root, by SSH or on this node, and return the outages since then (epoch s)."""
-    from pytest_pveha.cli.incident.live import of_cluster
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.handles.cluster.cluster import Cluster
     from pytest_pveha.handles.guests.guest import Nodes
     from pytest_pveha.handles.node import Node
+    from pytest_pveha.incident.live import of_cluster
 
     clock = LiveClock()
     options.target = next(iter(options.sources), None)  # ``as_root_at`` logs in there
@@ -160,8 +160,8 @@ def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
 
 def _of_inventory(inventory: InventoryFile, reports: Path, since: str) -> Incident:
     """Return the outages of the inventory's site, compared with its RTOs and with the times that its runs measured."""
-    from pytest_pveha.cli.incident.live import of_site
     from pytest_pveha.clock import SECOND
+    from pytest_pveha.incident.live import add_inventory, of_cluster
     from pytest_pveha.results.history.history import history
     from pytest_pveha.run.forecast.track_record import measured
     from pytest_pveha.run.found_guests import with_found_guests
@@ -170,4 +170,6 @@ def _of_inventory(inventory: InventoryFile, reports: Path, since: str) -> Incide
     inventory = with_found_guests(inventory)
     past = history(reports, inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
     with visited(inventory) as site:
-        return of_site(inventory, site, measured(past), parse_since(since, site.clock.now().utc / SECOND))
+        result = of_cluster(site.cluster, site.nodes, site.clock, parse_since(since, site.clock.now().utc / SECOND))
+        add_inventory(result, inventory, site, measured(past))
+    return result

@@ -13,6 +13,8 @@ JOURNAL_TIMEOUT = 60.0
 
 BEFORE_FAULT = "a fault follows"
 """How our line before a test's first fault begins."""
+AFTER_FAULTS = "the faults are over"
+"""How our line after its last heal begins."""
 
 EARLIER = 5
 """Seconds before the test that are read, too: how far the node's clock is ahead is known only afterwards."""
@@ -63,7 +65,7 @@ class Journals:
         if isinstance(first_reading, str):
             raise ProtocolError(f"the journal of {node.name}: {first_reading}")
         lines_before, marker = first_reading
-        lines_after, end_marker = self._read(node, "the faults are over", marker)
+        lines_after, end_marker = self._read(node, AFTER_FAULTS, marker)
         clock_ahead = marker.ahead.offset
         since = self.since + clock_ahead - marker.ahead.error  # by the node's clock
         before_marker = [

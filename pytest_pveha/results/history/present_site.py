@@ -103,6 +103,8 @@ class PresentSite:
     """For a look that was kept: the folder of the site's newest run at that time."""
     takeovers: Sequence[TakeoverTurn] = ()
     """The steps of a standby's runbook that a drill could take now."""
+    unread_journals: str = ""
+    """A warning, if the last search for outages couldn't read all journals."""
 
     @property
     def is_live(self) -> bool:
@@ -121,6 +123,7 @@ class PresentSite:
             "guests": self.guests and {sid: asdict(guest) for sid, guest in self.guests.items()},
             "found": found_to_json(self.found),
             "checks": [asdict(check) for check in self.checks],
+            "unread_journals": self.unread_journals,
             "takeovers": [turn.to_json() for turn in self.takeovers],
             **{key: getattr(self, key) for key in ("pve", "software", "settings", "configuration", "after")},
         }
@@ -143,4 +146,5 @@ class PresentSite:
             configuration={**data["configuration"]},
             after=str(data["after"]),
             takeovers=tuple(map(TakeoverTurn.from_json, data.get("takeovers", ()))),
+            unread_journals=data.get("unread_journals", ""),
         )

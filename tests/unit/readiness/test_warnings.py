@@ -105,6 +105,8 @@ def test_a_log_that_cannot_be_searched_cannot_tell(status: int, why: str) -> Non
 TOKEN = ("corosync", "  [TOTEM ] Token has not been received in 2737 ms")
 HANG = ("kernel", "e1000e 0000:00:1f.6 eno1: Detected Hardware Unit Hang:")
 LEFT = ("corosync", "  [TOTEM ] A new membership (1.3d) was formed. Members left: 3")
+LOST = ("corosync", "  [TOTEM ] A processor failed, forming new configuration: token timed out (3650ms)")
+FENCED = ("pve-ha-crm", "fencing: acknowledged - got agent lock for node 'n3'")
 TESTED = ("pytest-pveha", "the faults are over (test of 1766300000.000)")
 
 
@@ -116,6 +118,9 @@ TESTED = ("pytest-pveha", "the faults are over (test of 1766300000.000)")
         (TOKEN, wrote(*LEFT, 4.99), False),
         (TOKEN, wrote(*LEFT, 6, 4), True),
         (HANG, wrote(*LEFT, 5), True),
+        (LOST, wrote(*LEFT, 5), True),
+        (LOST, wrote(*FENCED, 4.9), False),
+        (LOST, wrote(*FENCED, 6), True),
         (HANG, wrote(*TESTED, 4), False),
         (HANG, wrote(*TESTED, 6), True),
         (("kernel", "I/O error, dev sda, sector 0 op 0x0:(READ) flags 0x80700"), [], True),

@@ -11,8 +11,8 @@ from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident.boots import Boot, NodeLogs, joined
-from pytest_pveha.cli.incident.outages import Incident, PastOutage, examine
+from pytest_pveha.incident.boots import Boot, NodeLogs, joined
+from pytest_pveha.incident.outages import Incident, PastOutage, examine
 
 STAMPS = {
     "short": "%b %d %H:%M:%S",

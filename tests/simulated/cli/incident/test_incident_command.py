@@ -17,8 +17,8 @@ import pytest
 
 from pytest_pveha.cli import main
 from pytest_pveha.cli.commands.incident import parse_since
-from pytest_pveha.cli.incident.files import read_files
-from pytest_pveha.cli.incident.outages import Incident, examine
+from pytest_pveha.incident.files import read_files
+from pytest_pveha.incident.outages import Incident, examine
 from pytest_pveha.logbook.evidence.manifest import check_manifest
 from pytest_pveha.results.history import read_runs
 from tests.simulated.cli.incident.incident_kit import NOW, STAMPS, at, exported, kinds, part

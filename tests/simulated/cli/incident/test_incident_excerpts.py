@@ -12,9 +12,9 @@ from random import Random
 import pytest
 
 from pytest_pveha.cli import main
-from pytest_pveha.cli.incident import page, stored, text
-from pytest_pveha.cli.incident.files import read_files
-from pytest_pveha.cli.incident.outages import Incident, examine
+from pytest_pveha.incident import page, stored, text
+from pytest_pveha.incident.files import read_files
+from pytest_pveha.incident.outages import Incident, examine
 from tests.simulated.cli.incident.incident_kit import NOW, STAMPS, Row, at, exported, night, part
 
 Paste = Callable[..., Incident]

@@ -6,11 +6,11 @@ from math import inf
 
 import pytest
 
-from pytest_pveha.cli.incident.boots import Bounds
-from pytest_pveha.cli.incident.live import add_bmc_log
-from pytest_pveha.cli.incident.outages import PastOutage
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.handles.wire.bmc import Event
+from pytest_pveha.incident.boots import Bounds
+from pytest_pveha.incident.live import add_bmc_log
+from pytest_pveha.incident.outages import PastOutage
 from tests.simulated.cli.incident.incident_kit import Row, at, examined, kinds, part
 
 UPID = "task UPID:pve1:00000910:00003444:6B3138E6"

@@ -7,7 +7,7 @@ from itertools import combinations
 
 import pytest
 
-from pytest_pveha.cli.incident.outages import Incident
+from pytest_pveha.incident.outages import Incident
 from tests.simulated.cli.incident.incident_kit import at, examined, kinds, night, of_nodes, part
 
 TRUTH = {

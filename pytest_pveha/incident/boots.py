@@ -11,7 +11,7 @@ from operator import attrgetter
 from sys import intern
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident.patterns import MARK, TROUBLES, UNITS, UPTIME, KnownLine, recognise
+from pytest_pveha.incident.patterns import MARK, TROUBLES, UNITS, UPTIME, KnownLine, recognise
 
 SLACK = 1.0
 """Seconds by which a line's time may be wrong: plain text has whole seconds, and clocks differ a little."""

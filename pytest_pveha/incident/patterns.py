@@ -12,6 +12,8 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
+from pytest_pveha.handles.nodes.logs import OURS
+from pytest_pveha.observe.logs.journals import AFTER_FAULTS, BEFORE_FAULT
 from pytest_pveha.observe.logs.news import HEADLINES, Headline
 from pytest_pveha.terms import tasks
 
@@ -209,6 +211,8 @@ _KINDS = (
     *OF_GUESTS,
     *_FATES,
     *_SIGNS,
+    Headline("test-began", "", (OURS,), rf"^{BEFORE_FAULT} \(test of ([0-9.]+)\)"),
+    Headline("test-ended", "", (OURS,), rf"^{AFTER_FAULTS} \(test of ([0-9.]+)\)"),
     # many boards write these after clean reboots too
     Headline("reset-note", "its firmware noted the reset", _KERNEL, rf"{_RESET}|^BERT: .*Skipped \d+ error records"),
     Headline(

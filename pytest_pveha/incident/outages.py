@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 
-from pytest_pveha.cli.incident import causes, clocks, patterns
-from pytest_pveha.cli.incident.boots import SLACK, Boot, Bounds, LogEvent, NodeLogs, between
-from pytest_pveha.cli.incident.deaths import DEATHS, LoggedDeath, deaths
-from pytest_pveha.cli.incident.guests import GuestLogs, Restart
-from pytest_pveha.cli.incident.losses import CLEAN, NodeLoss, losses
-from pytest_pveha.cli.incident.members import Members
-from pytest_pveha.cli.incident.troubles import LoggedTrouble, troubles
+from pytest_pveha.incident import causes, clocks, patterns
+from pytest_pveha.incident.boots import SLACK, Boot, Bounds, LogEvent, NodeLogs, between
+from pytest_pveha.incident.deaths import DEATHS, LoggedDeath, deaths
+from pytest_pveha.incident.guests import GuestLogs, Restart
+from pytest_pveha.incident.losses import CLEAN, NodeLoss, losses
+from pytest_pveha.incident.members import Members
+from pytest_pveha.incident.own_faults import periods_of_tests
+from pytest_pveha.incident.troubles import LoggedTrouble, troubles
 from pytest_pveha.terms import tasks
 from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
 
@@ -43,6 +44,8 @@ class PastOutage:
     before: list[OutageStep]
     death: str | None = None
     """How its only guest died, if no node was lost."""
+    by_test: bool = False
+    """Whether it began during the faults of one of our own tests."""
 
     @property
     def began(self) -> Bounds:
@@ -61,14 +64,16 @@ class PastOutage:
     @property
     def headline(self) -> str:
         """What happened, in whole sentences: how the guest died, or how each node was lost. Equal losses share one."""
-        if self.death:
-            return DEATHS[self.death].format(sid=self.guests[0].sid, node=self.guests[0].source)
         said = []
+        if self.death:
+            said.append(DEATHS[self.death].format(sid=self.guests[0].sid, node=self.guests[0].source))
         for headline in dict.fromkeys(loss.headline for loss in self.losses):
             first, *others = (loss.node for loss in self.losses if loss.headline == headline)
             said.append(headline.format(node=first))
             if others:
                 said.append(f"The same happened to {', '.join(others)}.")
+        if self.by_test:
+            said.append("That was during a test of pytest-pveha.")
         return " ".join(said)
 
 
@@ -139,10 +144,19 @@ def examine(journals: NodeLogs, since: float, now: float) -> Incident:
     for group, restarts in outage_groups:
         steps_before = _steps_before(members, _began(group), {loss.node for loss in group})
         result.outages.append(PastOutage(group, restarts, _chain(members, group, restarts), steps_before))
+    tests = periods_of_tests(members)
+    result.outages = [_with_test(outage, tests) for outage in result.outages]
     result.outages.sort(key=lambda outage: outage.began.high)
     result.troubles = _other_troubles(members, node_losses, result.outages, since)
     _note_gaps(members)
     return result
+
+
+def _with_test(outage: PastOutage, tests: Sequence[Bounds]) -> PastOutage:
+    """Return the outage as one of our own, if it began during one of these tests."""
+    if not any(test.low <= outage.began.high <= test.high for test in tests):
+        return outage
+    return replace(outage, by_test=True, losses=[replace(loss, by_test=True) for loss in outage.losses])
 
 
 def _ended(loss: NodeLoss) -> float:

@@ -7,11 +7,6 @@ from contextlib import suppress
 from itertools import chain
 from math import inf
 
-from pytest_pveha.cli.incident.boots import Boot, Bounds, NodeLogs, joined
-from pytest_pveha.cli.incident.losses import CLEAN, NodeLoss
-from pytest_pveha.cli.incident.outages import LONGEST_TASK, Incident, PastOutage, examine
-from pytest_pveha.cli.incident.patterns import KINDS, OF_GUESTS
-from pytest_pveha.cli.incident.text import moment
 from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.bmc import SelEntry
@@ -20,6 +15,11 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import logs
 from pytest_pveha.handles.site import Site
+from pytest_pveha.incident.boots import Boot, Bounds, NodeLogs, joined
+from pytest_pveha.incident.losses import CLEAN, NodeLoss
+from pytest_pveha.incident.outages import LONGEST_TASK, Incident, PastOutage, examine
+from pytest_pveha.incident.patterns import KINDS, OF_GUESTS
+from pytest_pveha.incident.text import moment
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.logs.news import search_options
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
@@ -84,10 +84,10 @@ def _boots(node: Node, clock: Clock, since: float) -> list[Boot]:
     return boots
 
 
-def of_site(inventory: InventoryFile, site: Site, measured: timing.MeasuredTimes, since: float) -> Incident:
-    """Return the outages of an inventory's site."""
-    model, result = inventory.model, of_cluster(site.cluster, site.nodes, site.clock, since)
-    result.site, result.cluster = inventory.name, model.cluster.name
+def add_inventory(result: Incident, inventory: InventoryFile, site: Site, measured: timing.MeasuredTimes) -> None:
+    """Add to the outages what only an inventory tells: the guests' RTOs, their forecasts, and the BMCs' logs."""
+    model = inventory.model
+    result.site, result.cluster, result.simulated = inventory.name, model.cluster.name, inventory.simulated
     rto = {guest.id: model.objectives.tier(guest.tier, "power_loss_of_one_node").rto for guest in model.ha_guests}
     for outage in result.outages:
         if not outage.planned:
@@ -101,7 +101,6 @@ def of_site(inventory: InventoryFile, site: Site, measured: timing.MeasuredTimes
     except SiteError as error:
         result.journals.notes.append(f"There is no forecast to compare with: {error}.")
     _ask_bmcs(site, result)
-    return result
 
 
 def _ask_bmcs(site: Site, result: Incident) -> None:

@@ -11,16 +11,18 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha import __version__
-from pytest_pveha.cli.incident import text
-from pytest_pveha.cli.incident.boots import AT, Bounds
-from pytest_pveha.cli.incident.guests import Restart
-from pytest_pveha.cli.incident.losses import NodeLoss
-from pytest_pveha.cli.incident.outages import Incident, OutageStep
-from pytest_pveha.cli.incident.page import page
-from pytest_pveha.cli.incident.troubles import LoggedTrouble
 from pytest_pveha.errors import UsageError, printable
+from pytest_pveha.incident import text
+from pytest_pveha.incident.boots import AT, Bounds
+from pytest_pveha.incident.guests import Restart
+from pytest_pveha.incident.losses import NodeLoss
+from pytest_pveha.incident.outages import Incident, OutageStep
+from pytest_pveha.incident.page import page
+from pytest_pveha.incident.troubles import LoggedTrouble
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS, write_durably
 from pytest_pveha.run.result_files import ResultFiles
+
+PAGE = "incident.html"
 
 
 def to_json(result: Incident) -> dict[str, Any]:
@@ -42,6 +44,7 @@ def to_json(result: Incident) -> dict[str, Any]:
                 "began": _moments(outage.began),
                 "headline": outage.headline,
                 "planned": outage.planned,
+                "by_test": outage.by_test,
                 "death": outage.death,
                 "nodes": list(map(_loss, outage.losses)),
                 "guests": list(map(_guest, outage.guests)),
@@ -68,9 +71,9 @@ def keep(result: Incident, evidence: ResultFiles) -> list[str]:
         folder = _unused_folder(parent, f"{datetime.fromtimestamp(result.at, UTC):%Y%m%dT%H%M%SZ}")
         folder.mkdir(mode=0o700, parents=True)
         write_durably(folder / INCIDENT, json.dumps(to_json(result) | {"signer": evidence.signer()}, indent=1) + "\n")
-        write_durably(folder / "incident.html", page(result))
+        write_durably(folder / PAGE, page(result))
         write_durably(folder / "lines.txt", "".join(lines))
-        return [f"page: {folder / 'incident.html'}", *evidence.seal_folder(folder)]
+        return [f"page: {folder / PAGE}", *evidence.seal_folder(folder)]
     except OSError as error:
         raise UsageError(f"{error.filename or parent}: cannot be written: {error.strerror}") from None
 

@@ -8,9 +8,9 @@ from itertools import chain
 from math import inf
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident.boots import AT, SLACK, Boot, LogEvent, around, between
-from pytest_pveha.cli.incident.guests import LIFE, GuestLogs, Restart
-from pytest_pveha.cli.incident.members import Members
+from pytest_pveha.incident.boots import AT, SLACK, Boot, LogEvent, around, between
+from pytest_pveha.incident.guests import LIFE, GuestLogs, Restart
+from pytest_pveha.incident.members import Members
 from pytest_pveha.terms.ha_timers import ROUND
 from pytest_pveha.terms.tasks import MIGRATIONS
 

@@ -18,11 +18,11 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.cli.incident.boots import Boot, NodeLogs, joined
-from pytest_pveha.cli.incident.formats import LONGEST, NEW_BOOT, LogEntry, Parser
-from pytest_pveha.cli.incident.patterns import MARK
-from pytest_pveha.cli.incident.troubles import LISTED
 from pytest_pveha.errors import UsageError
+from pytest_pveha.incident.boots import Boot, NodeLogs, joined
+from pytest_pveha.incident.formats import LONGEST, NEW_BOOT, LogEntry, Parser
+from pytest_pveha.incident.patterns import MARK
+from pytest_pveha.incident.troubles import LISTED
 
 _EXPORT = "journalctl --since yesterday -o json > NODE.json"
 _PACKED: dict[bytes, Callable[[Any], Any]] = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ": lzma.open, b"BZh": bz2.open}

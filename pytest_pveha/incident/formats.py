@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from pytest_pveha.cli.incident.patterns import MARK, UNITS, UPTIME, recognise
+from pytest_pveha.incident.patterns import MARK, UNITS, UPTIME, recognise
 
 LONGEST = 1 << 18
 """Characters that are read at a time. A longer entry is skipped."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from math import inf
 
-from pytest_pveha.cli.incident.boots import AT, SLACK, Bounds, LogEvent, NodeLogs, around, between
+from pytest_pveha.incident.boots import AT, SLACK, Bounds, LogEvent, NodeLogs, around, between
 from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
 
 NOTICED = 60.0

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import inf
 
-from pytest_pveha.cli.incident.boots import SLACK, Bounds, LogEvent, around, between
-from pytest_pveha.cli.incident.losses import CLEAN, NodeLoss
-from pytest_pveha.cli.incident.members import DECISIONS, Members
-from pytest_pveha.cli.incident.patterns import OF_GUESTS
+from pytest_pveha.incident.boots import SLACK, Bounds, LogEvent, around, between
+from pytest_pveha.incident.losses import CLEAN, NodeLoss
+from pytest_pveha.incident.members import DECISIONS, Members
+from pytest_pveha.incident.patterns import OF_GUESTS
 from pytest_pveha.terms.ha_timers import LOCK, RECOVERED, ROUND
 
 LIFE = tuple(kind.name for kind in OF_GUESTS)

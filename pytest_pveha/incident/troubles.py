@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from itertools import pairwise
 from math import inf
 
-from pytest_pveha.cli.incident.boots import BOOTING, LogEvent, NodeLogs, between
-from pytest_pveha.cli.incident.causes import reports
-from pytest_pveha.cli.incident.guests import Restart
-from pytest_pveha.cli.incident.losses import NodeLoss
-from pytest_pveha.cli.incident.members import NOTICED, Members
-from pytest_pveha.cli.incident.patterns import KINDS, STORAGE_STOPS, TROUBLES, meaning
+from pytest_pveha.incident.boots import BOOTING, LogEvent, NodeLogs, between
+from pytest_pveha.incident.causes import reports
+from pytest_pveha.incident.guests import Restart
+from pytest_pveha.incident.losses import NodeLoss
+from pytest_pveha.incident.members import NOTICED, Members
+from pytest_pveha.incident.patterns import KINDS, STORAGE_STOPS, TROUBLES, meaning
 from pytest_pveha.terms.ha_timers import RECOVERED
 from pytest_pveha.terms.tasks import MIGRATIONS
 

@@ -8,9 +8,9 @@ from itertools import zip_longest
 from math import inf
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident import causes
-from pytest_pveha.cli.incident.boots import SLACK, Boot, Bounds, LogEvent, around, between, is_unfiltered
-from pytest_pveha.cli.incident.members import DECISIONS, NOTICED, Absence, Members
+from pytest_pveha.incident import causes
+from pytest_pveha.incident.boots import SLACK, Boot, Bounds, LogEvent, around, between, is_unfiltered
+from pytest_pveha.incident.members import DECISIONS, NOTICED, Absence, Members
 from pytest_pveha.terms.ha_timers import FENCE_DELAY, LOCK, RECOVERED, RESET, ROUND, WATCHDOG_GIVEN_UP, WATCHDOG_RESETS
 
 KINDS = {
@@ -68,6 +68,7 @@ class NodeLoss:
     bmc: list[str] = field(default_factory=list)
     """Sentences about its BMC's log."""
     cause: causes.LossCause | None = None
+    by_test: bool = False
 
     @property
     def planned(self) -> bool:
@@ -76,10 +77,12 @@ class NodeLoss:
     @property
     def headline(self) -> str:
         """Its sentences, with the field ``node``."""
-        if self.cause is None:
-            return KINDS[self.kind][0]
-        what = "{node} stopped suddenly." if self.kind == "no-trace" else KINDS[self.kind][0]
-        return f"{what} {causes.CAUSES[self.cause.name]}"
+        what = "{node} stopped suddenly." if self.kind == "no-trace" and self.is_explained else KINDS[self.kind][0]
+        return f"{what} {causes.CAUSES[self.cause.name]}" if self.cause else what
+
+    @property
+    def is_explained(self) -> bool:
+        return self.cause is not None or self.by_test
 
     @property
     def brief(self) -> bool:

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from statistics import median_low
 
-from pytest_pveha.cli.incident.boots import AT, SLACK, Boot, NodeLogs
+from pytest_pveha.incident.boots import AT, SLACK, Boot, NodeLogs
 from pytest_pveha.terms.durations import duration
 
 Anchor = tuple[float, float]

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from math import ceil, floor, inf
 
-from pytest_pveha.cli.incident.boots import Bounds
-from pytest_pveha.cli.incident.guests import Restart
-from pytest_pveha.cli.incident.losses import KINDS, NodeLoss
-from pytest_pveha.cli.incident.outages import Incident, OutageStep, PastOutage
-from pytest_pveha.cli.incident.patterns import meaning
-from pytest_pveha.cli.incident.troubles import OF_STORAGES, LoggedTrouble
+from pytest_pveha.incident.boots import Bounds
+from pytest_pveha.incident.guests import Restart
+from pytest_pveha.incident.losses import KINDS, NodeLoss
+from pytest_pveha.incident.outages import Incident, OutageStep, PastOutage
+from pytest_pveha.incident.patterns import meaning
+from pytest_pveha.incident.troubles import OF_STORAGES, LoggedTrouble
 from pytest_pveha.terms.durations import length, span
 
 BOOT_UNSEEN = "Logs show a guest's start, but not its boot. So they can prove a missed RTO, but not a met one."
@@ -63,6 +63,8 @@ def _outage_count(result: Incident) -> str:
     parts = ["1 outage" if count == 1 else f"{count} outages"]
     if planned := sum(outage.planned for outage in result.outages):
         parts.append(f"{planned} by a clean reboot or shutdown")
+    if tested := sum(outage.by_test and not outage.planned for outage in result.outages):
+        parts.append(f"{tested} by our own tests")
     if unseen := sum({loss.kind for loss in outage.losses} == {"booted-again"} for outage in result.outages):
         parts.append(f"{unseen} of which may have been planned")
     if result.doubts or result.journals.undated:
@@ -165,7 +167,7 @@ def about_node(loss: NodeLoss) -> list[str]:
         sentences.append(f"It booted at {moment(loss.booted, day)}.")
     else:
         sentences.append("No line shows its return.")
-    caveat = "" if loss.cause else KINDS[loss.kind][1]
+    caveat = "" if loss.is_explained else KINDS[loss.kind][1]
     return [" ".join(sentences), *filter(None, [caveat]), *loss.bmc]
 
 

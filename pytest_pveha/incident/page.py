@@ -8,10 +8,10 @@ from typing import NamedTuple
 from markupsafe import Markup
 
 from pytest_pveha import __version__
-from pytest_pveha.cli.incident import text
-from pytest_pveha.cli.incident.boots import Bounds
-from pytest_pveha.cli.incident.outages import Incident, PastOutage
 from pytest_pveha.errors import printable
+from pytest_pveha.incident import text
+from pytest_pveha.incident.boots import Bounds
+from pytest_pveha.incident.outages import Incident, PastOutage
 from pytest_pveha.results.report import svg
 from pytest_pveha.results.report.html import templates
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident.boots import BOOTING, Boot, LogEvent, between
+from pytest_pveha.incident.boots import BOOTING, Boot, LogEvent, between
 
 CAUSES = {
     "ups": "Its UPS was on battery, or ordered a shutdown.",
