@@ -5,6 +5,7 @@
 String alarm = 'ha-on-call@example.org'
 
 Integer tested = null // the run's exit code
+int recorded = 0 // the exit code of the record that follows, if the run wrote none
 String outcome = 'not started, because no agent with the label pveha was free'
 String summary = ''
 
@@ -37,31 +38,39 @@ pipeline {
                 INVENTORY = "${params.INVENTORY}"
                 OPTIONS = "--pveha-real-only ${params.ONLY_IF_DUE ? '--if-due' : ''}"
                 REPORTS = "${env.HOME}/pveha-reports/${env.JOB_NAME}"
-                PVEHA_TOKEN_SECRET = credentials('pveha-token')
-                PVEHA_BMC_PASSWORD = credentials('pveha-bmc')
-                KEY = credentials('pveha-signing-key')
             }
 
             stages {
                 stage('Check out') {
                     steps {
-                        script { outcome = 'did not finish' }
+                        script { outcome = 'not started, because the checkout failed' }
                         deleteDir()
                         checkout scm
                         sh 'mkdir -p "$REPORTS" pveha-build && touch pveha-begun'
+                        script {
+                            outcome = "not started, because the command pveha is not on the agent's PATH"
+                            sh 'command -v pveha'
+                            outcome = 'not started, because the credential pveha-token, pveha-bmc or pveha-signing-key is missing'
+                        }
                     }
                 }
 
                 stage('Test') {
+                    environment {
+                        PVEHA_TOKEN_SECRET = credentials('pveha-token')
+                        PVEHA_BMC_PASSWORD = credentials('pveha-bmc')
+                        KEY = credentials('pveha-signing-key')
+                    }
                     steps {
                         script {
-                            tested = exitCode('exec pveha run "$INVENTORY" --preset acceptance $OPTIONS --pveha-fail-on=regression --pveha-fail-on=renewal --reports "$REPORTS" --signing-key "$KEY" --junitxml=junit.xml')
+                            outcome = 'did not finish'
+                            tested = exitCode('exec pveha run "$INVENTORY" --preset acceptance $OPTIONS --pveha-fail-on=regression --pveha-fail-on=renewal --pveha-fail-on=incomplete --reports "$REPORTS" --signing-key "$KEY" --junitxml=junit.xml')
                         }
                     }
                     post {
                         always {
                             script {
-                                if (!(tested in 0..10)) { // aborted or killed
+                                if (!outcome.startsWith('not started') && !(tested in 0..10)) { // aborted or killed
                                     outcome = 'THE SITE MAY NOT BE HEALED'
                                     heal()
                                     outcome = 'did not finish, and the cluster is healed'
@@ -74,9 +83,14 @@ pipeline {
                 // A run writes the record itself. If nothing was due, this writes one only if the cluster's state has changed.
                 stage('Record') {
                     when { expression { !wrote('acceptance.json') } }
+                    environment {
+                        PVEHA_TOKEN_SECRET = credentials('pveha-token')
+                        PVEHA_BMC_PASSWORD = credentials('pveha-bmc')
+                        KEY = credentials('pveha-signing-key')
+                    }
                     steps {
                         script {
-                            exitCode('pveha acceptance "$INVENTORY" --reports "$REPORTS" --signing-key "$KEY" >pveha-record.txt 2>&1')
+                            recorded = exitCode('pveha acceptance "$INVENTORY" --reports "$REPORTS" --signing-key "$KEY" >pveha-record.txt 2>&1')
                         }
                     }
                 }
@@ -85,11 +99,15 @@ pipeline {
                     steps {
                         script {
                             outcome = inWords(tested, wrote('journal.jsonl'))
+                            boolean accepted = tested in [0, 9, 10]
+                            if (accepted && recorded != 0) {
+                                outcome = "no valid record (exit code ${recorded})"
+                            }
                             currentBuild.description = outcome
-                            if (tested in [9, 10]) {
-                                unstable(outcome)
-                            } else if (tested != 0) {
+                            if (!accepted || recorded != 0) {
                                 error(outcome)
+                            } else if (tested != 0) {
+                                unstable(outcome)
                             }
                         }
                     }
@@ -124,7 +142,7 @@ pipeline {
 
     post {
         unsuccessful { // without an agent, because that may be lost
-            mail(to: alarm, subject: "HA test of ${params.INVENTORY}: ${outcome}", body: "${summary}\n${advice(tested)}\n${env.BUILD_URL}", charset: 'UTF-8')
+            mail(to: alarm, subject: "HA test of ${params.INVENTORY}: ${outcome}", body: "${summary}\n${advice(tested, outcome)}\n${env.BUILD_URL}", charset: 'UTF-8')
         }
     }
 }
@@ -134,7 +152,7 @@ String inWords(Integer code, boolean ran) {
     Map words = [
         0: ran ? 'accepted' : 'nothing was due',
         1: 'REJECTED',
-        6: ran ? 'not proven' : 'no test ran',
+        6: ran ? 'not proven, or the record is incomplete' : 'no test ran, and a person must act',
         7: 'THE SITE IS NOT HEALED',
         9: 'accepted, but worse than the last accepted run',
         10: 'a restart may have left a service down, or the token, consent or a certificate must be renewed',
@@ -142,7 +160,10 @@ String inWords(Integer code, boolean ran) {
     return words[code] ?: "did not finish (exit code ${code})"
 }
 
-String advice(Integer code) {
+String advice(Integer code, String outcome) {
+    if (outcome.startsWith('not started')) {
+        return 'Nothing was touched. Correct that, and build the job again. The build has the log:'
+    }
     boolean ended = code in 0..10 && code != 7
     return ended ? 'To run the tests again, build the job. The build has the report and the log:' : "If a fault may still be active, run: pveha heal ${params.INVENTORY}"
 }

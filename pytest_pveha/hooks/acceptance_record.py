@@ -29,6 +29,7 @@ from pytest_pveha.run.planning.unseen_needs import NOT_TRIED
 from pytest_pveha.run.run import Run
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.run_plan import Gap
 from pytest_pveha.terms.verdicts import exit_code
@@ -79,6 +80,18 @@ def outlook_of(status: Status) -> RecordOutlook:
         if needed.kind is not Kind.OTHER and (needed.since or needed.proving_run):
             proven[needed.id] = needed.label
     return RecordOutlook(gaps, is_begun=is_begun, failures=failures, proven=proven)
+
+
+def lacks(status: Status) -> list[str]:
+    """Return sentences on what keeps the record from being complete, with the first remedy; none if it is complete."""
+    unsettled = [needed for needed in status.requirements if not needed.is_settled]
+    if not unsettled:
+        return []
+    return [
+        f"The acceptance record is incomplete, because it lacks {listed([needed.label for needed in unsettled])}.",
+        f"{unsettled[0].name}: {unsettled[0].explanation}",
+        "`pveha acceptance` prints the commands that complete it.",
+    ]
 
 
 def _needs_a_run(status: Status) -> bool:

@@ -21,7 +21,7 @@ from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps, with_
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
 from pytest_pveha.hooks import conclusion
-from pytest_pveha.hooks.acceptance_record import FinalRecord, conclude_with_record, foresee_record
+from pytest_pveha.hooks.acceptance_record import FinalRecord, conclude_with_record, foresee_record, lacks
 from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
@@ -335,6 +335,8 @@ class RunSession:
         # a smaller job answers only for its own tests
         if not due.is_finished and self._selected.preset.ends_with_record:
             self._not_proven(inventory, f"nothing was touched. {incomplete_note}")
+        if gaps := self._failing_gaps(self._selected.look.status):
+            self._not_proven(inventory, f"nothing was touched. {' '.join(gaps)}")
         self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")
         mark_end_of_job(reports(self._config) / inventory.name)
         if not due.is_finished:
@@ -343,6 +345,11 @@ class RunSession:
         self._renewals = list(present.renewals)
         if warnings := self._tell_renewals():
             self._notify(inventory, "renewal", self._exit_code_with_renewals(0), warnings)
+
+    def _failing_gaps(self, status: Status) -> list[str]:
+        """Return sentences on what the record lacks, if ``--pveha-fail-on incomplete`` makes that fail the session."""
+        is_asked = "incomplete" in (self._config.getoption("--pveha-fail-on") or ())
+        return lacks(status) if is_asked and self._selected.preset.ends_with_record else []
 
     def _tell_renewals(self) -> list[str]:
         """Print what somebody must renew, and return those lines."""
@@ -540,15 +547,16 @@ class RunSession:
     def _conclude(self, session: pytest.Session, run: Run, verdict: Verdict, sealed: list[str]) -> None:
         """Write the acceptance record if one follows, send the notification, and print the summary."""
         progress, estimate = self._progress, self._outcomes.estimate
-        record = None
+        record, gaps = None, []
         if self._coming_record is not None:
             record = FinalRecord.write(self._config, self._coming_record, progress)
             # the run was accepted, so the record decides
             if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
-                session.exitstatus = record.exit_code or session.exitstatus
+                gaps = self._failing_gaps(record.written.status) if record.written else []
+                session.exitstatus = record.exit_code or (6 if gaps else session.exitstatus)
         stored = StoredRun.read(verdict.to_json(), self._environment)
-        summary = [*self._tell_renewals(), *summary_lines(stored)]
-        self._notify(run.declared, verdict.verdict, session.exitstatus, summary, run.folder)
+        summary = [*map(clean, gaps), *self._tell_renewals(), *summary_lines(stored)]
+        self._notify(run.declared, "not proven" if gaps else verdict.verdict, session.exitstatus, summary, run.folder)
         if record is not None and record.written is not None:
             if progress.verbose:
                 conclusion.tell_notes(progress, stored, estimate)

@@ -1,6 +1,6 @@
 // Plays a Jenkinsfile without Jenkins, and prints what a team would notice.
 //
-//   groovy jenkins.groovy JENKINSFILE WORKSPACE [agent=offline]
+//   groovy jenkins.groovy JENKINSFILE WORKSPACE [agent=offline] [missing=CREDENTIAL]
 //
 // `sh` really runs in the workspace, with the `pveha` that is on the PATH. The exit code 200 stands for an aborted
 // build. 201 loses the agent: that step waits until a timeout ends it, and later steps on the agent fail.
@@ -35,6 +35,7 @@ class Section {
 
 abstract class Steps extends Script {
     static File workspace
+    static String missing
     static boolean offline, lost
     static int timeouts = 0
     static Map env = [BUILD_URL: 'http://jenkins.invalid/1', JOB_NAME: 'ha/prod', HOME: System.getenv('HOME')]
@@ -55,7 +56,12 @@ abstract class Steps extends Script {
             failure = new InterruptedException()
             return
         }
-        if (section.environment) { Section.fill(new Variables(), section.environment) }
+        try {
+            if (section.environment) { Section.fill(new Variables(), section.environment) }
+        } catch (IOException error) {
+            failure = error
+            return
+        }
         for (part in [section.work, section.post]) {
             try { part?.call() } catch (IOException | InterruptedException error) { failure = failure ?: error }
         }
@@ -64,7 +70,7 @@ abstract class Steps extends Script {
     def unsuccessful(Closure steps) { if (failure || currentBuild.result) { steps() } }
     def expression(Closure condition) { condition() }
     def script(Closure steps) { steps() }
-    def credentials(String name) { "${workspace}/${name}" }
+    def credentials(String name) { name == missing ? error("no credential ${name}") : "${workspace}/${name}" }
     def string(Map about) { params[about.name] = about.defaultValue }
     def booleanParam(Map about) { params[about.name] = about.defaultValue }
     def disableConcurrentBuilds() {}
@@ -123,5 +129,6 @@ class Variables {
 
 Steps.workspace = new File(args[1])
 Steps.offline = 'agent=offline' in args
+Steps.missing = args.find { it.startsWith('missing=') }?.minus('missing=')
 def configuration = new CompilerConfiguration(scriptBaseClass: Steps.name)
 new GroovyShell(getClass().classLoader, new Binding(), configuration).evaluate(new File(args[0]))

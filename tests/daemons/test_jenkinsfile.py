@@ -32,6 +32,8 @@ RUN = ["archive: journal.jsonl", "archive: report.html", "archive: summary.md"]
 RECORD = ["archive: acceptance.json"]
 BOTH = ["junit", *RUN, *RECORD, "link: prod/2027-new/report.html"]
 HEAL = "If a fault may still be active, run: pveha heal prod.yml"
+UNTOUCHED = "Nothing was touched. Correct that, and build the job again. The build has the log:"
+NO_CREDENTIAL = "not started, because the credential pveha-token, pveha-bmc or pveha-signing-key is missing"
 
 
 def mail(subject: str, first_line: str) -> str:
@@ -55,7 +57,19 @@ def mail(subject: str, first_line: str) -> str:
                 "passed: accepted, but worse than the last accepted run",
             ],
         ),
-        ({"run": "6"}, ["run", "acceptance", *RECORD, mail("no test ran", "what is lacking"), "failed"]),
+        (
+            {"run": "6"},
+            ["run", "acceptance", *RECORD, mail("no test ran, and a person must act", "what is lacking"), "failed"],
+        ),
+        (
+            {"acceptance": "1"},
+            ["run", "acceptance", *RECORD, mail("no valid record (exit code 1)", "what is lacking"), "failed"],
+        ),
+        ({"missing": "pveha-bmc"}, [mail(NO_CREDENTIAL, UNTOUCHED), "failed"]),
+        (
+            {"missing": "pveha"},
+            [mail("not started, because the command pveha is not on the agent's PATH", UNTOUCHED), "failed"],
+        ),
         (
             {"run": "7", "WRITES": "journal"},
             ["run", "acceptance", *BOTH, mail("THE SITE IS NOT HEALED", "the summary"), "failed"],
@@ -69,7 +83,7 @@ def mail(subject: str, first_line: str) -> str:
         ({"run": "201"}, ["run", mail("THE SITE MAY NOT BE HEALED", HEAL), "failed"]),
         (
             {"agent": "offline"},
-            [mail("not started, because no agent with the label pveha was free", HEAL), "failed"],
+            [mail("not started, because no agent with the label pveha was free", UNTOUCHED), "failed"],
         ),
     ],
 )
@@ -84,16 +98,18 @@ def test_a_build_tells_what_it_did(tmp_path: Path, pveha: dict[str, str], notice
         folder.mkdir(parents=True)
     (older / "journal.jsonl").touch()
     (record / "acceptance.html").touch()
-    (tmp_path / "bin" / "pveha").write_text(PVEHA)
-    (tmp_path / "bin" / "pveha").chmod(0o755)
+    if pveha.get("missing") != "pveha":
+        (tmp_path / "bin" / "pveha").write_text(PVEHA)
+        (tmp_path / "bin" / "pveha").chmod(0o755)
+    without_ours = [folder for folder in os.get_exec_path() if not Path(folder, "pveha").exists()]
     places = {
         "HOME": str(tmp_path),
         "JAVA_HOME": str(Path(java).resolve().parents[1]),
-        "PATH": f"{tmp_path / 'bin'}:{os.environ['PATH']}",
+        "PATH": os.pathsep.join([str(tmp_path / "bin"), *without_ours]),
     }
     files = [Path(__file__).with_name("jenkins.groovy"), ROOT / "Jenkinsfile", tmp_path / "workspace"]
     done = subprocess.run(
-        ["groovy", *map(str, files), f"agent={pveha.get('agent')}"],
+        ["groovy", *map(str, files), f"agent={pveha.get('agent')}", f"missing={pveha.get('missing')}"],
         env={**os.environ, **places, **pveha},
         capture_output=True,
         text=True,

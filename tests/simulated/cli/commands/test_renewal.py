@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Iterator
 from typing import Any
 
@@ -11,9 +12,9 @@ from ruamel.yaml import YAML
 
 from tests.proof.generated.first_nights import LIMIT, signed
 from tests.simulated.cli.commands.test_one_run import lost_masters, small_site
-from tests.support.lasting_site import LastingSite, lasting_site
+from tests.support.lasting_site import SITE, LastingSite, lasting_site
 from tests.support.one_run import gaps_of, init
-from tests.support.renewed_site import ACCEPTANCE, add_ha_guest, newest_record, update
+from tests.support.renewed_site import ACCEPTANCE, add_ha_guest, newest_record, real_outage, update
 from tests.support.spared_site import crashes, moves
 
 pytestmark = pytest.mark.slow
@@ -75,3 +76,53 @@ def test_a_new_container_is_named_with_its_command_and_another_node_takes_the_tu
     assert ({node for node, _ in deaths(truth)}, set(moves(truth))) == ({"pve2"}, {102})
     assert (ended.returncode, gaps_of(site, ended)) == (0, {"ct:104"}), ended.output
     assert stood_for(site) == {"pve1": ["pve2"], "pve2": [], "pve3": ["pve2"]}
+
+
+JOB = (*ACCEPTANCE, "--if-due", "--pveha-fail-on=incomplete")
+
+
+def outages(site: LastingSite) -> list[tuple[list[str], list[str]]]:
+    """Write the record, and return the nodes of each outage in it, with the guests that missed their RTO."""
+    site.type("acceptance", SITE, limit=LIMIT)
+    return [(row["nodes"], row["rto_missed"]) for row in newest_record(site)["incidents"]]
+
+
+def is_computed_again(site: LastingSite) -> bool:
+    ended = site.type("verify", str(max(site.reports.glob("*/acceptance/2*"))), limit=LIMIT)
+    return ended.returncode == 0 and "byte for byte" in ended.output
+
+
+def test_the_job_names_a_real_outage_once_and_the_record_keeps_it(accepted: LastingSite) -> None:
+    """The acceptance's own faults are no outages. A deleted analysis is made again."""
+    with accepted.branch():
+        accepted.call(real_outage, "pve2")
+        ended = accepted.type(*JOB, limit=LIMIT)
+        assert (ended.returncode, ended.output.count("outage on ")) == (0, 1), ended.output
+        assert outages(accepted) == [(["pve2"], [])]
+        record = newest_record(accepted)
+        assert record["completeness"]["complete"]
+        assert "early-warnings" not in {row["code"] for row in record["warnings"]}
+        assert is_computed_again(accepted)
+        assert "outage on " not in accepted.type(*JOB, limit=LIMIT).output
+        (analysis,) = accepted.reports.glob("*/incidents/*")
+        shutil.rmtree(analysis)
+        assert outages(accepted) == [(["pve2"], [])]
+
+
+def test_a_missed_rto_reopens_the_guest_although_a_record_was_written_without_the_logs(accepted: LastingSite) -> None:
+    with accepted.branch():
+        accepted.call(real_outage, "pve2", 720)
+        accepted.type("acceptance", SITE, "--no-connect", limit=LIMIT)
+        ((nodes, missed),) = outages(accepted)
+        assert ("pve2" in nodes, "vm:102" in missed) == (True, True)
+        assert not newest_record(accepted)["completeness"]["complete"]
+        assert (is_computed_again(accepted), accepted.type("due", SITE).returncode) == (True, 1)
+        ended = accepted.type(*JOB, limit=LIMIT)
+        assert (ended.returncode, "due: " in ended.output) == (0, True), ended.output
+        assert newest_record(accepted)["completeness"]["complete"]
+
+
+def test_the_shipped_job_fails_for_as_long_as_the_record_has_a_gap(site: LastingSite) -> None:
+    """The first job makes a run, and the second has nothing to do."""
+    site.call(add_ha_guest, 103, 104, "pve1")
+    assert [site.type(*JOB, limit=LIMIT).returncode for _ in range(2)] == [6, 6]
