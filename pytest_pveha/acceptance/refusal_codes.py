@@ -21,8 +21,8 @@ DEFECTS: Final = frozenset({
 })  # fmt: skip
 """The refusals that speak against the site."""
 PRECAUTIONS: Final = frozenset({
-    "ceph-not-ok-to-stop", "ceph-rebuild-too-big", "no-memory-left", "no-survivor-responds", "restore-no-memory",
-    "restore-no-space", "two-node-split",
+    "ceph-not-ok-to-stop", "ceph-rebuild-too-big", "guest-cannot-return", "no-memory-left", "no-survivor-responds",
+    "restore-no-memory", "restore-no-space", "two-node-split",
 })  # fmt: skip
 """The refusals that last until the site changes, but only protect a test. They show no defect."""
 OBSTACLES: Final = frozenset({

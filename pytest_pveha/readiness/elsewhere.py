@@ -11,9 +11,24 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.guest_needs import Needs
-from pytest_pveha.readiness.check import by_subject, check_of_nodes
+from pytest_pveha.readiness.check import GUARDS, by_subject, check_of_nodes
 from pytest_pveha.readiness.placed import Places, allowed_nodes, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
+from pytest_pveha.terms.finding import define
+
+LEFT_DATA = define(
+    "data-stays-behind",
+    "{subject} would start on another node without the data in a folder of its node",
+    "Move that data to a volume on shared or replicated storage, or to a share that all nodes mount",
+    "warning",
+)
+GUARDS.add(LEFT_DATA.name)  # what the guest wrote to the other node's folder would stay there
+LEFT_DEVICE = define(
+    "device-stays-behind",
+    "{subject} would start on another node without a device that it has now",
+    "Give that node such a device too, unless the guest works without it",
+    "warning",
+)
 
 
 @check_of_nodes(
@@ -45,10 +60,17 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
         good += f"; not checked, because a hook may create it: {', '.join(left_to_hooks)}"
 
     def ask(may: Places) -> Answer:
-        troubles = []
+        missing, left_data, left_devices = [], [], []
         for sid, home in homes.items():
             for node in sorted(allowed_nodes(may, sid, nodes.names)):
-                troubles += [(sid, trouble) for trouble in site_needs.troubles(hardware[sid], home, node)]
-        return unless([*by_subject(needs.code, troubles), *unseen], yes(good))
+                lacking = [(sid, why) for why in site_needs.missing(hardware[sid], home, node)]
+                data = [(sid, why) for why in site_needs.left_data(hardware[sid], home, node)]
+                if lacking:
+                    missing += [*lacking, *data]
+                else:
+                    left_data += data
+                left_devices += [(sid, why) for why in site_needs.left_devices(hardware[sid], home, node)]
+        warnings = [*by_subject(LEFT_DATA, left_data), *by_subject(LEFT_DEVICE, left_devices)]
+        return unless([*by_subject(needs.code, missing), *unseen, *warnings], yes(good))
 
     return wherever_allowed(observer, ask)

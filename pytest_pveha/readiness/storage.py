@@ -21,7 +21,7 @@ from pytest_pveha.handles.storage import storages
 from pytest_pveha.handles.storage.replication import Status
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, Defined
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
-from pytest_pveha.observe.failover.obstacles import obstacles
+from pytest_pveha.observe.failover.obstacles import missing_disks, ties
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
@@ -57,6 +57,12 @@ UNSAFE_CACHE = define(
     "{subject} would lose data that it believes saved if its node fails",
     "Choose another cache mode for the disk, such as the default (no cache), then stop and start {subject}",
 )
+TIED_TO_NODE = define(
+    "tied-to-node",
+    "{subject} uses a device or a path of its node, which keeps it from migrating, and stays behind after a failover",
+    "Make sure that it works without that, or that each node to which HA may move it has its own",
+    "warning",
+)
 REPLICA_LATE = define(
     "replica-late",
     "the replica of {subject} is older than its schedule suggests",
@@ -80,15 +86,15 @@ NO_REPLICATION = define(
 @check(
     "disks",
     "HA guests can start on every node that may run them",
-    "Move the disk to shared storage, or replicate it to every node that HA's rules allow; eject a local ISO image; "
-    "use a resource mapping for a device",
+    "Move the disk to shared storage, or replicate it to every node that HA's rules allow; eject a local ISO image",
     short="Guest disks",
     headline="{subject} couldn't start on every node to which HA may move it",
     blocks=True,
 )
 def disks(observer: Observer) -> Answer:
-    """Every disk and medium of an HA guest is replicated, or on a storage that every node has, and the guest uses no
-    device of its node.
+    """Every disk and medium of an HA guest is replicated, or on a storage that every node has.
+
+    A device or a path of the guest's node only warns here. The check ``needs`` asks whether other nodes have it.
 
     A medium that PVE recreates at each start only needs a storage of that name on each node.
     """
@@ -110,13 +116,16 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
         return {job.target for job in own_jobs if not job.removing and not job.disabled}
 
     hindrances: list[tuple[str, str]] = []
+    tied: list[Finding] = []
     hidden_storages: dict[tuple[str, str], Finding] = {}
     shared_disks: list[_Shared] = []
     for sid, home in homes.items():
         nodes = allowed_nodes(may, sid, site.nodes.names)
         for node in sorted(nodes):
-            for obstacle in obstacles(hardware[sid], home, node, defined, partial(replica_nodes, sid)):
+            for obstacle in missing_disks(hardware[sid], home, node, defined, partial(replica_nodes, sid)):
                 hindrances.append((sid, obstacle.why))
+        if nodes - {home}:
+            tied += _tied(sid, hardware[sid], home)
         for drive in _on_storages(hardware[sid]):
             storage = defined.get(drive.storage)
             if storage is None:
@@ -132,8 +141,13 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
     active = _active_storages(site, shared_disks)
     hindrances += _missing_volumes(observer, shared_disks, active)
     findings = [*_offline(shared_disks, active), *by_subject(disks.code, hindrances)]
-    findings += [*_unsafe_caches(homes, hardware), *hidden_storages.values()]
+    findings += [*_unsafe_caches(homes, hardware), *hidden_storages.values(), *tied]
     return unless(findings, yes(f"the disks of {len(site.guests)} HA guests are available wherever they may run"))
+
+
+def _tied(sid: str, hardware: Hardware, home: str) -> list[Finding]:
+    """Return the warning for a guest with devices or paths of its node, with the remedy of each."""
+    return by_subject(TIED_TO_NODE, ((sid, str(tie)) for tie in ties(hardware, home)))
 
 
 def _on_storages(hardware: Hardware) -> list[Drive]:

@@ -14,7 +14,7 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.failover.mobility import forbidding_settings, idle_volumes
-from pytest_pveha.observe.failover.obstacles import left_behind
+from pytest_pveha.observe.failover.obstacles import left_behind, ties
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.readiness.check import by_subject, check
@@ -63,6 +63,7 @@ def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
         if allowed_nodes(may, sid, site.nodes.names) - {home}:
             homes[sid] = home
     files = Nodes(site.nodes[home] for home in homes.values()).each(guest_volumes.files)
+    hardware = site.cluster.hardware_of(homes)
 
     stranded: list[tuple[str, str]] = []
     unseen: list[Finding] = []
@@ -75,6 +76,7 @@ def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
             unseen.append(NO_RIGHT(sid, what=f"storage {name}", privilege="Datastore.Audit"))
         has_replicas = GuestId.of(sid).number in replicated
         stranded += [(sid, trouble.why) for trouble in left_behind(volumes, defined, has_replicas=has_replicas)]
+        stranded += [(sid, str(tie)) for tie in ties(hardware[sid], home)]
     avoidable = _avoidable(site, without={sid for sid, _ in stranded})
     findings = [
         way_home.code(why.subject, why.details, **{STRANDED: True}) for why in by_subject(way_home.code, stranded)

@@ -27,7 +27,7 @@ responds, so they would blame their fault for this one."""
 NO_WAY_HOME = define(
     "way-home",
     "{subject} would fail over, but we couldn't migrate it back to its node afterwards",
-    "Remove that volume, move it to shared storage, or test with `--production spare`",
+    "Remove that volume or device, move the volume to shared storage, or test with `--production spare`",
     "warning",
 )
 GUARDS.add(NO_WAY_HOME.name)

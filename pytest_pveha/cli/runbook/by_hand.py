@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pytest_pveha.handles.storage.replicas import start_by_hand
-from pytest_pveha.observe.failover.obstacles import obstacles
+from pytest_pveha.observe.failover.model import start_trouble
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 
 
@@ -46,5 +46,5 @@ def _obstacle(state: ClusterState, sid: str, home: str, node: str) -> str:
     hardware, replicas = state.hardware(sid), state.state.replicas(sid)
     if hardware is None or replicas is None or not state.storages:
         return "its disks couldn't be read"
-    found = (obstacle.why for obstacle in obstacles(hardware, home, node, state.storages, lambda: replicas))
-    return next(found, "") or state.state.lacks(sid, node) or ""
+    trouble = start_trouble(state.state, sid, home, node)
+    return trouble.why if trouble else ""

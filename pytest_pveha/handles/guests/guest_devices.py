@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
-from pytest_pveha.handles.guests.guest_paths import HostPath, host_paths, passed_through
+from pytest_pveha.handles.guests.guest_paths import HostPath, holds_data, host_paths, passed_through
 from pytest_pveha.handles.nodes.processor_types import inherited_features, needed_features
 from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, CORES, MEMORY
 from pytest_pveha.terms.property_strings import disk_size, main_value, options_of
@@ -114,6 +114,11 @@ class Drive:
     mounts_late: bool = False
     """Whether it is a container's disk that waits after a crash: see ``terms.crashed_disks``."""
 
+    @property
+    def is_bind_mount(self) -> bool:
+        """Whether it is a folder of the node (pve-container, LXC/Config.pm, classify_mountpoint)."""
+        return self.key.startswith(("rootfs", "mp")) and not self.storage and not self.volume.startswith("/dev/")
+
 
 @dataclass(frozen=True, slots=True)
 class Hardware:
@@ -169,6 +174,21 @@ class Hardware:
     def late_mounts(self) -> int:
         """How many of its disks wait after a crash before they mount."""
         return sum(drive.mounts_late for drive in self.drives)
+
+    @property
+    def node_drives(self) -> list[Drive]:
+        """The drives that are a path of its node, unless their setting says that all nodes share it."""
+        return [drive for drive in self.drives if not drive.storage and not drive.shared]
+
+    @property
+    def all_paths(self) -> list[HostPath]:
+        """Its ``paths`` and those of its ``node_drives``."""
+        paths = list(self.paths)
+        for drive in self.node_drives:
+            is_writable = option(self.config, drive.key, "ro", "0") in _OFF
+            has_data = is_writable and not drive.medium and holds_data(drive.volume)
+            paths.append(HostPath(drive.volume, drive.key, has_data))
+        return paths
 
     @property
     def used_networks(self) -> set[str]:

@@ -16,6 +16,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.storage.storages import mounts
+from pytest_pveha.terms.property_strings import main_value
 
 _LXC_FILES = re.compile(r"lxc\.(?:include|seccomp\.profile|mount\.fstab)")
 """Keys whose value is a file of the node that LXC reads."""
@@ -47,6 +48,9 @@ _EVERYWHERE = frozenset(
 )
 """Devices that the kernel of every node has."""
 _PASSED_THROUGH = re.compile(r"vfio-pci,.*\bhost=|usb-host\b")
+_PCI_ADDRESS = re.compile(
+    r"(?:(?P<domain>[0-9a-f]{4,}):)?(?P<slot>[0-9a-f]{2}:[0-9a-f]{2})(?:\.(?P<function>[0-9a-f]))?"
+)
 _ELSEWHERE = frozenset({"nfs", "nfs4", "cifs", "smb3", "autofs", "ceph", "ocfs2", "gfs2", "tmpfs"})
 """File systems that keep no data on a disk of the node. So do those of FUSE: pmxcfs, GlusterFS, sshfs."""
 
@@ -86,9 +90,31 @@ def passed_through(arguments: str) -> list[str]:
     return [word for word in _words(arguments) if _PASSED_THROUGH.match(word)]
 
 
+def pci_addresses(config: Mapping[str, str]) -> dict[str, str]:
+    """Return the full address of each PCI device that a VM takes without a mapping, with its setting.
+
+    An address without a function means all functions, so the first must exist.
+    """
+    named = [(main_value(config[key], "host"), key) for key in _numbered_keys(config, "hostpci")]
+    for word in passed_through(config.get("args", "")):
+        if word.startswith("vfio-pci"):
+            named.append((word.partition("host=")[2].partition(",")[0], "args"))
+    addresses = {}
+    for hosts, setting in named:
+        for match in filter(None, map(_PCI_ADDRESS.fullmatch, hosts.lower().split(";"))):
+            addresses[f"{match['domain'] or '0000'}:{match['slot']}.{match['function'] or '0'}"] = setting
+    return addresses
+
+
+def holds_data(folder: str) -> bool:
+    """Return whether a guest may keep its data in that folder of the node."""
+    return not f"{folder}/".startswith(_SYSTEM)
+
+
 def _of_settings(config: Mapping[str, str]) -> Iterator[HostPath]:
     """Yield the devices and sysfs files that a node must have for the guest's devices, NUMA nodes and pinned cores."""
     yield from _container_devices(config)
+    yield from _vm_devices(config)
     if config.get("numa") == "1":
         yield from _numa_nodes(config)
     if cores := _numbers(config.get("affinity", "")):  # taskset(1) only fails if none of them exists
@@ -113,6 +139,18 @@ def _container_devices(config: Mapping[str, str]) -> Iterator[HostPath]:
             path = part.removeprefix("path=")
             if path.startswith("/dev/") and path not in _EVERYWHERE:
                 yield HostPath(path, key)
+
+
+def _vm_devices(config: Mapping[str, str]) -> Iterator[HostPath]:
+    """Yield the ports and PCI devices without which a VM doesn't start (config_to_command; PCI.pm, parse_hostpci).
+
+    QEMU starts without a USB device, and waits until it is plugged in (USB.pm, print_usbdevice_full).
+    """
+    for key in _numbered_keys(config, "(?:serial|parallel)"):
+        if config[key].startswith("/dev/"):
+            yield HostPath(config[key], key)
+    for address, setting in pci_addresses(config).items():
+        yield HostPath(f"/sys/bus/pci/devices/{address}", setting)
 
 
 def _numa_nodes(config: Mapping[str, str]) -> Iterator[HostPath]:
@@ -170,16 +208,11 @@ def _of_lxc(key: str, value: str, hooks: str) -> Iterator[HostPath]:
     if key == "lxc.mount.entry":  # as in fstab(5): source, target, type, options
         source, _, _, options = [*value.split(), "", "", "", ""][:4]
         source, mount_options = source.replace(r"\040", " "), set(options.split(","))
-        holds_data = (
-            bool(mount_options & {"bind", "rbind"})
-            and "ro" not in mount_options
-            and not f"{source}/".startswith(_SYSTEM)
-        )
-        # the container starts without an optional mount, so that matters only if it may hold data
-        if source.startswith("/") and (holds_data or "optional" not in mount_options):
-            yield HostPath(
-                source, key, holds_data, optional="optional" in mount_options, by_hook=_made_by(hooks, source)
-            )
+        has_data = bool(mount_options & {"bind", "rbind"}) and "ro" not in mount_options and holds_data(source)
+        is_optional = "optional" in mount_options
+        # the container starts without an optional mount, so that matters only if it has data or devices
+        if source.startswith("/") and (has_data or source.startswith("/dev/") or not is_optional):
+            yield HostPath(source, key, has_data, optional=is_optional, by_hook=_made_by(hooks, source))
     elif _LXC_FILES.fullmatch(key) and value.startswith("/"):
         yield HostPath(value, key)
     elif _LXC_COMMANDS.fullmatch(key):
@@ -228,7 +261,7 @@ def exists(node: Node, path: str, deadline: Deadline | None = None) -> bool:
 
 def on_own_disk(node: Node, path: str, deadline: Deadline | None = None) -> bool:
     """Return whether the path's data is on a disk of that node, by what is mounted there."""
-    if f"{path}/".startswith(_SYSTEM):
+    if not holds_data(path):
         return False
     above = [
         mount

@@ -12,7 +12,7 @@ from pytest_pveha.handles.cluster.cluster import GuestRow, HaService
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.failover.memory import Memory
-from pytest_pveha.observe.failover.obstacles import ServedNeed, obstacles
+from pytest_pveha.observe.failover.obstacles import ServedNeed, missing_disks, taken_by_address, ties
 from pytest_pveha.observe.failover.placement import NOWHERE, HaState, RecoveryTarget, options, places
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
@@ -20,6 +20,9 @@ from pytest_pveha.terms.lists import listed
 Fate = Literal["restarts", "no-node", "cannot-start", "no-memory", "not-recovered", "not-ha"]
 """``no-node``: its rules leave it none, so it waits for its own. ``cannot-start``: its new node lacks a disk, a device
 or something else. ``no-memory``: its new node can't hold it. ``not-recovered``: HA doesn't act."""
+
+_LASTING_LOCKS = ("create", "destroyed", "disk", "fstrim")
+"""The locks that HA doesn't remove at a recovery (pve-ha-manager 5.2, Manager.pm, fence_recovery_cleanup)."""
 
 
 @dataclass(frozen=True)
@@ -43,6 +46,10 @@ class FailoverState:
     """Node → its version of pve-manager."""
     served: Callable[[str, Collection[str]], Sequence[ServedNeed]] = lambda sid, nodes: ()
     """Guest and nodes → what it needs of the storages that these nodes serve."""
+    left_data: Callable[[str, str], str | None] = lambda sid, node: None
+    """Guest and node → a folder whose data it would lack there, as a clause."""
+    has_task: Callable[[str], bool | None] = lambda sid: False
+    """Guest → whether a task is working on it."""
 
     @cached_property
     def running(self) -> dict[str, str]:
@@ -97,6 +104,21 @@ class GuestOutcome:
     """The figures, if it starts only by overcommitting its new node's memory."""
     lacks_memory: int = 0
     """The bytes by which the free memory of its new node falls short. Then we can't tell whether it starts."""
+    hangs_on: tuple[str, ...] = ()
+    """Those of its ``nodes`` on which its start waits in vain for a disk, and holds one of HA's workers meanwhile."""
+
+
+@dataclass(frozen=True, slots=True)
+class StartTrouble:
+    """Why a recovered guest doesn't start on a node, or may not work there."""
+
+    why: str
+    """A clause."""
+    certain: bool = True
+    is_final: bool = True
+    """Whether HA can't take it to another node after the failed start."""
+    hangs: bool = False
+    """Whether the start waits for a disk, instead of failing at once."""
 
 
 def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
@@ -154,16 +176,15 @@ def _placed(
         return stranded
     # a migration takes the disks along, and leaves the guest running if it fails
     nodes_to_check = [*chosen, *(node for node in possible if node not in chosen)] if home in loss.nodes else []
-    tied_to_home = {node: why for node in nodes_to_check if (why := obstacle(state, sid, home, node))}
-    why_by_node = {}
-    for node in nodes_to_check:
-        if why_not := tied_to_home.get(node) or state.lacks(sid, node):
-            why_by_node[node] = why_not
-    if why_by_node:
-        # The failure is certain if the guest can start on no possible node, or is tied to home for each chosen one.
-        # After a failed start HA tries another node (max_relocate), but it can't migrate a guest without its disks.
-        certain = tied_to_home.keys() >= {*chosen} or why_by_node.keys() >= {*possible}
-        return replace(outcome, fate="cannot-start", certain=certain, why=next(iter(why_by_node.values())))
+    troubles = {node: trouble for node in nodes_to_check if (trouble := start_trouble(state, sid, home, node))}
+    if troubles:
+        failing = {node for node, trouble in troubles.items() if trouble.certain}
+        # after a failed start HA tries another node (max_relocate), if it can migrate the guest
+        dead_ends = {node for node in failing if troubles[node].is_final}
+        certain = dead_ends >= {*chosen} or failing >= {*possible}
+        hangs_on = tuple(node for node in chosen if node in troubles and troubles[node].hangs)
+        first = next(iter(troubles.values()))
+        return replace(outcome, fate="cannot-start", certain=certain, why=first.why, hangs_on=hangs_on)
     if NOWHERE in place.nodes:
         return replace(outcome, fate="no-node", certain=False, why="HA's rules may leave it no node")
     return outcome
@@ -172,7 +193,8 @@ def _placed(
 def _without_storage(state: FailoverState, loss: LostParts, guest: GuestOutcome) -> GuestOutcome | None:
     """Return the guest's outcome if it can start nowhere, because the lost nodes serve something that it needs."""
     needs = state.served(guest.sid, loss.nodes) if guest.home in loss.nodes else ()
-    return replace(guest, fate="cannot-start", why=str(needs[0])) if needs else None
+    # a mount whose server is gone may block a start for any time
+    return replace(guest, fate="cannot-start", why=str(needs[0]), hangs_on=guest.nodes) if needs else None
 
 
 def hanging(state: FailoverState, lost: Collection[str]) -> dict[str, ServedNeed]:
@@ -201,18 +223,48 @@ def suitable(state: FailoverState, sid: str) -> frozenset[str]:
     rivals_nodes = ha.closed_to(sid)
     recovery_nodes = options(ha, [home]).get(sid, frozenset()).difference(rivals_nodes)
     others = [node for node in ha.nodes if node not in {*rivals_nodes, *recovery_nodes, home}]
-    return recovery_nodes | {
-        node for node in others if not (obstacle(state, sid, home, node) or state.lacks(sid, node))
-    }
+    if _is_tied(state, sid, home):
+        return recovery_nodes
+    return recovery_nodes | {node for node in others if start_trouble(state, sid, home, node) is None}
 
 
-def obstacle(state: FailoverState, sid: str, home: str, node: str) -> str:
-    """Return why the guest's disks or devices keep it from starting on ``node``; empty if they don't."""
+def start_trouble(state: FailoverState, sid: str, home: str, node: str) -> StartTrouble | None:
+    """Return why a guest of ``home`` wouldn't start on ``node`` after a failure, or may not work there.
+
+    Returns None if it starts, even without a USB device. Memory isn't checked.
+    """
+    if trouble := _missing_disk(state, sid, home, node) or _left_lock(state, sid):
+        return trouble
+    if why := state.lacks(sid, node):
+        return StartTrouble(why, is_final=_is_tied(state, sid, home))
+    hardware = state.hardware(sid)
+    doubts = taken_by_address(hardware, node) if hardware else iter(())
+    doubt = state.left_data(sid, node) or next(doubts, None)
+    return StartTrouble(doubt, certain=False) if doubt else None
+
+
+def _missing_disk(state: FailoverState, sid: str, home: str, node: str) -> StartTrouble | None:
     if (hardware := state.hardware(sid)) is not None:
-        found = obstacles(hardware, home, node, state.storages(), lambda: state.replicas(sid))
-        return next((reason.why for reason in found), "")
+        missing = list(missing_disks(hardware, home, node, state.storages(), lambda: state.replicas(sid)))
+        return StartTrouble(missing[0].why, hangs=any(disk.hangs for disk in missing)) if missing else None
     replicas = state.replicas(sid)  # its node may be dead already, and with it the way to its configuration
-    return f"it has no replica on {node}" if replicas and node not in replicas else ""
+    if replicas and node not in replicas:
+        return StartTrouble(f"it has no replica on {node}", hangs=GuestId.of(sid).is_vm)
+    return None
+
+
+def _left_lock(state: FailoverState, sid: str) -> StartTrouble | None:
+    """Return the trouble of a guest with a lock that outlasts a recovery, unless a task is about to release it."""
+    lock = state.guests[sid].lock if sid in state.guests else ""
+    if lock not in _LASTING_LOCKS or (has_task := state.has_task(sid)):
+        return None
+    is_left_behind = has_task is not None and lock != "fstrim"  # `pct fstrim` works without a task
+    return StartTrouble(f"it has the lock {lock}, which HA doesn't remove", certain=is_left_behind)
+
+
+def _is_tied(state: FailoverState, sid: str, home: str) -> bool:
+    hardware = state.hardware(sid)
+    return hardware is not None and any(ties(hardware, home))
 
 
 def _with_memory(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, cached_property, partial
 from typing import TypeVar
@@ -55,7 +55,8 @@ class ClusterState:
     Args:
         hardware: the guests' configurations that were read before. Those that are read now are added.
         gone: nodes that are lost already, although the cluster may not have noticed yet.
-        needs: also ask the nodes for the guests' bridges, processors, mappings and paths. A run's gate has done that.
+        needs: ask the nodes for the bridges, processors, mappings and paths of all guests. Otherwise that is left to
+            the gate for the inventory's HA guests, unless they use a path of their node.
         after_maintenance: let nodes in maintenance take guests, as they will once it is over.
     """
 
@@ -69,8 +70,8 @@ class ClusterState:
         after_maintenance: bool = False,
     ) -> None:
         self.site = site
-        self._needs = Needs(site) if needs else None
-        """Checks the guests' bridges, processors, mappings and paths on other nodes; None if that isn't wanted."""
+        self._needs = Needs(site)
+        self._asks_for_all = needs
         self._gone = gone
         self._after_maintenance = after_maintenance
         self.unknown: dict[str, None] = {}
@@ -119,7 +120,7 @@ class ClusterState:
         """The facts from which the failover model predicts."""
         return FailoverState(
             self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._replica_nodes, self._reserve,
-            self._lacks, cache(self.site.versions), self._served,
+            self._lacks, cache(self.site.versions), self._served, self._left_data, self._has_task,
         )  # fmt: skip
 
     def failover(self, loss: LostParts) -> Mapping[str, GuestOutcome]:
@@ -165,11 +166,19 @@ class ClusterState:
         return int(workers) if workers.isdecimal() and int(workers) else MAX_WORKERS
 
     @cached_property
+    def _recent_tasks(self) -> tuple[RecentTask, ...] | None:
+        return self.optional(lambda: self.site.cluster.recent_tasks(0), "The cluster's tasks couldn't be read.")
+
+    def _has_task(self, sid: str) -> bool | None:
+        if self._recent_tasks is None:
+            return None
+        return any(task.id == GuestId.of(sid).number and task.took is None for task in self._recent_tasks)
+
+    @cached_property
     def start_tasks(self) -> dict[str, int]:
         """VMID → the seconds of its longest start in the cluster's list of recent tasks."""
-        tasks = self.optional(lambda: self.site.cluster.recent_tasks(0), "The cluster's tasks couldn't be read.")
         took: dict[str, int] = {}
-        for task in tasks or ():
+        for task in self._recent_tasks or ():
             if task.type in STARTS and task.took is not None and not task.error:
                 took[task.id] = max(task.took, took.get(task.id, 0))
         return took
@@ -325,13 +334,27 @@ class ClusterState:
 
     def _lacks(self, sid: str, node: str) -> str | None:
         """Return the first thing besides disks that the guest would miss on that node; None if none is known."""
-        needs, hardware = self._needs, self.hardware(sid)
-        if needs is None or hardware is None:
-            return None
-        if self.optional(lambda: needs.hidden_mappings(hardware), _NO_MAPPINGS):
+        return self._first(self._missing, sid, node)
+
+    def _left_data(self, sid: str, node: str) -> str | None:
+        return self._first(self._needs.left_data, sid, node)
+
+    def _missing(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        if self.optional(lambda: self._needs.hidden_mappings(hardware), _NO_MAPPINGS):
             self.unknown[_NO_MAPPINGS] = None
+        return self._needs.missing(hardware, home, node)
+
+    def _first(self, ask: Callable[[Hardware, str, str], Iterator[str]], sid: str, node: str) -> str | None:
+        """Return the first clause that ``ask`` yields for the guest, its home and that node; None if it isn't asked."""
+        hardware = self.hardware(sid) if sid in self.running else None
+        if hardware is None or (sid in self._left_to_the_gate and not hardware.all_paths):
+            return None
         without = "Not all bridges, processors and files that guests need could be read (needs SSH)."
-        return self.optional(lambda: next(needs.troubles(hardware, self.running[sid], node), None), without)
+        return self.optional(lambda: next(ask(hardware, self.running[sid], node), None), without)
+
+    @cached_property
+    def _left_to_the_gate(self) -> frozenset[str]:
+        return frozenset(() if self._asks_for_all else self.site.guests.sids)
 
     @cached_property
     def device(self) -> QuorumDevice | None:

@@ -49,17 +49,28 @@ class Needs:
         return [(kind, name) for kind, name in sorted(hardware.mapped) if name not in self.once(mapped, kind)]
 
     def troubles(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
-        """Yield a clause for each thing that the guest wouldn't find on that node. What needs SSH comes last."""
-        if home not in self._site.nodes or node not in self._site.nodes:
-            return
+        """Yield a clause for each reason why the guest wouldn't start on that node, or would lack its data there."""
         yield from self.missing(hardware, home, node)
-        for folder in self._used(hardware, home):
-            if folder.data and node != home and self._at(home, guest_paths.on_own_disk, folder.path):
-                yield f"it keeps data in {folder.path} ({folder.setting}), on a disk of {home}"
+        yield from self.left_data(hardware, home, node)
 
     def missing(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
-        """Yield the ``troubles`` that come from what ``node`` lacks, without the data that stays on ``home``."""
-        return (f"it needs {what}, missing on {node}" for what in self._lacking(hardware, home, node))
+        """Yield a clause for each thing that the guest needs, and wouldn't find on that node. SSH is asked last."""
+        if home in self._site.nodes and node in self._site.nodes:
+            yield from (f"it needs {what}, missing on {node}" for what in self._lacking(hardware, home, node))
+
+    def left_data(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield a clause for each folder whose data the guest would lack on that node, even if it starts there."""
+        for folder in self._used_paths(hardware, home, node):
+            if folder.data and self._at(home, guest_paths.on_own_disk, folder.path):
+                yield f"it keeps data in {folder.path} ({folder.setting}), on a disk of {home}"
+            elif folder.data and self._starts_without(folder, node):
+                yield f"it keeps data in {folder.path} ({folder.setting}), missing on {node}"
+
+    def left_devices(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield a clause for each device that a container has now, and without which it would start on that node."""
+        for device in self._used_paths(hardware, home, node):
+            if not device.data and self._starts_without(device, node):
+                yield f"{device.path} ({device.setting}) is missing on {node}"
 
     def is_gone(self, drive: Drive, home: str, defined: Mapping[str, Defined]) -> bool:
         """Return whether the drive's file or storage has vanished from ``home``, so that its guest can't restart."""
@@ -80,7 +91,7 @@ class Needs:
         """Yield each thing that a guest of ``home`` needs and wouldn't find on ``node``, such as a bridge."""
         yield from self._lacking_in_machine(hardware, home, node)
         yield from self._lacking_devices(hardware, home, node)
-        yield from self._lacking_files(hardware, home, node)
+        yield from self._lacking_files(hardware, node)
 
     def _lacking_in_machine(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield the processors, CPU features and machine type that the guest wouldn't find on ``node``."""
@@ -112,21 +123,26 @@ class Needs:
             elif self._at(home, guest_process.links).get(bridge) and not links[bridge]:
                 yield f"a link behind bridge {bridge}"
 
-    def _lacking_files(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+    def _lacking_files(self, hardware: Hardware, node: str) -> Iterator[str]:
         """Yield the files on storages, such as a hook script, and the paths that the guest wouldn't find there."""
         for volume, purpose in hardware.files.items():
             storage, _, _ = volume.partition(":")
             if volume not in self.once(self._volumes, node, storage):
                 yield f"{purpose} {volume}"
-        for needed in self._used(hardware, home):
-            # a hook script may create the path, and ``troubles`` reports data on the home's own disk
-            if needed.by_hook or (needed.data and self._at(home, guest_paths.on_own_disk, needed.path)):
-                continue
-            if not self._at(node, guest_paths.exists, needed.path):
+        for needed in hardware.all_paths:
+            # a hook script may create the path
+            if not (needed.by_hook or needed.optional or self._at(node, guest_paths.exists, needed.path)):
                 yield f"{needed.path} ({needed.setting})"
 
-    def _used(self, hardware: Hardware, home: str) -> list[HostPath]:
-        return [used for used in hardware.paths if not used.optional or self._at(home, guest_paths.exists, used.path)]
+    def _used_paths(self, hardware: Hardware, home: str, node: str) -> list[HostPath]:
+        """Return the paths that the guest uses on ``home``; none unless ``node`` is another node that we can ask."""
+        if node == home or home not in self._site.nodes or node not in self._site.nodes:
+            return []
+        paths = hardware.all_paths
+        return [used for used in paths if not used.optional or self._at(home, guest_paths.exists, used.path)]
+
+    def _starts_without(self, used: HostPath, node: str) -> bool:
+        return used.optional and not used.by_hook and not self._at(node, guest_paths.exists, used.path)
 
     def _at(self, node: str, ask: Callable[..., T], *args: str) -> T:
         return self.once(ask, self._site.nodes[node], *args)

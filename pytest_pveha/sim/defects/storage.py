@@ -80,10 +80,10 @@ def image_deleted(site: Site) -> None:
 @defect(
     "the first HA guest has a PCI device of its node",
     "a card was passed through for a test, without a mapping for the other nodes",
-    caught_by=f"{_READY}[disks]",
+    caught_by=f"{_READY}[needs]",
     verdict="rejected",
-    finds="disks",
-    naming=("vm:101", "pve1", "hostpci0", "0000:3b:00.0"),
+    finds="needs",
+    naming=("vm:101", "pve2", "hostpci0", "0000:3b:00.0"),
     site="nfs",
 )
 def guest_with_passthrough(site: Site) -> None:

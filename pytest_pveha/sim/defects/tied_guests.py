@@ -48,10 +48,10 @@ def argument_names_local_file(site: Site) -> None:
 @defect(
     "the first HA guest has a serial port of its node, where a modem is plugged in",
     "it sends the text messages of the monitoring, and was put under HA later",
-    caught_by=f"{_READY}[disks]",
+    caught_by=f"{_READY}[needs]",
     verdict="rejected",
-    finds="disks",
-    naming=("vm:101", "pve1", "serial1", "/dev/ttyUSB0"),
+    finds="needs",
+    naming=("vm:101", "pve2", "serial1", "/dev/ttyUSB0"),
 )
 def serial_port_of_one_node(site: Site) -> None:
     _first_guest_is_set(site, serial1="/dev/ttyUSB0")

@@ -45,6 +45,9 @@ _POOLS = "/proc/spl/kstat/zfs"
 _JOURNAL_IN_MEMORY = "/run/log/journal"
 """Has a folder with the machine's id unless journald writes to disk (systemd-journald.service(8))."""
 _OF_USER = re.compile(r"<(\S+@\S+)> (.*)")
+_PCI = "/sys/bus/pci/devices/"
+_OF_GUESTS = (_PCI, "/dev/", "/mnt/", "/srv/")
+_PASSED_THROUGH = re.compile(r"(?:hostpci|serial|parallel|mp)\d+")
 _FOLDERS = frozenset(
     {
         "/", "/boot", "/etc", "/etc/pve", "/etc/pve/ha", "/etc/corosync", "/proc", "/run", "/run/systemd/system",
@@ -105,7 +108,19 @@ def _written(facts: NodeFacts, path: str) -> str | None:
         value = values.get(path.removeprefix(_WATCHDOG))
         return None if value is None else f"{value}\n"
     files = _always(facts)
-    return files[path]() if path in files else None
+    if path in files:
+        return files[path]()
+    return "" if path.startswith(_OF_GUESTS) and _is_passed_through(facts, path) else None
+
+
+def _is_passed_through(facts: NodeFacts, path: str) -> bool:
+    """Return whether a guest that is at home on the node has that port, PCI device or folder."""
+    wanted = path.removeprefix(_PCI)
+    for guest in facts.world.guests.values():
+        config = configured(facts, guest) if guest.spec.node == facts.node.name else {}
+        if any(_PASSED_THROUGH.fullmatch(key) and value.split(",")[0] == wanted for key, value in config.items()):
+            return True
+    return False
 
 
 def _process_status(facts: NodeFacts, pid: int) -> str | None:

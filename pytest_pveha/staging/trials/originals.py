@@ -6,7 +6,7 @@ from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from pytest_pveha.handles.guests.guest_devices import hardware
-from pytest_pveha.observe.failover.obstacles import obstacles
+from pytest_pveha.observe.failover.obstacles import missing_disks
 from pytest_pveha.staging.trials.hardware_kinds import Kind, VmKind, as_replicated, kind_of
 from pytest_pveha.staging.trials.survey import TrialSurvey
 
@@ -125,7 +125,8 @@ def _can_host(survey: TrialSurvey, sid: str, kind: Kind, node: str) -> bool:
     state, needs = survey.facts.state, survey.hardware[sid]
     if not has_storages(survey, kind, node) or not _has_cpu_and_machine(survey, sid, node):
         return False
-    return not any(obstacles(needs, state.guests[sid].node, node, state.storages(), lambda: state.replicas(sid)))
+    home = state.guests[sid].node
+    return not any(missing_disks(needs, home, node, state.storages(), lambda: state.replicas(sid)))
 
 
 def _has_cpu_and_machine(survey: TrialSurvey, sid: str, node: str) -> bool:

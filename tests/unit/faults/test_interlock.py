@@ -248,6 +248,11 @@ def test_a_guest_that_cannot_start_protects_its_node_if_the_gate_did_not_judge_i
     assert objections(replace(tied, checked=frozenset({"vm:102"})), ONE) == []
 
 
+def test_a_guest_that_starts_but_cannot_migrate_home_protects_its_node_too() -> None:
+    tied = replace(HEALTHY, configured={"vm:102": {"usb0": "host=067b:2303"}})
+    assert Wanted("guest-cannot-return", "vm:102").among(objections(tied, ONE))
+
+
 def test_with_sides_every_way_it_may_go_is_asked() -> None:
     """Where the cluster decides, what is lost is each side with what is lost already."""
     whole = Reach(frozenset({"n1", "n2"}), sides=(frozenset({"n1"}), frozenset({"n2"}))).beside(

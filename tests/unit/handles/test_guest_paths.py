@@ -40,11 +40,12 @@ def test_files_that_qemu_reads_are_needed(args: str, paths: list[str]) -> None:
         ("lxc.mount.entry", "/srv/mail var/mail none rbind,create=dir 0 0", "/srv/mail", True),
         ("lxc.mount.entry", "/srv/mail var/mail none bind,optional", "/srv/mail", True),
         ("lxc.mount.entry", "/etc/ssl etc/ssl none bind,ro", "/etc/ssl", False),
-        ("lxc.mount.entry", "/dev/dvb dev/dvb none bind,ro,optional,create=dir", "", False),
+        ("lxc.mount.entry", "/dev/dvb dev/dvb none bind,ro,optional,create=dir", "/dev/dvb", False),
         ("lxc.mount.entry", "tmpfs run tmpfs defaults", "", False),
         ("lxc.hook.pre-start", "/srv/start.sh --fast", "/srv/start.sh", False),
         ("lxc.seccomp.profile", "/srv/own.seccomp", "/srv/own.seccomp", False),
-        ("lxc.mount.entry", "/dev/ttyUSB3 dev/ttyUSB3 none bind,optional,create=file", "", False),
+        ("lxc.mount.entry", "/dev/ttyUSB3 dev/ttyUSB3 none bind,optional,create=file", "/dev/ttyUSB3", False),
+        ("lxc.mount.entry", "/usr/src usr/src none bind,optional", "", False),
         ("lxc.mount.entry", "/dev/ttyUSB0 dev/ttyUSB0 none bind,create=file", "/dev/ttyUSB0", False),
         ("lxc.mount.entry", "/lib/modules lib/modules none bind 0 0", "/lib/modules", False),
         ("lxc.mount.entry", r"/srv/my\040mail var/mail none bind", "/srv/my mail", True),
@@ -64,7 +65,7 @@ def test_files_that_qemu_reads_are_needed(args: str, paths: list[str]) -> None:
     ],
 )
 def test_lines_for_lxc_name_paths_of_the_node(key: str, value: str, path: str, data: bool) -> None:
-    """Paths inside the container and logs are none, and an optional source may be absent unless data is kept there."""
+    """Paths inside the container and logs are none, and an optional source counts only if it has data or devices."""
     named = [(found.path, found.setting, found.data) for found in host_paths({}, [(key, value)])]
     assert named == ([(path, key, data)] if path else [])
 
@@ -83,6 +84,19 @@ def test_lines_for_lxc_name_paths_of_the_node(key: str, value: str, path: str, d
 def test_settings_need_what_the_kernel_shows(config: dict[str, str], path: str) -> None:
     """A processor, a memory node or a device that one node has."""
     assert [found.path for found in host_paths(config)] == ([path] if path else [])
+
+
+@pytest.mark.parametrize(
+    ("config", "paths"),
+    [
+        ({"usb0": "host=067b:2303", "usb1": "host=1-2", "args": "-device usb-host,vendorid=0x1,productid=0x2"}, []),
+        ({"serial0": "socket", "serial1": "/dev/ttyS0", "parallel0": "/dev/parport0"}, ["/dev/parport0", "/dev/ttyS0"]),
+        ({"hostpci0": "host=3b:00;0001:01:00.2,pcie=1", "hostpci1": "mapping=gpu"}, ["0000:3b:00.0", "0001:01:00.2"]),
+        ({"args": "-device vfio-pci,host=3b:00.1,id=a"}, ["0000:3b:00.1"]),
+    ],
+)
+def test_a_vm_starts_without_usb_devices_but_not_without_ports_or_pci(config: dict[str, str], paths: list[str]) -> None:
+    assert [found.path.removeprefix("/sys/bus/pci/devices/") for found in host_paths(config)] == paths
 
 
 @pytest.mark.parametrize(

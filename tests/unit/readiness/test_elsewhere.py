@@ -49,7 +49,10 @@ MACHINES = {"n1": frozenset({"pc-q35-9.2", "pc-q35-10.1"}), "n2": frozenset({"pc
 
 
 def asked(config: dict[str, str], *nodes: Node, strict: str = "", lxc: tuple[str, ...] = ()) -> tuple[str, str]:
-    """The answer where vm:101 has that configuration, and a strict rule binds it to those nodes, if any."""
+    """The answer where vm:101 has that configuration, and a strict rule binds it to those nodes, if any.
+
+    A warning is told by its code.
+    """
     rule = {"type": "node-affinity", "resources": "vm:101", "nodes": strict, "strict": "1"}
     rules = Rules({"r": rule} if strict else {}, None, {"vm:101": {}})
     cluster = dict(
@@ -65,6 +68,8 @@ def asked(config: dict[str, str], *nodes: Node, strict: str = "", lxc: tuple[str
         broken_mappings=lambda kind, node: frozenset({"key"} if (kind, node) == ("usb", "n2") else ()),
     )
     answer = needs.ask(fake_observer(nodes=nodes, cluster=cluster))
+    if [found.level for found in answer.findings] == ["warning"]:
+        return answer.findings[0].code, answer.findings[0].details
     code = {"no": "needs", "cant_tell": "token-lacks-right"}.get(answer.verdict)
     assert [(found.code, found.subject) for found in answer.findings] == ([(code, "vm:101")] if code else [])
     return answer.verdict, answer.findings[0].details if code == "needs" else answer.saw
@@ -119,9 +124,9 @@ MOUNT = "lxc.mount.entry: {} mnt/a none bind,{}create=dir"
     ("lines", "first", "second", "verdict"),
     [
         ((MOUNT.format("/dev/serial/by-path", "optional,"),), "", "", "yes"),
-        ((MOUNT.format("/dev/serial/by-path", "optional,"),), "/dev/serial/by-path", "", "yes"),
+        ((MOUNT.format("/dev/serial/by-path", "optional,"),), "/dev/serial/by-path", "", "device-stays-behind"),
         ((MOUNT.format("/srv/mail", "optional,"),), "", "", "yes"),
-        ((MOUNT.format("/srv/mail", "optional,"),), "/srv/mail", "/srv/mail", "no"),
+        ((MOUNT.format("/srv/mail", "optional,"),), "/srv/mail", "/srv/mail", "data-stays-behind"),
         ((MOUNT.format("/dev/ttyUSB0", ""),), "", "", "no"),
         ((MOUNT.format("/dev/net/tun", ""),), "/dev/net/tun", "/dev/net/tun", "yes"),
         ((MOUNT.format("/dev/ppp", ""), "lxc.hook.pre-start: modprobe ppp_generic"), "/dev/ppp", "", "yes"),
@@ -129,11 +134,29 @@ MOUNT = "lxc.mount.entry: {} mnt/a none bind,{}create=dir"
         ((CHGRP,), "/dev/dri/card2", "", "no"),
     ],
 )
-def test_lines_for_lxc_block_only_if_the_start_fails_or_data_stays_behind(
+def test_lines_for_lxc_fail_only_if_the_start_fails(
     lines: tuple[str, ...], first: str, second: str, verdict: str
 ) -> None:
     """``first`` and ``second`` are the paths that the container's node and the other node have."""
     assert asked({}, node("n1", path=first), node("n2", path=second), lxc=lines)[0] == verdict
+
+
+@pytest.mark.parametrize(
+    ("config", "first", "second", "verdict"),
+    [
+        ({"usb0": "host=067b:2303"}, "", "", "yes"),
+        ({"serial0": "/dev/ttyS0"}, "/dev/ttyS0", "/dev/ttyS0", "yes"),
+        ({"serial0": "/dev/ttyUSB0"}, "/dev/ttyUSB0", "", "no"),
+        ({"hostpci0": "3b:00"}, "/sys/bus/pci/devices/0000:3b:00.0", "", "no"),
+        ({"mp0": "/srv/files,mp=/files"}, "/srv/files", "", "no"),
+        ({"mp0": "/srv/files,mp=/files"}, "/srv/files", "/srv/files", "data-stays-behind"),
+        ({"mp0": "/srv/files,mp=/files,ro=1"}, "/srv/files", "/srv/files", "yes"),
+    ],
+)
+def test_devices_and_bind_mounts_fail_only_if_the_start_fails(
+    config: dict[str, str], first: str, second: str, verdict: str
+) -> None:
+    assert asked(config, node("n1", path=first), node("n2", path=second))[0] == verdict
 
 
 def test_a_file_for_cloud_init_that_one_node_lacks_is_named() -> None:

@@ -14,6 +14,7 @@ from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.node import PROCESSES
 from pytest_pveha.handles.storage import replication
 from pytest_pveha.observe.failover.model import GuestOutcome, LostParts, failover
+from pytest_pveha.observe.failover.obstacles import ties
 from pytest_pveha.observe.failover.placement import NOWHERE, places
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.terms.finding import Finding, literal
@@ -179,6 +180,11 @@ CANNOT_START = objection(
     "HA may move {subject} of {node} to a node on which it can't start",
     "Move its disks to shared storage, or keep it on suitable nodes with a strict HA rule",
 )
+CANNOT_RETURN = objection(
+    "guest-cannot-return",
+    "HA would move {subject} of {node} to another node, and we couldn't migrate it back",
+    "Remove that device or path from the guest, or set its HA state to `ignored`",
+)
 
 
 def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
@@ -209,6 +215,14 @@ def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
         # readiness checks judge the inventory's guests (``checked``), and the rule ``replicas`` those without a replica
         elif outcome.fate == "cannot-start" and sid not in survey.checked and not _lacking_replica(survey, outcome):
             yield CANNOT_START(sid, outcome.why, node=outcome.home)
+        elif outcome.fate == "restarts" and sid not in survey.checked and (tie := _tie(survey, outcome)):
+            yield CANNOT_RETURN(sid, tie, node=outcome.home)
+
+
+def _tie(survey: GuestSurvey, outcome: GuestOutcome) -> str:
+    """Return a device or a path of its node with which the guest can't migrate; empty if it has none."""
+    hardware = survey.cluster_state.state.hardware(outcome.sid)
+    return next((tie.why for tie in ties(hardware, outcome.home)), "") if hardware else ""
 
 
 def _shutdown_waits_for_guests(survey: GuestSurvey, reach: Reach) -> bool:

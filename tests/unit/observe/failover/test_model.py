@@ -69,6 +69,43 @@ def test_a_replica_on_the_preferred_node_serves_for_one_failure() -> None:
     assert suitable(state, "vm:101") == {"n2"}
 
 
+@pytest.mark.parametrize(
+    ("config", "lacks", "fate"),
+    [
+        ({"usb0": "host=067b:2303"}, None, ("restarts", True)),
+        ({"mp0": "/mnt/nas,mp=/nas"}, None, ("restarts", True)),
+        ({"hostpci0": "3b:00.0"}, None, ("cannot-start", False)),
+        ({"scsi1": "/dev/sdb"}, None, ("cannot-start", False)),
+        ({"hostpci0": "3b:00.0"}, "it needs that device", ("cannot-start", True)),
+    ],
+)
+def test_only_a_device_that_is_seen_to_be_missing_certainly_keeps_a_guest_down(
+    config: dict[str, str], lacks: str | None, fate: tuple[str, bool]
+) -> None:
+    """The guest can't migrate, so HA can't try n3 after n2."""
+    state = cluster({"vm:101": "n1"}, hardware=lambda sid: hardware(config))
+    state = replace(state, lacks=lambda sid, node: lacks if node == "n2" else None)
+    assert fates(state)["vm:101"][:2] == fate
+
+
+@pytest.mark.parametrize(
+    ("lock", "has_task", "fate"),
+    [
+        ("disk", False, ("cannot-start", True)),
+        ("disk", None, ("cannot-start", False)),
+        ("disk", True, ("restarts", True)),
+        ("fstrim", False, ("cannot-start", False)),
+        ("backup", False, ("restarts", True)),
+    ],
+)
+def test_a_lock_that_was_left_behind_keeps_a_guest_down_unless_ha_removes_it(
+    lock: str, has_task: bool | None, fate: tuple[str, bool]
+) -> None:
+    state = cluster({"ct:101": "n1"}, has_task=lambda sid: has_task)
+    state = replace(state, guests={"ct:101": replace(state.guests["ct:101"], lock=lock)})
+    assert fates(state)["ct:101"][:2] == fate
+
+
 def test_without_a_rule_the_scheduler_may_choose_the_node_without_a_replica() -> None:
     assert fates(cluster({"vm:101": "n1"}, **ON_ZFS)) == {"vm:101": ("cannot-start", False, ("n2",))}
     assert fates(cluster({"vm:101": "n1", "vm:102": "n2"}, **ON_ZFS)) == {"vm:101": ("cannot-start", True, ("n3",))}
