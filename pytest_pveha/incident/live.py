@@ -161,8 +161,6 @@ def _forecast(outage: PastOutage, state: ClusterState, measured: timing.Measured
             if hardware := state.hardware(guest.sid):
                 task += hardware.late_mounts * LONGEST_MOUNT
             queued_before = queues.setdefault(guest.target, [])
-            span = timing.started(
-                fence, idle=True, task=task, ahead=queued_before, workers=state.workers, measured=measured
-            )
-            guest.forecast = Bounds(*span)
+            tasks = task + timing.queued(queued_before, state.workers)
+            guest.forecast = Bounds(*timing.started(fence, idle=True, tasks=tasks, measured=measured))
             queued_before.append(task)

@@ -55,6 +55,9 @@ IDLE: Final = 5.0
 QUICK_START: Final = 3.0
 """The seconds of a start task that the time of a failover covers. What a guest needs beyond that comes on top."""
 
+HUNG_START: Final = 300.0
+"""How long a VM's start waits for a missing zvol (pve-storage 9.1.7, ZFSPoolPlugin.pm, zfs_wait_for_zvol_link)."""
+
 RECOVERED: Final = RESET + MASTER_FENCED[1] + STARTED[1]
 """The longest chain of these timers, from a failure until a guest starts."""
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from pytest_pveha.clock import SECOND
@@ -14,9 +14,12 @@ from pytest_pveha.run.forecast import timing
 from pytest_pveha.run.forecast.timing import MeasuredTimes, Span
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.ha_timers import HUNG_START
+from pytest_pveha.terms.lists import listed
 
-Fate = model.Fate | Literal["may-stay-down", "stops"]
-"""``may-stay-down``: any fate that isn't certain. ``stops``: it loses its storage, or its node resets itself."""
+Fate = model.Fate | Literal["may-stay-down", "stops", "unreachable"]
+"""``may-stay-down``: any fate that isn't certain. ``stops``: it loses its storage, or its node resets itself.
+``unreachable``: it runs on, but loses a network."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,47 +91,93 @@ def outcomes(
     return [found[sid] for sid in state.running if sid in found]
 
 
+@dataclass(slots=True)
+class _Queue:
+    """The starts that HA tries on one node before the next guest's.
+
+    A start that hangs counts as holding its worker for good. HA tries it again, and each round begins with the lowest
+    ids (pve-ha-manager 5.2, LRM.pm, queue_resource_command and run_workers).
+    """
+
+    workers: int
+    tasks: list[float] = field(default_factory=list)
+    """The seconds of the starts that end."""
+    hung: list[str] = field(default_factory=list)
+    """The names of the guests whose starts hang."""
+
+    @property
+    def is_blocked(self) -> bool:
+        return len(self.hung) >= self.workers
+
+    @property
+    def wait(self) -> float:
+        """The most seconds for which the next guest waits for a worker; if it ``is_blocked``, only for first tries."""
+        if self.is_blocked:
+            return timing.queued([HUNG_START] * len(self.hung) + self.tasks, self.workers)
+        return timing.queued(self.tasks, self.workers - len(self.hung))
+
+
 class _Restarts:
-    """The starts on the remaining nodes, in HA's order. Each takes a worker."""
+    """The starts on the remaining nodes, in HA's order. Each takes a worker, also one that fails."""
 
     def __init__(self, state: ClusterState, lost: Collection[str], measured: MeasuredTimes, lives_on: float) -> None:
         self._state = state
         self._lost = lost
         self._measured = measured
         self._lives_on = lives_on
-        self._ahead: dict[str, list[float]] = {}
+        self._queues: dict[str, _Queue] = {}
 
     def next(self, guest: model.GuestOutcome) -> TimedOutcome:
-        """Return the guest's outcome with its times, and queue its start behind those of the earlier guests."""
+        """Return the guest's outcome with its times, and queue its start on each node that may get it."""
         fate: Fate = guest.fate if guest.certain else "may-stay-down"
         outcome = TimedOutcome(guest.sid, self._state.names[guest.sid], fate, guest.why, guest.nodes, guest.why_unsure)
-        if fate not in ("restarts", "may-stay-down"):
+        if not guest.nodes:
             return outcome
-        overfills = " or ".join(guest.nodes) if guest.overcommits else ""
-        return self._timed(replace(outcome, overfills=overfills, lacks_memory=guest.lacks_memory))
+        queues = {node: self._queues.setdefault(node, _Queue(self._state.workers)) for node in guest.nodes}
+        task = timing.start_task(GuestId.of(guest.sid).number, {**self._state.start_tasks, **self._measured.tasks})
+        # a start that fails mounts nothing
+        late_mounts = 0 if fate == "cannot-start" else self._late_mounts(guest.sid)
+        task += late_mounts * LONGEST_MOUNT
+        if fate in ("restarts", "may-stay-down"):
+            overfills = " or ".join(guest.nodes) if guest.overcommits else ""
+            outcome = replace(outcome, overfills=overfills, lacks_memory=guest.lacks_memory, late_mounts=late_mounts)
+            outcome = _behind_hung_starts(self._timed(outcome, task, queues.values()), queues)
+        for node, queue in queues.items():
+            if node in guest.hangs_on:
+                queue.hung.append(outcome.name)
+            else:
+                queue.tasks.append(task)
+        return outcome
 
-    def _timed(self, outcome: TimedOutcome) -> TimedOutcome:
-        """Add when the guest starts and responds, and queue its start task on each node that may get it."""
-        state, manager, nodes = self._state, self._state.manager, outcome.nodes
+    def _late_mounts(self, sid: str) -> int:
+        hardware = self._state.hardware(sid) if GuestId.of(sid).is_container else None
+        return hardware.late_mounts if hardware else 0
+
+    def _timed(self, outcome: TimedOutcome, task: float, queues: Collection[_Queue]) -> TimedOutcome:
+        """Add when the guest starts and responds. ``task`` has the seconds of its own start task."""
+        state, manager = self._state, self._state.manager
         # None means that the master was lost earlier, and has no successor yet
         master_is_lost = manager.master in self._lost if manager.master in state.online else None
         fence = timing.fenced(master=master_is_lost, noticed=state.ring.settles, lives_on=self._lives_on)
         # an LRM without guests may become idle at any time
-        idle = any(not manager.at_work(node) for node in nodes)
-        task = timing.start_task(GuestId.of(outcome.sid).number, {**state.start_tasks, **self._measured.tasks})
-        hardware = state.hardware(outcome.sid) if GuestId.of(outcome.sid).is_container else None
-        late_mounts = hardware.late_mounts if hardware else 0
-        task += late_mounts * LONGEST_MOUNT
-        queues = [self._ahead.setdefault(node, []) for node in nodes]
-        starts = max(
-            timing.started(fence, idle=idle, task=task, ahead=queue, workers=state.workers, measured=self._measured)
-            for queue in queues
-        )
-        queued = max(timing.queued(queue, state.workers) for queue in queues)
-        for queue in queues:
-            queue.append(task)
+        idle = any(not manager.at_work(node) for node in outcome.nodes)
+        queued = max(queue.wait for queue in queues)
+        starts = timing.started(fence, idle=idle, tasks=task + queued, measured=self._measured)
         responds = timing.responding(starts, self._measured.boots.get(outcome.sid))
-        return replace(outcome, starts=starts, queued=queued, late_mounts=late_mounts, responds=responds)
+        return replace(outcome, starts=starts, queued=queued, responds=responds)
+
+
+def _behind_hung_starts(outcome: TimedOutcome, queues: Mapping[str, _Queue]) -> TimedOutcome:
+    """Return the outcome as uncertain if hung starts may hold all workers of a node on which HA starts the guest."""
+    for node, queue in queues.items():
+        if queue.is_blocked and outcome.fate == "restarts":
+            why = (
+                f"HA's workers on {node} are all taken by {listed(queue.hung)}, whose disks are missing there, so that "
+                "each start hangs for minutes; provide those disks, set the HA state of those guests to `ignored`, or "
+                "raise `max_workers`"
+            )
+            return replace(outcome, fate="may-stay-down", why=why)
+    return outcome
 
 
 def with_data_loss(state: ClusterState, outcome: TimedOutcome) -> TimedOutcome:

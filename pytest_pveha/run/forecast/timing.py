@@ -63,23 +63,18 @@ def queued(ahead: Sequence[float], workers: int) -> float:
     return sum(ahead) / workers if len(ahead) >= workers else 0.0
 
 
-def started(
-    fence: Span, *, idle: bool, task: float, ahead: Sequence[float], workers: int, measured: MeasuredTimes
-) -> Span:
+def started(fence: Span, *, idle: bool, tasks: float, measured: MeasuredTimes) -> Span:
     """Return the earliest and the latest second at which the guest's process runs, given those of the ``fence``.
 
     Args:
         idle: whether the LRM of its new node may be idle.
-        task: the seconds of its start task.
-        ahead: those of the guests that its new node may start first.
-        workers: how many an LRM starts at a time.
+        tasks: the seconds of its start task, and of its wait for a worker.
     """
     earliest_fence, latest_fence = fence
     shortest_round, longest_round = ha_timers.STARTED
     # ``STARTED`` includes the time that an idle LRM needs to wake up
     if not idle:
         longest_round -= ha_timers.IDLE
-    tasks = task + queued(ahead, workers)
     # a slower start that an earlier run has measured wins; ``_up`` rounds up
     return earliest_fence + shortest_round, _up(latest_fence + max(longest_round + tasks, measured.start))
 

@@ -16,6 +16,7 @@ from pytest_pveha.sim.world import bridges, identities, migratable
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.guest_services import EARLY
 from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, PveTask, Report
+from pytest_pveha.sim.world.replication import NO_ZVOL, ZVOL_WAIT
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.canaries import Canaries
@@ -41,6 +42,8 @@ _REPORTS = 10.0
 """Seconds between two lines of a migration's log."""
 _SURVIVES = 20.0
 """Seconds until a VM executes an instruction that its new CPU lacks. The figure is arbitrary."""
+_LASTING_LOCKS = ("destroyed", "disk", "fstrim")
+"""The locks of containers that HA doesn't remove at a recovery (pve-ha-manager 5.2, Manager.pm)."""
 _MOUNT = 45.0
 """Seconds that ext4's multi-mount protection delays a disk that wasn't unmounted (measured on PVE 9.2.11)."""
 
@@ -90,6 +93,9 @@ class GuestActs:
             self._end(node, task, refusal or "OK", by)
             ended(refusal is None)
 
+        if refusal is not None and NO_ZVOL in refusal:
+            self._world.on(node, ZVOL_WAIT, end, f"{guest.sid} gives up its zvol")
+            return
         if refusal is not None:
             end()
             return
@@ -122,6 +128,8 @@ class GuestActs:
             return f"{guest.kind.upper()} {guest.vmid} already running"
         if (held := self.start_refused(guest)) is not None:
             return held
+        if guest.lock in _LASTING_LOCKS:
+            return migratable.lock_error(guest)
         if guest.content and (unplugged := bridges.refusal(self._world, guest, node)):
             return unplugged
         if guest.start_failures:

@@ -27,6 +27,9 @@ _REFUSED = 3.0
 _OLD = 6 * 3600
 _FAILURES = 7
 _FAR = 86400
+NO_ZVOL = "timeout: no zvol device link"
+ZVOL_WAIT = 300
+"""Seconds for which a VM's start waits for a missing zvol (pve-storage 9.1.7, ZFSPoolPlugin.pm)."""
 
 
 @dataclass(slots=True)
@@ -271,13 +274,15 @@ class Replication:
     # failover and migration
 
     def why_not(self, guest: Guest, node: Node) -> str | None:
-        """Return why the guest can't start on the node from a copy, in ZFS's words; None if it can."""
+        """Return why the guest can't start on the node from a copy, in PVE's words; None if it can."""
         there = (guest.vmid, node.name) in self.copies
         if there and not self.leaves_out_a_disk(guest):
             return None
         disk = self.volume(guest).partition(":")[2]
-        name = f"rpool/data/{disk if not there else disk.replace('disk-0', 'disk-1')}"
-        return f"cannot open '{name}': dataset does not exist"
+        missing = disk.replace("disk-0", "disk-1") if there else disk
+        if guest.kind == "vm":
+            return f"{NO_ZVOL} for '{missing}' found after {ZVOL_WAIT} sec."
+        return f"cannot open 'rpool/data/{missing}': dataset does not exist"
 
     def leaves_out_a_disk(self, guest: Guest) -> bool:
         """Return whether the guest has a disk that its jobs don't copy."""

@@ -210,7 +210,9 @@ def test_a_guest_is_not_started_where_no_replica_is() -> None:
     )
     site.cut("pve1")
     site.play(400)
-    assert site.said("cannot open 'rpool/data/vm-101-disk-0': dataset does not exist", on="pve3")
+    assert not site.said("no zvol device link", on="pve3")
+    site.play(150)
+    assert site.said("no zvol device link for 'vm-101-disk-0' found after 300 sec.", on="pve3")
 
 
 def test_a_failing_job_is_tried_less_and_less() -> None:
