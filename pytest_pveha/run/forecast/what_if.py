@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Literal
 
 from pytest_pveha.handles.cluster import corosync
-from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.failover.model import hanging
@@ -27,6 +27,10 @@ Kind = Literal["node", "link", "storage", "ceph-host", "quorum-device"]
 
 _STAYS_DOWN = ("no-memory", "cannot-start", "no-node", "not-recovered", "stops")
 _UNMEASURED = MeasuredTimes()
+_NO_NICS = (
+    "Only SSH shows whether corosync's links share a NIC with each other or with guests; the forecast assumes that "
+    "they don't."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +134,7 @@ def _node(
         lines += _hanging(state, needs)
     guests = [replace(guest, rto=rto.get(guest.sid)) for guest in (*guests, *stopped)]
     lines += sentences(guests)
+    lines += _without_devices(state, guests)
     # a node is a single point of failure if quorum goes with it, HA manages nothing, or a guest stays down
     unprotected = bool(guests) and not state.manager.services
     single_point = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
@@ -142,6 +147,14 @@ def _with_start_at_boot(state: ClusterState, guest: TimedOutcome) -> TimedOutcom
     if hardware is None or hardware.config.get("onboot", "0") != "0":
         return guest
     return replace(guest, why=f"{guest.why}, and “Start at boot” is off, so the node's return doesn't help")
+
+
+def _without_devices(state: ClusterState, guests: Sequence[TimedOutcome]) -> Iterator[str]:
+    """Say which guests restart although a device stays with the lost node."""
+    for guest in guests:
+        hardware = state.hardware(guest.sid) if guest.fate == "restarts" else None
+        if hardware and hardware.devices:
+            yield f"{guest.name} starts without what it has of this node ({listed(hardware.devices)})."
 
 
 def _hanging(state: ClusterState, needs: Mapping[str, ServedNeed]) -> Iterator[str]:
@@ -185,7 +198,8 @@ def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Itera
     offline = len(state.membership.online) - len(state.online)
     # a link is down if it misses more peers than are offline
     down = {link for link, peers in (reaches_peer_by_link or {}).items() if list(peers.values()).count(False) > offline}
-    nics = _nics(state, links) if len(links) > 1 else {}
+    wirings = _wirings(state) if len(links) > 1 else {}
+    nics = _nics(state, wirings, links)
     for link in links:
         others = [other for other in links if other != link]
         working = [other for other in others if other not in down]
@@ -195,16 +209,45 @@ def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Itera
             yield _shared_link(state, link, working, cut_off)
         else:
             spare = [other for other in working if not any(_shares(of, link, other) for of in nics.values())]
-            yield _link(state, link, others, spare or working)
+            row = _link(state, link, others, spare or working)
+            yield _with_bridges(state, row, wirings, {node: of[link] for node, of in nics.items()})
 
 
-def _nics(state: ClusterState, links: Collection[int]) -> dict[str, dict[int, frozenset[str]]]:
-    """Return the NICs that carry each link, for each node that tells them."""
+def _wirings(state: ClusterState) -> Mapping[str, RingWiring]:
     wirings = state.site.nodes.named(state.online).answering(wiring)
-    without = "Only SSH shows whether corosync's links share a NIC; the forecast assumes that they don't."
     if len(wirings) < len(state.online):
-        state.unknown[without] = None
-    addresses = (state.optional(state.site.cluster.link_addresses, without) if wirings else None) or {}
+        state.unknown[_NO_NICS] = None
+    return wirings
+
+
+def _with_bridges(
+    state: ClusterState, row: FailureRow, wirings: Mapping[str, RingWiring], failed: Mapping[str, frozenset[str]]
+) -> FailureRow:
+    """Add the guests to a link's row whose bridges have no other NICs than the ``failed`` ones of their nodes."""
+    cut_off: dict[str, TimedOutcome] = {}
+    bridges, single_point = set(), row.single_point
+    for sid, node in state.running.items():
+        hardware = state.hardware(sid) if node in wirings else None
+        for bridge in sorted({nic.link.bridge for nic in hardware.nics} if hardware else ()):
+            uplinks = wirings[node].cards(bridge) if bridge in wirings[node].links else frozenset()
+            if uplinks and uplinks <= failed[node]:
+                cut_off[sid] = TimedOutcome(sid, state.names[sid], "unreachable", f"{bridge} uses the link's NICs")
+                bridges.add(bridge)
+                single_point |= len(uplinks) == 1  # a bond outlasts the loss of one NIC
+    if not cut_off:
+        return row
+    one = "But its NICs also carry {bridges}, so {guests} loses that network, and HA doesn't react to that."
+    several = "But its NICs also carry {bridges}, so {guests} lose that network, and HA doesn't react to that."
+    said = about([guest.name for guest in cut_off.values()], one, several, bridges=listed(sorted(bridges)))
+    guests = row.guests or tuple(cut_off.values())
+    return replace(row, sentences=(*row.sentences, said), single_point=single_point, guests=guests)
+
+
+def _nics(
+    state: ClusterState, wirings: Mapping[str, RingWiring], links: Collection[int]
+) -> dict[str, dict[int, frozenset[str]]]:
+    """Return the NICs that carry each link, for each node that tells them."""
+    addresses = (state.optional(state.site.cluster.link_addresses, _NO_NICS) if wirings else None) or {}
     nics = {}
     for node, wired in wirings.items():
         nics[node] = {link: wired.cards_at(addresses.get(node, {}).get(link, "")) for link in links}
@@ -233,7 +276,7 @@ def _link(state: ClusterState, link: int, others: Sequence[int], working: Sequen
     row = partial(FailureRow, "link", str(link), f"link {link} fails")
     if working:
         numbers = listed([str(other) for other in working], conjunction="or")
-        return row((f"Corosync continues on link {numbers}, and no guest is affected.",))
+        return row((f"Corosync continues on link {numbers}, and no node resets itself.",))
     if others:
         split = f"The cluster splits: link {listed([str(other) for other in others])} doesn't reach all nodes."
         return row((split, "Nodes that are cut off reset themselves if they run HA guests."), single_point=True)

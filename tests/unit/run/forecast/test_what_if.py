@@ -12,8 +12,12 @@ import pytest
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.ceph.api import CephDaemons, PoolSize
 from pytest_pveha.handles.ceph.status import CephStatus
+from pytest_pveha.handles.network.ring_cards import RingWiring
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.kinds import RecoveryTimes
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.before_fault import Forecaster
+from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.forecast.timing import MeasuredTimes
 from pytest_pveha.run.forecast.what_if import FailureRow, WhatIf, what_if
 from tests.support.fake_site import EPOCH, fake_api, fake_node, fake_site, reply
@@ -161,6 +165,65 @@ def test_guests_wait_for_a_worker_as_long_as_starts_take(tasks: list[dict[str, A
     assert [guest.starts for guest in guests if guest.nodes == ("n1",)] == [(120, end) for end in latest]
 
 
+DEVICE = {"QNetd host": "192.0.2.5:5403", "Algorithm": "Fifty-Fifty split", "State": "Connected"}
+
+
+@pytest.mark.parametrize(
+    ("storages", "fate", "waits"),
+    [
+        ("zfs zfs zfs zfs nas", "may-stay-down", 300),
+        ("zfs zfs zfs nas", "restarts", 0),
+        ("zfs zfs zfs lvm nas", "restarts", 5),
+        ("lvm lvm lvm lvm nas", "restarts", 5),
+        ("nas zfs zfs zfs zfs", "restarts", 0),
+    ],
+)
+def test_starts_that_fail_take_workers_and_those_that_hang_keep_them(storages: str, fate: str, waits: int) -> None:
+    """The inventory promises none of these guests. The forecast and the record's outlook agree."""
+    vms = [Vm(f"{storage}{number}", "n2", storage) for number, storage in enumerate(storages.split())]
+    site = Cluster(vms, count=2, replies={"/cluster/config/qdevice": DEVICE}).site()
+    (healthy,) = (guest for guest in row(what_if(site), "node", "n2").guests if guest.name.startswith("nas"))
+    signed = outlook(ClusterState(site), {}, {}, RecoveryTimes()).guests[healthy.sid]
+    assert (healthy.fate, signed.waits, signed.why) == (fate, waits, healthy.why)
+    assert ("zfs3" in signed.why) == (fate == "may-stay-down")
+
+
+def test_guest_with_a_usb_device_restarts_without_it() -> None:
+    config = {"/nodes/n2/qemu/100/config": {"scsi0": "nas:disk", "usb0": "host=067b:2303"}}
+    lost = row(what_if(Cluster([Vm("a", "n2")], replies=config).site()), "node", "n2")
+    assert (fates(lost), lost.single_point, "usb0" in lost.sentences[-1]) == ({"a": "restarts"}, False, True)
+
+
+def test_guest_that_the_gate_does_not_check_is_compared_with_its_new_node() -> None:
+    replies = {
+        "/nodes/n2/qemu/100/config": {"scsi0": "nas:disk", "usb0": "mapping=key"},
+        "/cluster/mapping/usb": [{"id": "key", "map": ["node=n2"]}],
+    }
+    state = ClusterState(Cluster([Vm("a", "n2")], replies=replies).site())
+    assert not outlook(state, {}, {}, RecoveryTimes()).guests["vm:100"].restarts
+
+
+@pytest.mark.parametrize(("ports", "single_point"), [(("eno1",), True), (("eno1", "eno2"), False)])
+def test_link_takes_the_bridges_along_that_have_no_other_nics(
+    monkeypatch: pytest.MonkeyPatch, ports: tuple[str, ...], single_point: bool
+) -> None:
+    links = {
+        "vmbr0": {"linkinfo": {"info_kind": "bridge"}, "addr_info": [{"local": "192.0.2.1"}]},
+        "eno3": {"addr_info": [{"local": "198.51.100.1"}]},
+        **{port: {"master": "vmbr0"} for port in ports},
+    }
+    monkeypatch.setattr("pytest_pveha.run.forecast.what_if.wiring", lambda node: RingWiring(links))
+    rings = {"ring0_addr": "192.0.2.1", "ring1_addr": "198.51.100.1"}
+    replies = {
+        "/cluster/config/nodes": [{"node": node} | rings for node in ("n1", "n2", "n3")],
+        "/nodes/n2/qemu/100/config": {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0"},
+    }
+    forecast = what_if(Cluster([Vm("a", "n2")], replies=replies).site())
+    shared, own = row(forecast, "link", "0"), row(forecast, "link", "1")
+    assert (fates(shared), shared.single_point) == ({"a": "unreachable"}, single_point)
+    assert (fates(own), own.single_point) == ({}, False)
+
+
 def test_measured_boot_decides_about_the_rto() -> None:
     vms = [Vm("slow", "n2"), Vm("quick", "n2"), Vm("new", "n2")]
     measured = MeasuredTimes({"vm:100": (400, 420), "vm:101": (20, 20)})
@@ -189,8 +252,7 @@ def test_one_of_two_nodes_is_a_single_point_unless_a_device_votes() -> None:
     alone = what_if(Cluster(vms, count=2, links=2).site())
     assert fates(row(alone, "node", "n1")) == {"a": "not-recovered", "b": "stops"}
     assert any("two_node" in sentence for sentence in alone.unknown)
-    device = {"QNetd host": "192.0.2.5:5403", "Algorithm": "Fifty-Fifty split", "State": "Connected"}
-    helped = what_if(Cluster(vms, count=2, links=2, replies={"/cluster/config/qdevice": device}).site())
+    helped = what_if(Cluster(vms, count=2, links=2, replies={"/cluster/config/qdevice": DEVICE}).site())
     assert fates(row(helped, "node", "n1")) == {"a": "restarts"}
     assert (single_points(helped), helped.rows[-1].name) == (["nas"], "192.0.2.5")
 
