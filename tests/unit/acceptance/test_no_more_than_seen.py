@@ -112,6 +112,7 @@ def test_untested_failures_are_listed_with_their_targets(lab: Lab) -> None:
     assert table(replace(lab.combined(), never_tested=[second_failure]), NOT_TESTED) == [
         ["A power cut.", "pve2, pve3"],
         ["A second failure during a recovery.", "the cluster"],
+        ["The loss of the whole site's power, and the start of all nodes and guests after it.", "the cluster"],
     ]
 
 
