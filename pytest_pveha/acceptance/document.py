@@ -377,18 +377,26 @@ def _node_times(record: Record) -> RecordTable:
     rows = []
     for tested in record.tested_nodes:
         proofs = [proof for proof in record.proofs if proof.kind is Kind.TEST and tested.node in proof.targets]
-        times = [_worst_time([proof for proof in proofs if proof.requirement == test]) for test in _OF_NODES]
+        times = [_time_in_test(test, proofs, tested.older_times) for test in _OF_NODES]
         stood_for = f"software by {' and '.join(tested.software_by)}" if tested.software_by else ""
         rows.append([tested.node, _lines(results.word(states[tested.node]), stood_for), *times, _when(tested)])
     columns = {"Node": 13, RESULT: 14, **dict.fromkeys(_OF_NODES.values(), 18), "Date and run": 19}
     return RecordTable(NODE_TIMES, columns, rows, background=True)
 
 
-def _worst_time(worst_first: Sequence[ProofRow]) -> str:
-    """Return the cell with the worst proof's downtime, and remarks on how that was measured."""
-    if not worst_first:
-        return "not tested"
-    proof = worst_first[0]
+def _time_in_test(test: str, worst_first: Sequence[ProofRow], older_times: Sequence[ProofRow]) -> str:
+    """Return the cell with the worst time that counts in that classic test, or else an older one with its date."""
+    for proof in worst_first:
+        if proof.requirement == test:
+            return _time(proof)
+    for proof in older_times:
+        if proof.requirement == test:
+            return _lines(_time(proof), f"older, of {proof.day}")
+    return "not tested"
+
+
+def _time(proof: ProofRow) -> str:
+    """Return the proof's downtime, and remarks on how that was measured."""
     if proof.claim is None or proof.claim.measure == "both_quorate":  # that is no guest's downtime
         return "not timed"
     remarks = ["as CRM master" if proof.as_master else "", "only isolated" if "isolation" in proof.faults else ""]

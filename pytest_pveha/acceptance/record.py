@@ -11,14 +11,14 @@ from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
-from pytest_pveha.acceptance.model import Requirement, Status
+from pytest_pveha.acceptance.model import Proof, Requirement, Status, worst_first
 from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import Record, stamp
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.acceptance.warnings import warnings
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
-from pytest_pveha.judge.classic import RESTORE, ClassicOutcome
+from pytest_pveha.judge.classic import CLASSICS, RESTORE, ClassicOutcome
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim
@@ -123,24 +123,39 @@ def _tested_nodes(status: Status) -> Iterator[rows.NodeRow]:
     for node in status.of(Kind.NODE):
         if run := status.evidence.last_test(node.id):
             is_stale = run.loss_of(node.id) is Outcome.ACCEPTED and node.state is not State.PROVEN
-            yield rows.NodeRow(node.id, node.why if is_stale else "", node.software_by, **stamp(run))
+            older_times = list(_older_times(status.evidence, node.id))
+            yield rows.NodeRow(node.id, node.why if is_stale else "", node.software_by, older_times, **stamp(run))
+
+
+def _older_times(site: Evidence, node: str) -> Iterator[rows.ProofRow]:
+    """Yield the worst figure of the node's last turn in each classic test, if that passed and has gone stale."""
+    on_node = [result for run in site.runs for result in run.results if node in result.targets]
+    for classic in CLASSICS:
+        turns = [result for result in on_node if classic.is_shown_by(result.id)]
+        last_turn = [result for result in turns if result.run is turns[-1].run]
+        if last_turn and all(result.is_pass and site.why_stale(result) for result in last_turn):
+            yield _proof_row(Kind.TEST, classic.id, worst_first(site, last_turn, classic.measures)[0])
 
 
 def _proofs(status: Status) -> Iterator[rows.ProofRow]:
     """Yield a row of acceptance.json for each proof of each requirement. A forecast's proof has no test result."""
     for requirement in status.requirements:
         for proof in requirement.proofs:
-            yield rows.ProofRow(
-                kind=requirement.kind,
-                requirement=requirement.id,
-                test=proof.result.id if proof.result else None,
-                faults=proof.faults,
-                targets=sorted(proof.result.targets) if proof.result else [],
-                as_master=proof.result is not None and proof.result.hit_master,
-                claim=proof.figure,
-                settings=proof.settings,
-                **stamp(proof.run),
-            )
+            yield _proof_row(requirement.kind, requirement.id, proof)
+
+
+def _proof_row(kind: Kind, requirement: str, proof: Proof) -> rows.ProofRow:
+    return rows.ProofRow(
+        kind=kind,
+        requirement=requirement,
+        test=proof.result.id if proof.result else None,
+        faults=proof.faults,
+        targets=sorted(proof.result.targets) if proof.result else [],
+        as_master=proof.result is not None and proof.result.hit_master,
+        claim=proof.figure,
+        settings=proof.settings,
+        **stamp(proof.run),
+    )
 
 
 def _titles(site: Evidence) -> dict[str, str]:

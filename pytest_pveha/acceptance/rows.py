@@ -118,6 +118,8 @@ class NodeRow(OfRun):
     stale: str
     software_by: Sequence[str] = ()
     """The other nodes whose loss has proven its present software."""
+    older_times: Sequence[ProofRow] = ()
+    """Its last pass of each classic test that no longer counts, such as one from before an update."""
 
 
 @dataclass(frozen=True)

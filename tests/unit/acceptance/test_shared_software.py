@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.attestation import attestation
+from pytest_pveha.acceptance.document import NODE_TIMES, document
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.hooks.acceptance_record import foresee_record
@@ -80,6 +81,16 @@ def test_one_loss_as_master_renews_the_record_until_the_oldest_own_proof_expires
     assert "the loss of pve1 stands for that of pve2 and pve3." in attestation(status)
     assert "only when pve2 or pve3 shuts down or boots may have gone unnoticed." in attestation(status)
     assert unproven(lab, days=60) == ["pve2"]
+
+
+def test_a_renewed_record_keeps_the_older_times_with_their_date(lab: Lab) -> None:
+    accept(lab)
+    lose(lab, "pve1", software(PATCH))
+    (table,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == NODE_TIMES)
+    power_cuts = [row[2].splitlines() for row in table.rows]
+    assert len({cell[0] for cell in power_cuts}) == 1
+    assert [cell[2:] for cell in power_cuts] == [[], ["older, of 2026-01-02"], ["older, of 2026-01-03"]]
+    assert {row[4] for row in table.rows} == {"not tested"}
 
 
 def test_a_reset_proves_a_node_but_not_its_bmc(lab: Lab) -> None:
