@@ -8,7 +8,7 @@ from pathlib import Path
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan
-from pytest_pveha.logbook.later_heals import was_healed
+from pytest_pveha.logbook.later_heals import node_awaited_by, was_healed
 from pytest_pveha.logbook.unsealed import awaits_seal, is_in_progress
 from pytest_pveha.results.overview.site import OpenRun
 from pytest_pveha.terms.sealed import JOURNAL, is_sealed
@@ -27,7 +27,9 @@ def open_run(site_reports: Path, after: str) -> OpenRun | None:
             continue
         if is_in_progress(folder):
             return OpenRun(folder.name, OpenRun.RUNNING)
-        return OpenRun(folder.name, "dirty" if has_changed_site and not was_healed(folder) else "not proven")
+        if has_changed_site and not was_healed(folder):
+            return OpenRun(folder.name, "dirty", awaits_proof=bool(node_awaited_by(folder)))
+        return OpenRun(folder.name, "not proven")
     return None
 
 

@@ -96,6 +96,12 @@ class SourceRun:
         return self.scope == WATCH
 
     @property
+    def lacks_new_versions(self) -> bool:
+        """Whether it watched an update, or was killed in one. Then it has only the versions from before."""
+        is_killed_update = bool(self.updated_nodes) and "sealed_by" in self.environment
+        return self.watched or (is_killed_update and not self.verdict.get("updated_software"))
+
+    @property
     def mode(self) -> str:
         """How it treated production; empty if it had no test guests."""
         return text(mapping(self.verdict.get("production")).get("mode"))

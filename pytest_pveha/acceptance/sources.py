@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -88,7 +88,7 @@ def _gaps(
     stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
     stored_of_site = {name: entry for name, entry in stored.items() if _is_of_site(entry, site)}
     remembered = remembered_runs(folder, site_history.entries, stored_of_site, listed)
-    gaps = [gap_of_killed(read_run(folder, entry)) for entry in site_history.killed]
+    gaps = [gap_of_killed(read_run(folder, entry), site_history.entries) for entry in site_history.killed]
     for name, why in unusable:
         if name in stored and name not in stored_of_site:  # another site's run says nothing about this one
             gaps.append(MissingRun(name, why))
@@ -171,8 +171,17 @@ def _gap_of_unusable(folder: Path, name: str, why: str, remembered: Mapping[str,
     return _gap(name, why, name, verdict)
 
 
-def gap_of_killed(run: SourceRun) -> MissingRun:
-    return replace(_gap(run.folder, "killed before its seal", run.folder, run.entry.past.verdict), killed=run)
+def gap_of_killed(run: SourceRun, sealed: Iterable[HistoryEntry]) -> MissingRun:
+    """Return the gap for a killed run. What it had left open counts only until a later run has injected a fault.
+
+    No run does that before the earlier ones are healed, or taken over.
+    """
+    entry, verdict = run.entry, run.entry.past.verdict
+    is_healed = any(later.folder > run.folder and later.targets and not later.watched for later in sealed)
+    has_only_passed = not entry.failed and entry.targets.keys() <= set(entry.accepted)
+    if is_healed and has_only_passed and Outcome.of(verdict) is Outcome.DIRTY:
+        verdict = Outcome.NOT_PROVEN.value
+    return replace(_gap(run.folder, "killed before its seal", run.folder, verdict), killed=run)
 
 
 def run_id_of(folder: str) -> str:

@@ -19,7 +19,7 @@ from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
-from pytest_pveha.acceptance.sources import read_run, read_sources
+from pytest_pveha.acceptance.sources import gap_of_killed, read_run, read_sources
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json
@@ -101,6 +101,7 @@ def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | 
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)
     runs = [*(run for run in runs if run.folder != this_run.folder), this_run]
     gaps = [gap for gap in gaps if gap.name not in (this_run.folder, this_run.id)]
+    gaps = [gap_of_killed(gap.killed, [run.entry for run in runs]) if gap.killed else gap for gap in gaps]
     present = _with_open_failures(present, _last_look(reports, inventory), runs)
     archive = Archive(runs, gaps, *read_incidents(reports, DeclaredSite.by(inventory), runs))
     return evaluate(evidence_of(inventory, archive, present, now), earlier=newest_record(reports, inventory))

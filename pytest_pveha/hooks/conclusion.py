@@ -223,14 +223,16 @@ def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folde
 
 
 def register_unsealed(progress: Progress, run: Run, files: ResultFiles, arguments: Sequence[str]) -> None:
-    """Register a destructive run, so that ``pveha heal`` can seal it after a crash. An update needs no entry."""
+    """Register a destructive run, so that ``pveha heal`` can seal it after a crash."""
     if run.asked.destructive:
         for line in list_open_run(files.root, run.declared, run.folder):
             progress.prose(line, "yellow")
-    if not run.asked.destructive or run.declared.updating or run.asked.scope == WATCH:
+    if not run.asked.destructive or run.asked.scope == WATCH:
         return
     steps = []
-    if run.asked.draw is None:
+    if run.declared.updating:
+        steps.append(NextStep("If the update isn't finished yet, continue it:", (_command_to_continue_update(),)))
+    elif run.asked.draw is None:
         command = rest.command(arguments, progress.path(run.folder))
         steps.append(NextStep("Continue with the tests that are left:", (command,)))
     try:

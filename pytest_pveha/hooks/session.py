@@ -42,7 +42,7 @@ from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.assignment import Plan
-from pytest_pveha.run.crash_notice import type_heal, unhealed_notice
+from pytest_pveha.run.crash_notice import running_notice, type_heal, unhealed_notice
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.evacuations import NOT_GRANTED
 from pytest_pveha.run.folder import RunFolder, given_key, reports, signing_key
@@ -218,6 +218,7 @@ class RunSession:
         why = self._hindrance(session, tests)
         if not why:
             return
+        why = running_notice(inventory) or why  # its fault may be why a node doesn't respond
         if not only_plans(session.config):
             self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}"])
         self._progress.prose(f"No test can begin: {clean(why)}.", "red")  # pytest's banner would hide the remedy

@@ -13,6 +13,7 @@ from pytest_pveha.clock import Clock
 from pytest_pveha.errors import EvidenceError, Unrecorded
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import Note, RunClose
+from pytest_pveha.logbook.open_runs import waits_for_proof
 from pytest_pveha.terms.sealed import CHANGES, JOURNAL, is_sealed
 
 HEALS: Final = "heals"
@@ -44,6 +45,14 @@ def was_healed(run_dir: Path) -> bool:
         return any(note.healed for _, note in of_kind(read_with_heals(run_dir), Note))
     except EvidenceError:
         return False
+
+
+def node_awaited_by(run_dir: Path) -> str:
+    """Return the unproven node that is all that an update has left; empty for any other run, or an unreadable one."""
+    try:
+        return waits_for_proof(read_with_heals(run_dir))
+    except EvidenceError:
+        return ""
 
 
 def changes_of_heals(run_dir: Path) -> Path:

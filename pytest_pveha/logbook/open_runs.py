@@ -99,6 +99,11 @@ def left_down(lines: Iterable[Line]) -> list[Finding]:
     return warnings
 
 
+def waits_for_proof(lines: Sequence[Line]) -> str:
+    """Return the unproven node from which an update keeps production away; empty if it has left anything else."""
+    return "" if open_faults(lines) else awaited_node(open_changes(lines))
+
+
 def awaited_node(changes: Sequence[ChangeLine]) -> str:
     """Return the updated node that is kept empty until it passes its tests, if all open changes serve that; else empty.
 

@@ -1,13 +1,15 @@
-"""What a command says first after a crash. It reads only this machine's registers, and never the site."""
+"""What a command says first after a crash, or beside a run. It reads only this machine's registers."""
 
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.healer import waited_for
+from pytest_pveha.logbook.later_heals import node_awaited_by
 from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.logbook.open_runs import open_runs
 from pytest_pveha.logbook.unsealed import UnsealedRuns
@@ -45,6 +47,17 @@ def unhealed_notice(inventory: InventoryFile) -> str | None:
     )
 
 
+def running_notice(inventory: InventoryFile) -> str | None:
+    """Return a clause if another process of this machine has changed the site, and is still at work; else None."""
+    process = Lease(inventory.key).holder()
+    if process in (None, str(os.getpid())):
+        return None
+    with suppress(EvidenceError):  # the commands that depend on the register report that
+        if open_runs(inventory.key, os.environ).list():
+            return f"process {process} is testing or healing this cluster right now"
+    return None
+
+
 def _unhealed(inventory: InventoryFile) -> list[Path]:
     """Return the registered runs that haven't ended in order. One that ended dirty has said so itself."""
     try:
@@ -56,4 +69,8 @@ def _unhealed(inventory: InventoryFile) -> list[Path]:
 
 
 def type_heal(inventory: InventoryFile) -> str:
+    """Return what to type after a crash. A heal can't help an update that only waits for a node's proof."""
+    for folder in _unhealed(inventory):
+        if node := node_awaited_by(folder):
+            return f"Production stays off {node} until that node is proven. First repeat `pveha update` with --continue"
     return f"First type: pveha heal --inventory {shell_word(inventory.path)}"

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import os
+import socket
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.errors import CantTell, NotMet, PvehaError, SiteError
+from pytest_pveha.errors import CantTell, NotMet, PvehaError, SiteBusy, SiteError
+from pytest_pveha.handles.cluster.cluster_lease import lease_holder
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.kinds import RecoveryTimes, TakeoverTurn
@@ -26,12 +30,14 @@ from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history.present_site import CheckAnswer, HaGuest
 from pytest_pveha.results.history.present_site import PresentSite as PresentSite
 from pytest_pveha.run import run_list
+from pytest_pveha.run.crash_notice import running_notice
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests
 from pytest_pveha.run.gate import shared_checks
 from pytest_pveha.run.read_only import one_connection, unrecorded_observer, visited
 from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
 from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
+from pytest_pveha.staging.healing.heal_all import may_live
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.system import identities
 from pytest_pveha.terms.verdicts import INTERLOCK
@@ -41,14 +47,35 @@ _ARRIVES: Final = 60.0
 
 
 def look(inventory: InventoryFile) -> PresentSite:
-    """Read the site, as far as it responds."""
+    """Read the site, as far as it responds. Read nothing during another run, whose faults aren't the site's."""
     try:
+        return look_between_runs(inventory)
+    except SiteBusy as busy:
+        return unseen(inventory, str(busy))
+
+
+def look_between_runs(inventory: InventoryFile) -> PresentSite:
+    """Read the site, as far as it responds. Raises SiteBusy while another process tests or heals it."""
+    try:
+        if notice := running_notice(inventory):  # first, because the cluster may not respond during a fault
+            raise SiteBusy(notice)
         with one_connection(inventory):
             inventory = with_found_guests(inventory)
             with visited(inventory) as site:
+                _refuse_beside_another_run(site)
                 return read_site(inventory, site)
+    except SiteBusy:
+        raise
     except PvehaError as error:
         return unseen(inventory, str(error))
+
+
+def _refuse_beside_another_run(site: Site) -> None:
+    """Raise SiteBusy if another run, also of another machine, holds the cluster and may be alive."""
+    with suppress(SiteError):  # the readiness checks name the nodes that don't respond
+        holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
+        if holder and (holder.host, holder.pid) != (socket.gethostname(), os.getpid()) and may_live(site, holder):
+            raise SiteBusy(f"{holder} is testing this cluster right now")
 
 
 def unseen(inventory: InventoryFile, why: str) -> PresentSite:

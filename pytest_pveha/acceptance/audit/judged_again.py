@@ -104,7 +104,7 @@ def archive_of(site: Path, inputs: RecordInputs, entries: Mapping[str, HistoryEn
             then = as_read[entry.folder]
             runs.append(replace(run, is_healed=then.healed, key=run.key if then.signed else None))
         else:
-            killed[entry.folder] = gap_of_killed(run)
+            killed[entry.folder] = gap_of_killed(run, entries.values())
     incidents, unusable = read_analyses([site / name for name in inputs.incidents], declared, runs)
     if unusable:
         raise EvidenceError(f"{unusable[0].name}: {unusable[0].why}")

@@ -149,8 +149,7 @@ class FreshResults(NewestResults):
         if declared and not self.present.is_live and any(is_older(version, declared) for version in tested):
             return f"The inventory says that the nodes run Proxmox VE {declared} now."
         newest = self.runs[-1]
-        # a run that watched an update read the versions before it, so we need today's versions of every node
-        if newest.watched and not self.present.software.keys() >= self.nodes:
+        if newest.lacks_new_versions and not self.present.software.keys() >= self.nodes:
             return f"Run {newest.id} watched an update, and no run has read the versions since."
         return ""
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, prose, reading, say
+from pytest_pveha.errors import SiteBusy
 
 if TYPE_CHECKING:
     from pytest_pveha.acceptance.document import AcceptanceDocument
@@ -25,7 +26,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "record: a PDF with one page to sign, a page and JSON. Says what a complete acceptance still needs, and prints "
         "the commands that add it. Asks the readiness checks, and reads versions, settings and real outages; page one "
         "says if it couldn't. Exit code 0: accepted, even if not yet complete; 1: rejected; "
-        "6: a result is missing, stale or unclear; 7: a test left the cluster changed.",
+        "6: a result is missing, stale or unclear, or a run is under way; 7: a test left the cluster changed.",
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument("--reports", metavar="DIR", type=Path, default=Path("reports"), help="where run folders are")
@@ -61,14 +62,17 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     from pytest_pveha.extensions import load_usable
     from pytest_pveha.inventory import load
     from pytest_pveha.results.report.terminal import Styled, ending
-    from pytest_pveha.run.present import look, unseen
+    from pytest_pveha.run.present import look_between_runs, unseen
     from pytest_pveha.terms.verdicts import exit_code
 
     inventory = load(options.inventory)
     load_usable(complain)  # runs may have used a site's own measures
     follows_a_job = take_mark_of_job(options.reports / inventory.name)
     is_a_person = options.accept or options.withdraw or (sys.stdin is not None and sys.stdin.isatty())
-    site_now = unseen(inventory, "--no-connect") if options.no_connect else look(inventory)
+    try:
+        site_now = unseen(inventory, "--no-connect") if options.no_connect else look_between_runs(inventory)
+    except SiteBusy as busy:
+        raise SiteBusy(f"no record was written, because {busy}. Try again when it has ended") from None
     if site_now.is_live:
         search_journals(options.reports, inventory, options.signing_key)
     written = write_record(

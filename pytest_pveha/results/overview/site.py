@@ -87,6 +87,8 @@ class OpenRun:
     folder: str
     state: str
     """``RUNNING``; or, after a crash, ``dirty`` until it is healed and ``not proven`` from then on."""
+    awaits_proof: bool = False
+    """Whether it is an update that has left only an unproven node, which no heal can change."""
 
     @property
     def is_cut_off(self) -> bool:
@@ -105,6 +107,8 @@ class OpenRun:
     def sentence(self) -> str:
         """What the reader must know. A page that was written during the run may be read after its crash."""
         run = words.clean(self.folder)
+        if self.awaits_proof:
+            return f"The update {run} was cut off. Repeat its `pveha update` with --continue."
         if self.state == "dirty":
             return f"The run {run} was cut off, and may have left something broken. Run `pveha heal INVENTORY`."
         if self.is_cut_off:

@@ -18,7 +18,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
 from pytest_pveha.logbook.later_heals import open_for_healing, read_with_heals
-from pytest_pveha.logbook.open_runs import OpenFault, OpenRuns, awaited_node, open_changes, open_faults
+from pytest_pveha.logbook.open_runs import OpenFault, OpenRuns, open_faults, waits_for_proof
 from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
@@ -96,11 +96,6 @@ def heal(
                 f"`pveha heal` again"
             ) from error
     runs.remove(run_dir)
-
-
-def waits_for_proof(lines: list[Line]) -> str:
-    """Return the unproven node from which an update keeps production away; empty if it has left anything else."""
-    return "" if open_faults(lines) else awaited_node(open_changes(lines))
 
 
 def _refuse_while_unproven(lines: list[Line]) -> None:
