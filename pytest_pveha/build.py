@@ -22,6 +22,11 @@ def build(package: Path = Path(__file__).parent) -> str:
     return f"commit {commit(package) or 'unknown'}, code {checksum(package)}"
 
 
+def is_our_code(other_build: object) -> bool:
+    """Return whether that build has this code's checksum. Its commit may be unknown, or another one."""
+    return str(other_build).rpartition(" ")[2] == build().rpartition(" ")[2]
+
+
 def commit(package: Path) -> str:
     """Return the package's commit, with ``-dirty`` if tracked files differed from it; empty if it is unknown."""
     if (package / COMMIT).is_file():

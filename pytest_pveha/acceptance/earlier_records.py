@@ -22,8 +22,9 @@ from pytest_pveha.logbook.evidence.manifest import (
     RECORD,
     RECORDS,
     SIGNATURE,
-    check_manifest,
+    check_sealed_files,
     digest,
+    is_plain_file,
 )
 from pytest_pveha.terms.completeness import Completeness, State
 
@@ -49,10 +50,10 @@ _RELEASED_REASONS: Final = {
 
 
 def record_folders(site: Path) -> list[Path]:
-    """Return the folders of the site's records, oldest first."""
+    """Return the folders of the site's records, oldest first. A writer that was killed before the seal wrote none."""
     folders = {}
     for folder in (site / RECORDS).glob("*"):
-        if name := RECORD_NAME.fullmatch(folder.name):
+        if (name := RECORD_NAME.fullmatch(folder.name)) and is_plain_file(folder / MANIFEST):
             folders[name[1], int(name[2] or 1)] = folder
     return [folders[key] for key in sorted(folders)]
 
@@ -69,7 +70,7 @@ def newest_record(reports: Path, inventory: InventoryFile) -> EarlierRecord | No
 def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
     """Return what a later record takes from this one; None unless it is intact, and of the inventory's cluster."""
     with suppress(OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError, EvidenceError):
-        if check_manifest(folder):
+        if check_sealed_files(folder):
             return None
         content = json.loads((folder / RECORD).read_bytes())
         if (content["cluster"], content["simulated"]) != (inventory.model.cluster.name, inventory.simulated):

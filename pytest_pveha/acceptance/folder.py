@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import json
 import shutil
-import zlib
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -14,8 +13,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-import reportlab
-
 from pytest_pveha.acceptance.advice import next_steps
 from pytest_pveha.acceptance.after_a_job import says_the_same
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
@@ -23,7 +20,7 @@ from pytest_pveha.acceptance.earlier_records import newest_record, record_folder
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs, Writer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
-from pytest_pveha.acceptance.pdf import pdf
+from pytest_pveha.acceptance.pdf import pdf, renderer
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_archive, without_garbage_collection
 from pytest_pveha.clock import LiveClock
@@ -39,7 +36,6 @@ from pytest_pveha.whole_files import write_whole
 
 PAGE: Final = "acceptance.html"
 PDF: Final = "acceptance.pdf"
-RENDERER: Final = f"ReportLab {reportlab.Version}, zlib {zlib.ZLIB_RUNTIME_VERSION}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +112,7 @@ def write_record(
     try:
         now = LiveClock().utc()
         archive, present = read_archive(reports, inventory, present, tell, every_run=True)
-        writer, earlier = Writer.here(key, signer, RENDERER), newest_record(reports, inventory)
+        writer, earlier = Writer.here(key, signer, renderer()), newest_record(reports, inventory)
         unusable = [] if earlier else record_folders(site)[-1:]
         inputs = RecordInputs.of(
             inventory, archive, present, now, writer, accepted=accepted, withdrawn=withdrawn, earlier=earlier

@@ -14,7 +14,7 @@ from pytest_pveha.acceptance.rows import GuestRestart, Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS
+from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS, check_sealed_files
 from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.whole_files import write_whole
@@ -58,7 +58,7 @@ def read_analyses(
 
 def _outages(folder: Path, site: DeclaredSite, runs: Sequence[SourceRun]) -> list[Incident]:
     """Return the outages of one analysis. Raises EvidenceError if it was changed, or is about another site."""
-    if findings := verify_run(folder, rejudge=None).findings:
+    if findings := verify_run(folder, rejudge=None, check_files=check_sealed_files).findings:
         raise EvidenceError(f"changed since it was sealed: {findings[0]}")
     content = json.loads((folder / INCIDENT).read_bytes())
     if (content["site"], content["cluster"], content["simulated"]) != (site.site, site.cluster, site.simulated):

@@ -46,7 +46,7 @@ class Writer:
     """The fingerprint of the key that signs it."""
     signer: str | None
     renderer: str
-    """The libraries that decide the PDF's bytes."""
+    """The libraries and the font that decide the PDF's bytes."""
     pveha: str
     build: str
     extensions: Sequence[str]

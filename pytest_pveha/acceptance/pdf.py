@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
 import io
 import math
 import re
+import zlib
 from collections.abc import Iterator, Sequence
 from functools import cache
 from html import escape
@@ -34,6 +36,7 @@ _RULED: Final = ("LINEBELOW", (0, 0), (-1, -1), 0.4, _LINE)
 _SHORT: Final = 6
 """A table with so few rows, such as that of the classic tests, isn't treated as background."""
 _FONT, _BOLD = "Vera", "VeraBd"
+_SYSTEM_FONT: Final = "DejaVuSans.ttf"
 _BODY, _NOTE = 8.0, 7.0
 _SIZE, _PADDING = 7.0, 2
 _TABLE_FRAME: Final = 53
@@ -51,6 +54,17 @@ def pdf(document: AcceptanceDocument, footer: str) -> bytes:
         if pages <= most_pages or room < 0:
             return content
         room -= _HEIGHT / 8  # page breaks have wasted some height, so try again with fewer rows
+
+
+def renderer() -> str:
+    """Return what decides a PDF's bytes on this machine, besides our code."""
+    try:
+        _, file = ttfonts.TTFOpenFile(_SYSTEM_FONT)
+        with file:
+            font = hashlib.sha256(file.read()).hexdigest()[:12]
+    except ttfonts.TTFError:
+        font = "absent"
+    return f"ReportLab {reportlab.Version}, zlib {zlib.ZLIB_RUNTIME_VERSION}, {_SYSTEM_FONT} {font}"
 
 
 def _height(table: RecordTable, rows: Sequence[Sequence[str]]) -> float:
@@ -290,7 +304,7 @@ def _register_fonts() -> None:
 def _dejavu() -> frozenset[int]:
     """Register the font, and return its characters; none if it isn't installed."""
     try:
-        font = ttfonts.TTFont("DejaVu", "DejaVuSans.ttf")
+        font = ttfonts.TTFont("DejaVu", _SYSTEM_FONT)
     except ttfonts.TTFError:
         return frozenset()
     pdfmetrics.registerFont(font)

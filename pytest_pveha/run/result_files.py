@@ -29,6 +29,7 @@ from pytest_pveha.results.comparison.trend import trend
 from pytest_pveha.results.history import History, HistoryEntry, remember
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import files, junit
+from pytest_pveha.results.report.files import DRAWN_BY
 from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.run.approval import Approved
 from pytest_pveha.run.plan import canonical
@@ -94,7 +95,7 @@ class ResultFiles:
         _write(folder / "verdict.json", dump(verdict))
         self.comparison = self._compare(run, lines, verdict)
         environment = self._environment(run) | {"signer": self.signer(), "written": finished} | more()
-        self._write_reports(folder, lines, verdict, environment)
+        self._write_reports(folder, lines, environment)
         return environment
 
     def write_again(self, folder: Path, lines: list[Line], verdict: Verdict, environment: dict[str, Any]) -> None:
@@ -103,16 +104,16 @@ class ResultFiles:
             with contextlib.suppress(OSError):  # the next write says why
                 draft.unlink()
         _write(folder / "verdict.json", dump(verdict))
-        self._write_reports(folder, lines, verdict, environment)
+        self._write_reports(folder, lines, environment)
         if not _has_whole_junit(folder):
             _write(folder / "junit.xml", junit.of_crashed_run(read_verdict(verdict.to_json())))
 
-    def _write_reports(self, folder: Path, lines: list[Line], verdict: Verdict, environment: dict[str, Any]) -> None:
+    def _write_reports(self, folder: Path, lines: list[Line], environment: dict[str, Any]) -> None:
         """Write the environment, the plan and the reports into the run's folder, and mark a simulated run."""
-        _write_json(folder / "environment.json", environment)
+        _write_json(folder / "environment.json", environment | {DRAWN_BY: build()})
         if self.plan:
             _write(folder / "plan.json", canonical(self.plan.to_json()))
-        for name, content in files.reports(verdict.to_json(), lines, environment).items():
+        for name, content in files.sealed_reports(folder, lines).items():
             _write(folder / name, content)
         if self._inventory.simulated:
             _write(folder / "SIMULATED", b"This run was made on a simulated site; it proves nothing of a real one.\n")

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import json
 import subprocess
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 from releases import keep_proofs, unpack
 
+from pytest_pveha.acceptance import inputs
+from pytest_pveha.acceptance.audit.recompute import recompute
+from pytest_pveha.acceptance.record import combine
 from tests.simulated.cli.commands.cli_kit import Shell
 
 pytestmark = pytest.mark.slow
@@ -29,6 +33,15 @@ def test_both_records_are_verified(shell: Shell, site: Path) -> None:
     for record in records_in(site):
         done = shell.pveha("verify", record, "--allowed-signers", "allowed_signers")
         assert done.code == 0, done.out
+
+
+def test_they_are_verified_if_our_rules_give_another_record(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(inputs, "combine", lambda status: replace(combine(status), verdict="rejected"))
+    for record in records_in(site):
+        result = recompute(record)
+        assert result.findings == []
+        assert result.limit
+        assert ["NOT COMPUTED AGAIN" in line and "0.7.0" in line for line in result.lines] == [True]
 
 
 def test_the_run_counts_in_a_new_record_and_the_exception_lasts_its_year(shell: Shell, site: Path) -> None:

@@ -17,7 +17,7 @@ from pytest_pveha.acceptance.sealed_runs import MissingRun
 from pytest_pveha.acceptance.sources import is_harmless, remembered_runs, run_id_of
 from pytest_pveha.acceptance.status import Archive
 from pytest_pveha.inventory.objectives import as_json
-from pytest_pveha.logbook.evidence.manifest import INCIDENTS, RECORDS, SealFinding, check_manifest
+from pytest_pveha.logbook.evidence.manifest import INCIDENTS, RECORDS, SealFinding, check_sealed_files
 from pytest_pveha.logbook.later_heals import was_healed
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.comparison.changes import opening
@@ -44,7 +44,7 @@ def uncounted_runs(site: Path, inputs: RecordInputs, archive: Archive) -> list[U
     identity = [inventory.name, inventory.model.cluster.name, inventory.simulated]
     for folder in run_folders(site):
         with suppress(OSError, ValueError, LookupError, TypeError):  # a folder that can't be read contradicts nothing
-            if folder.name in counted_folders or check_manifest(folder):
+            if folder.name in counted_folders or check_sealed_files(folder):
                 continue
             judged = json.loads((folder / "verdict.json").read_bytes())
             is_of_site = [judged["site"], opening(folder)["cluster"], judged["simulated"]] == identity

@@ -14,10 +14,11 @@ from pytest_pveha.acceptance.audit import inputs_check
 from pytest_pveha.acceptance.audit.differing_rows import differences
 from pytest_pveha.acceptance.audit.judged_again import archive_of, judge_runs
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.acceptance.folder import PDF, RENDERER, dumped, rendered
+from pytest_pveha.acceptance.folder import PDF, dumped, rendered
 from pytest_pveha.acceptance.inputs import FIRST_RULES, INPUTS, RecordInputs
+from pytest_pveha.acceptance.pdf import renderer
 from pytest_pveha.acceptance.status import Archive, without_garbage_collection
-from pytest_pveha.build import build
+from pytest_pveha.build import is_our_code
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.logbook.evidence import sshsig
@@ -27,6 +28,7 @@ from pytest_pveha.logbook.evidence.manifest import (
     SIMULATED,
     SOURCES,
     UNLISTED,
+    is_litter,
     is_plain_file,
 )
 from pytest_pveha.logbook.evidence.verify import Recomputation, sources_of
@@ -51,11 +53,13 @@ def recompute(folder: Path) -> Recomputation:
     rules = data.get("rules")
     if not isinstance(rules, int) or rules < FIRST_RULES:
         return _without_inputs(folder, site, sealed)
-    if rules != RULES and _is_our_code(sealed.get("build")):
+    if rules != RULES and is_our_code(sealed.get("build")):
         return result.fails(INPUTS, f"names rules {rules}, but the code that wrote the record has rules {RULES}")
     try:
         inputs = RecordInputs.from_json(data, Path(INPUTS))
         _compare(folder, site, inputs, result)
+    except MemoryError:
+        raise
     except Exception as error:  # edited inputs may cause any error, and that is a finding
         result.fails(INPUTS, f"gives no record: {error}")
     if result.findings and rules != RULES:
@@ -71,14 +75,9 @@ def _json_in(path: Path) -> Mapping[str, Any]:
     return {}
 
 
-def _is_our_code(writers_build: object) -> bool:
-    """Return whether that build has this code's checksum. Its commit may be unknown, or another one."""
-    return str(writers_build).rpartition(" ")[2] == build().rpartition(" ")[2]
-
-
 def _without_inputs(folder: Path, site: Path, sealed: Mapping[str, Any]) -> Recomputation:
     """Return the result for a record without usable inputs. Only one of an earlier version may lack them."""
-    if (folder / INPUTS).exists() or _is_our_code(sealed.get("build")):
+    if (folder / INPUTS).exists() or is_our_code(sealed.get("build")):
         return Recomputation().fails(INPUTS, "is missing or damaged, although the record's version has sealed it")
     return _under_other_rules(folder, site, FIRST_RULES - 1)
 
@@ -96,7 +95,9 @@ def _under_other_rules(folder: Path, site: Path, rules: int) -> Recomputation:
         return result.cant_tell(f"it has rules {rules}, and this version has {RULES}. Update pytest-pveha")
     if rules < FIRST_RULES:
         return result.says("record", "NOT COMPUTED AGAIN: the version that wrote it didn't seal its inputs")
-    return result.says("record", f"NOT COMPUTED AGAIN: it has rules {rules}. Use the version that wrote it")
+    version = _json_in(folder / RECORD).get("pveha")
+    why = f"it has rules {rules}, and this version has {RULES}. To check its rows and pages, use pytest-pveha {version}"
+    return result.says("record", f"NOT COMPUTED AGAIN: {why}")
 
 
 def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputation) -> None:
@@ -170,13 +171,14 @@ def _compare_files(folder: Path, files: Mapping[str, bytes], inputs: RecordInput
     """Compare the folder's files with those that the computed record gives."""
     differing = [name for name, content in files.items() if not _is_same(folder / name, content)]
     unchecked = []
-    for name in sorted({path.name for path in folder.iterdir()} - {*files, *UNLISTED, INPUTS, SIMULATED}):
-        if _is_our_code(inputs.writer.build):
+    present = {path.name for path in folder.iterdir() if not is_litter(path.name)}
+    for name in sorted(present - {*files, *UNLISTED, INPUTS, SIMULATED}):
+        if is_our_code(inputs.writer.build):
             result.fails(name, "is no part of a record")
         else:
             unchecked.append(name)
     for name in differing:
-        draws_alike = _is_our_code(inputs.writer.build) and (name != PDF or inputs.writer.renderer == RENDERER)
+        draws_alike = is_our_code(inputs.writer.build) and (name != PDF or inputs.writer.renderer == renderer())
         if draws_alike or name == SOURCES or not is_plain_file(folder / name):
             result.fails(name, "differs from what the computed record gives")
         else:

@@ -23,9 +23,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="check the seal of a record or a run, and compute it again",
         description=(
             "Checks that a folder's files are unchanged since they were sealed, who sealed them, and that a run's "
-            "journal gives its verdict. An acceptance record is computed again from the runs beside it. Exit code 0: "
-            "VERIFIED or INTACT; 6: that needs a package or a version that isn't installed here; 1: anything else. "
-            "docs/how-to/verify-evidence.md does the same with ssh-keygen and sha256sum alone."
+            "journal gives its verdict and pages. An acceptance record is computed again from the runs beside it. "
+            "Exit code 0: VERIFIED or INTACT; 6: that needs a package or a version that isn't installed here; "
+            "1: anything else. docs/how-to/verify-evidence.md does the same with ssh-keygen and sha256sum alone."
         ),
     )
     parser.add_argument(
@@ -64,7 +64,6 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.logbook.evidence.verify import verify_run
 
     folder = _folder_of(options.run_folder)
-    document = document_in(folder)
     for option, path in (
         ("--allowed-signers", options.allowed_signers),
         ("--approvers", options.approvers),
@@ -73,6 +72,7 @@ def run(options: argparse.Namespace) -> int:
         if path is not None and not path.is_file():
             raise UsageError(f"{option} {path}: there is no such file")
     try:
+        document = document_in(folder)
         report = verify_run(
             folder,
             allowed_signers=options.allowed_signers,
@@ -82,10 +82,13 @@ def run(options: argparse.Namespace) -> int:
             # an acceptance record or an incident has no journal
             rejudge=None if document else lambda run_folder: dump(judged(run_folder)),
             lacking=lacking_for,
-            recompute=_recompute if document == RECORD else None,
+            recompute={RECORD: _recompute, None: _check_pages}.get(document),
         )
     except EvidenceError as error:
         raise UsageError(str(error)) from None
+    except MemoryError:
+        complain(f"{folder}: CAN'T TELL, because one of its files is too large for this machine's memory")
+        return CANT_TELL
     for line in report.lines:
         prose(line)
     if (report.ok or report.cant_tell) and options.signed and not report.signed:
@@ -106,6 +109,12 @@ def _folder_of(given: Path) -> Path:
         if any((folder / name).exists() for name in (MANIFEST, JOURNAL, RECORD)):
             return folder
     raise UsageError(f"{given}: has no seal of its own, and lies in no sealed folder; get the folder that it came from")
+
+
+def _check_pages(run_folder: Path) -> Recomputation:
+    from pytest_pveha.acceptance.audit.run_pages import check_pages
+
+    return check_pages(run_folder)
 
 
 def _recompute(record: Path) -> Recomputation:

@@ -49,6 +49,11 @@ SIMULATED_TEXT = (
     "This run was made against a simulated site. It proves that the tests work, but nothing about a real cluster.\n"
 )
 
+_LITTER = re.compile(r"(.*/)?(\.DS_Store|\._[^/]*|Thumbs\.db|[Dd]esktop\.ini|\.directory)")
+"""What file managers leave in each folder that they show. A seal neither lists nor misses it."""
+_READ = frozenset({JOURNAL, RECORD, INCIDENT, SOURCES, SIMULATED, "verdict.json", "environment.json", "inputs.json"})
+"""The files that results are read from. One that the seal doesn't list is damage, and no harmless addition."""
+
 _LINE = re.compile(r"([0-9a-f]{64})  ([^\x00-\x1f\x7f\\]+)")
 _UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f\\\ud800-\udfff]")
 
@@ -111,6 +116,17 @@ def new_manifest(run_dir: Path) -> bytes:
     return "".join(f"{digest(run_dir / path)}  {path}\n" for path in files).encode()
 
 
+def check_sealed_files(run_dir: Path) -> list[SealFinding]:
+    """Return what ``check_manifest`` does, without added files. Those, such as a scan of the paper, void no result."""
+    return [finding for finding in check_manifest(run_dir) if not _is_addition(finding)]
+
+
+def _is_addition(finding: SealFinding) -> bool:
+    # a link in the place of a sealed file has a second finding, "missing"
+    is_ours = finding.path in _READ or finding.path.startswith(MANIFEST)
+    return finding.kind in ("extra", "refused") and not is_ours
+
+
 def check_manifest(run_dir: Path) -> list[SealFinding]:
     """Return every difference between the folder and its MANIFEST, except a heal's lines after the sealed journal.
 
@@ -132,7 +148,7 @@ def check_manifest(run_dir: Path) -> list[SealFinding]:
                 continue
             findings.append(SealFinding("changed", path, "was changed after the run was sealed (its SHA-256 differs)"))
     findings += [
-        SealFinding("extra", path, "was added after the run was sealed: it is not in the manifest")
+        SealFinding("extra", path, "was added after the seal, so nobody vouches for it. Move it out of the folder")
         for path in files
         if path not in listed
     ]
@@ -196,6 +212,10 @@ def document_in(folder: Path) -> str | None:
     return first if first in (RECORD, INCIDENT) else None
 
 
+def is_litter(path: str) -> bool:
+    return bool(_LITTER.fullmatch(path))
+
+
 def is_plain_file(path: Path) -> bool:
     """Return whether the path is a regular file, and not a link to one."""
     try:
@@ -219,6 +239,8 @@ def _walk(run_dir: Path) -> tuple[list[str], list[SealFinding]]:
     files: list[str] = []
     refused: list[SealFinding] = []
     for path, mode in _entries(run_dir, ""):
+        if is_litter(path):
+            continue
         if _UNPRINTABLE.search(path):
             refused.append(
                 SealFinding(
@@ -270,7 +292,7 @@ def _parse(raw: bytes) -> tuple[dict[str, str], list[SealFinding]]:
             findings.append(SealFinding("refused", where, f"{match[2]!r} leads out of the run folder"))
         elif match[2] in UNLISTED or match[2] in listed:
             findings.append(SealFinding("malformed", where, f"{match[2]!r} may not be listed here, or is listed twice"))
-        else:
+        elif not is_litter(match[2]):
             listed[match[2]] = match[1]
     return listed, findings
 

@@ -42,7 +42,10 @@ def extension(journal: Path, sealed_digest: str) -> Extended | None:
     Raises:
         OSError: the journal can't be read.
     """
-    content = journal.read_bytes()
+    try:
+        content = journal.read_bytes()
+    except MemoryError:  # a bad copy can have any size
+        return None
     end = content.find(b"\n", content.rfind(_CLOSES)) + 1  # after the last line run.close
     if not 0 < end < len(content) or hashlib.sha256(content[:end]).hexdigest() != sealed_digest:
         return None

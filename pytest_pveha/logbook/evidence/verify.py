@@ -21,6 +21,7 @@ from pytest_pveha.logbook.evidence.manifest import (
     SOURCES,
     SealFinding,
     check_manifest,
+    check_sealed_files,
     digest,
     extended_by_heal,
     is_plain_file,
@@ -30,6 +31,9 @@ from pytest_pveha.logbook.evidence.timestamp import check_timestamp
 from pytest_pveha.logbook.rules import other_rules, rules_of
 
 OWN_KEY = "but the key came with the run: this proves that nothing was changed, not who signed"
+
+_LARGEST_CHANGED = 64 * 2**20
+"""The bytes up to which we still parse a changed file, to tell what differs. A bad copy can have any size."""
 
 _SOURCE = re.compile(rf"^([0-9a-f]{{64}})  \.\./\.\./((?:{INCIDENTS}/)?[^./\0\n][^/\0\n]*)/{MANIFEST}$", re.M)
 
@@ -57,7 +61,7 @@ class VerifyReport:
 
 @dataclass(slots=True)
 class Recomputation:
-    """What computing an acceptance record again has shown."""
+    """What computing an acceptance record, or a run's pages, again has shown."""
 
     lines: list[str] = field(default_factory=list)
     findings: list[SealFinding] = field(default_factory=list)
@@ -95,6 +99,7 @@ def verify_run(
     rejudge: Callable[[Path], bytes] | None,
     lacking: Callable[[Path], str] = lambda run_dir: "",
     recompute: Callable[[Path], Recomputation] | None = None,
+    check_files: Callable[[Path], list[SealFinding]] = check_manifest,
 ) -> VerifyReport:
     """Verify the manifest, the signature and the verdict of a run folder. Its defects are findings, not errors.
 
@@ -109,7 +114,8 @@ def verify_run(
         rejudge: returns the bytes of verdict.json that the folder's journal gives. None for an acceptance record or
             an incident, which have no journal.
         lacking: returns what this machine lacks to judge that journal as the run did; empty if nothing.
-        recompute: computes an acceptance record again. Without it, only the seals of its runs are checked.
+        recompute: computes an acceptance record, or a run's pages, again. Without it, only the seals are checked.
+        check_files: compares the folder with its manifest.
 
     Raises:
         EvidenceError: ``run_dir`` is not a folder, or ``allowed_signers`` or ``approvers`` can't be read.
@@ -121,7 +127,9 @@ def verify_run(
         seal_check = beside.submit(_check_seal, run_dir, allowed_signers, identity)
         approval_check = beside.submit(check_approval, run_dir, approvers_text)
         timestamp_check = beside.submit(check_timestamp, run_dir, timestamp_ca)
-        in_manifest = check_manifest(run_dir)
+        in_manifest = check_files(run_dir)
+        if any(_is_too_large(run_dir, finding) for finding in in_manifest):
+            return _only_files(in_manifest, seal_check.result())
         # each ``in_…`` has the findings about one part, and the name before it that part's lines in the report
         verdict, in_verdict = _check_verdict(run_dir, rejudge, lacking) if rejudge else _check_sources(run_dir)
         simulated, in_marker = _check_simulated(run_dir)
@@ -145,6 +153,17 @@ def verify_run(
     lines.append(f"{conclusion}; but {again.limit}" if again.limit and not findings else conclusion)
     lines = [_printable(line) for line in lines]
     return VerifyReport(not findings, findings, seal.signer, simulated, seal.signed, lines)
+
+
+def _is_too_large(run_dir: Path, finding: SealFinding) -> bool:
+    return finding.kind == "changed" and (run_dir / finding.path).stat().st_size > _LARGEST_CHANGED
+
+
+def _only_files(findings: list[SealFinding], seal: _Seal) -> VerifyReport:
+    """Return the report about a folder whose files differ from the seal, and weren't read any further."""
+    lines = [_printable(f"{_label(finding)}  {finding}") for finding in findings]
+    lines.append(_conclusion(tuple(findings), seal, None))
+    return VerifyReport(False, tuple(findings), seal.signer, False, seal.signed, lines)
 
 
 def _label(finding: SealFinding) -> str:
@@ -228,6 +247,8 @@ def _check_verdict(
     try:
         new_verdict = rejudge(run_dir)
         remark = other_rules(rules_of(run_dir / "journal.jsonl"))  # empty if the run's rules are today's
+    except MemoryError:
+        raise
     except Exception as error:  # a changed journal may cause any error, and that is a finding
         return [], [SealFinding("verdict", "journal.jsonl", f"cannot be judged again: {error}")]
     if new_verdict == (run_dir / "verdict.json").read_bytes():
@@ -256,7 +277,7 @@ def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
         SealFinding("changed", f"../../{name}", "was changed after the record was made of it")
         for name, sealed in sources.items()
         if name not in absent
-        and (check_manifest(site_folder / name) or digest(site_folder / name / MANIFEST) != sealed)
+        and (check_sealed_files(site_folder / name) or digest(site_folder / name / MANIFEST) != sealed)
     ]
     unchanged = len(sources) - len(absent) - len(findings)
     lines = [f"{unchanged} of the {len(sources)} sealed folders that it rests on are here and unchanged"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,7 +14,14 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.own_measures import lacking
 from pytest_pveha.judge.records import RunFacts, mapping
 from pytest_pveha.judge.verdict import dump, judge, judge_facts
-from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, check_manifest, extended_by_heal, is_plain_file
+from pytest_pveha.logbook.evidence.manifest import (
+    MANIFEST,
+    SIGNATURE,
+    SealFinding,
+    check_sealed_files,
+    extended_by_heal,
+    is_plain_file,
+)
 from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.logbook.journal import Line, being_written, read
 from pytest_pveha.logbook.unsealed import is_in_progress
@@ -79,7 +86,9 @@ def read_folder(folder: Path, read_journal: Callable[[Path], list[Line]] = read)
 
     try:
         # first what is quick: a killed run has no manifest, and its journal may be long
-        findings = check_manifest(folder) or verify_run(folder, rejudge=judge_again, lacking=missing).findings
+        findings: Sequence[SealFinding] = check_sealed_files(folder)
+        if not findings:
+            findings = verify_run(folder, rejudge=judge_again, lacking=missing, check_files=check_sealed_files).findings
         if [finding.kind for finding in findings] == ["measure"]:
             raise CantJudgeHere(f"can't be judged here: {findings[0].text}")
         if findings:

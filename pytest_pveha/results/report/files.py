@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.logbook.journal import Line
@@ -14,6 +14,9 @@ from pytest_pveha.results.report.html import STYLE, render, style
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import remarks
+
+DRAWN_BY: Final = "drawn_by"
+"""The key in environment.json for the build that drew the reports. After a crash, that is the healer's."""
 
 
 def reports(verdict: Mapping[str, Any], lines: Sequence[Line], environment: Mapping[str, Any]) -> dict[str, bytes]:
@@ -34,6 +37,11 @@ def reports(verdict: Mapping[str, Any], lines: Sequence[Line], environment: Mapp
         STYLE: style().encode(),
         "summary.md": short.encode("utf-8", "replace"),
     }
+
+
+def sealed_reports(folder: Path, lines: Sequence[Line]) -> dict[str, bytes]:
+    """Return the reports that the folder's own files give. A run and ``pveha verify`` draw them in this one way."""
+    return reports(json.loads((folder / "verdict.json").read_bytes()), lines, environment_of(folder, lines))
 
 
 def environment_of(folder: Path, lines: Sequence[Line]) -> dict[str, Any]:

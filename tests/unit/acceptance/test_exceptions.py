@@ -198,6 +198,17 @@ def test_only_an_intact_record_hands_it_on(lab: Lab, owner: Owner, signer: Signe
 
 
 @pytest.mark.slow
+def test_neither_a_scan_nor_a_killed_writer_ends_it(lab: Lab, owner: Owner) -> None:
+    first = owner.write(0, "web")
+    (first / "acceptance-signed.pdf").write_bytes(b"%PDF-1.4")
+    (owner.write(1) / "MANIFEST").unlink()
+    assert state_of_web(lab) is State.EXCEPTED
+    renewed = owner.write(2)
+    assert content_of(renewed)["continues"]["folder"] == first.name
+    assert is_confirmed(renewed)
+
+
+@pytest.mark.slow
 def test_a_released_record_hands_it_on_if_its_sentence_tells_the_reason(lab: Lab, owner: Owner) -> None:
     folder = owner.write(0, "web")
     edit(folder, lambda content: content.pop("exceptions"))

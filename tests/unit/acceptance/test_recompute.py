@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import random
 import shutil
 import time
@@ -14,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance import pdf
 from pytest_pveha.acceptance.audit import judged_again
 from pytest_pveha.acceptance.audit.recompute import recompute
 from pytest_pveha.acceptance.folder import PAGE, PDF, rendered, write_record
@@ -162,6 +164,36 @@ def test_pages_of_another_installation_are_not_held_against_it(lab: Lab, signer:
     (folder / PDF).write_bytes(b"drawn in another way")
     signer.edit(folder / INPUTS, lambda data: data["writer"].update(renderer="ReportLab 0"))
     assert not is_confirmed(folder)
+
+
+def test_a_machine_with_other_fonts_does_not_fail_it(lab: Lab, signer: Signer, monkeypatch: pytest.MonkeyPatch) -> None:
+    if not pdf._dejavu():
+        pytest.skip("needs the font DejaVu (fonts-dejavu-core)")
+    lab.blocks["evidence"]["operator"] = "Жанна"
+    lab.run()
+    folder = signer.write()
+    assert is_confirmed(folder)
+    monkeypatch.setattr(pdf, "_SYSTEM_FONT", "Absent.ttf")
+    monkeypatch.setattr(pdf, "_dejavu", frozenset)
+    monkeypatch.setattr(pdf, "_markup", pdf._markup.__wrapped__)
+    assert not is_confirmed(folder)
+
+
+@pytest.mark.parametrize("name", [INPUTS, RECORD])
+def test_a_huge_changed_file_is_named_and_not_parsed(lab: Lab, signer: Signer, name: str) -> None:
+    lab.run()
+    folder = signer.write()
+    os.truncate(folder / name, 65 * 2**20)
+    assert [(finding.kind, finding.path) for finding in verified(folder).findings] == [("changed", name)]
+
+
+def test_added_files_in_its_runs_do_not_fail_it(lab: Lab, signer: Signer) -> None:
+    run = lab.run()
+    folder = signer.write()
+    for path in (run / "notes.txt", run / "Thumbs.db", folder / ".DS_Store"):
+        path.touch()
+    assert verified(folder).ok
+    assert is_confirmed(folder)
 
 
 def test_a_verdict_that_its_journal_does_not_give_is_noticed_despite_the_cache(lab: Lab, signer: Signer) -> None:

@@ -239,8 +239,8 @@ def test_harmless_gaps_are_only_named(lab: Lab) -> None:
 def test_each_incident_is_listed_once(lab: Lab) -> None:
     lab.run()
     lab.incident("1", "2026-01-02T08:00:10Z", "2026-01-09T10:00:00Z")
-    lab.incident("2", "2026-01-09T10:00:30Z")
-    (lab.incident("3", "2026-01-10T10:00:00Z") / "added").touch()
+    (lab.incident("2", "2026-01-09T10:00:30Z") / "added").touch()
+    (lab.incident("3", "2026-01-10T10:00:00Z") / "incident.json").write_text("{}")
     record = lab.record()
     listed = [(row["folder"], row["during_run"]) for row in record["incidents"]]
     assert listed == [("incidents/2", None), ("incidents/1", "r1")]

@@ -122,6 +122,14 @@ def test_a_file_that_goes_or_comes_is_found(run: Path) -> None:
     assert found == {("missing", "raw/Straße 1.txt"), ("extra", "raw/later.txt")}
 
 
+@pytest.mark.parametrize("name", [".DS_Store", "raw/Thumbs.db", "._report.html"])
+def test_what_a_file_manager_leaves_is_ignored(run: Path, name: str) -> None:
+    (run / name).write_text("there at the seal")
+    seal(run, None, None)
+    (run / name).write_text("written again")
+    assert verified(run).ok
+
+
 def test_sealing_again_with_another_key_is_seen_by_who_knows_the_signer(run: Path, tmp_path: Path) -> None:
     """A forger who seals again with an own key fools nobody who has the allowed signers from elsewhere."""
     allowed = tmp_path / "from-the-safe"

@@ -87,7 +87,7 @@ def change_and_set_back_the_time(folder: Path) -> None:
         change_and_set_back_the_time,
         lambda folder: (folder / "MANIFEST").unlink(),
         lambda folder: (folder / "MANIFEST.sig").write_text("no signature"),
-        lambda folder: (folder / "more.txt").write_text("added"),
+        lambda folder: (folder / "environment.json").write_text("{}"),
     ],
 )
 def test_a_stored_run_whose_folder_changed_does_not_count(tmp_path: Path, change: Callable[[Path], object]) -> None:
@@ -98,6 +98,12 @@ def test_a_stored_run_whose_folder_changed_does_not_count(tmp_path: Path, change
     found = of(tmp_path)
     assert (found.runs, found.proofs) == ((), ())
     assert "changed since it was sealed" in found.uncounted[0][1]
+
+
+@pytest.mark.parametrize("name", ["scan.pdf", ".DS_Store", "Icon\r"])
+def test_a_run_still_counts_with_an_added_file(tmp_path: Path, name: str) -> None:
+    (sealed(tmp_path, FIRST, a_run()) / name).write_text("added")
+    assert of(tmp_path).proofs
 
 
 def test_a_stored_run_whose_folder_is_gone_does_not_count(tmp_path: Path) -> None:
