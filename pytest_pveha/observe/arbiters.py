@@ -44,6 +44,10 @@ class MonWitness:
         del view
         self._turns.take()
 
+    def ask_now(self) -> None:
+        """Ask each mon now."""
+        self._turns.take_all()
+
     def stop(self) -> None:
         """Write when each mon answered."""
         self._turns.stop()

@@ -134,6 +134,8 @@ class Observer:
         """Called often during waits, which may last longer than the cluster's lease."""
         self.waited = 0
         """Nanoseconds in which the run waited for the site."""
+        self.waits = 0
+        """How many waits have ended, also those that took no time and those in which a test let time pass."""
         self.watched = 0
         """Nanoseconds that tests let pass on purpose."""
         self._write = write
@@ -204,6 +206,7 @@ class Observer:
             yield
         finally:
             self.waited = before + self.site.clock.now().mono - begin
+            self.waits += 1
 
     @contextmanager
     def watching(self) -> Iterator[None]:
@@ -213,6 +216,7 @@ class Observer:
             yield
         finally:
             self.watched += self.site.clock.now().mono - begin
+            self.waits += 1
 
     def add_listener(self, listener: Listener, *, first: bool = False) -> None:
         """Call the listener with every view, after those that were added before it, or before them. Idempotent.

@@ -365,7 +365,7 @@ class Injection:
 
         # Ceph can't become clean while another fault keeps some of its copies away.
         self._wait_after_trial(lost_nodes, armed_nodes, for_ceph=observer.site.has_ceph and not active_faults)
-        self._watch.ask_witnesses()
+        self._watch.ask_witnesses()  # otherwise the trial and the fault may look like one fault
 
     def _wait_after_trial(self, lost_nodes: frozenset[str], armed_nodes: list[str], *, for_ceph: bool) -> None:
         """Wait for quorum, watchdogs and Ceph to recover from a trial cut. Raise HarmSeen if they don't.

@@ -443,6 +443,7 @@ class Scenario:
         none: bool = False,
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""
+        self._watch.read_after_waits()
         why_unprovable = self._fence_paths.why_unprovable(measure.measure)
         if why_unprovable:  # the judge then reports the claim as not proven, with this reason
             measure = replace(measure, params={**measure.params, UNWATCHED: why_unprovable})
@@ -450,7 +451,8 @@ class Scenario:
             self._claims.claim(part, at_most=at_most, at_least=at_least, none=none)
 
     def before_claims(self) -> None:
-        """Collect enough of the guests' response times for the claims, and end the measuring period."""
+        """Bring the readings up to date, collect enough response times, and end the measuring period."""
+        self._watch.read_after_waits()
         self._watch.collect_response_times(judged=True)
 
     def _write_audit(self, check: Audit | Check, answer: Answer) -> None:

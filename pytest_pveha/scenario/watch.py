@@ -33,6 +33,7 @@ from pytest_pveha.observe.watchers.sampler_process import sampler
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.watchers.vm_counters import vm_counters
 from pytest_pveha.observe.watchers.witness import Witness
+from pytest_pveha.passes import no_pass
 from pytest_pveha.scenario.answer_times import AnswerTimes
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.scene_line import scene_line
@@ -88,6 +89,7 @@ class Watch:
         self._sampler = sampler(site.clock, self._response_times.write, site.probes_per_second)
         self._slow_probes = SlowProbes(observer)
         self._witnesses: list[Witness | CephWitness | MonWitness] = []
+        self._waits_before_reading = observer.waits
         self._before = before
         self._objectives = objectives
         self._running_before: set[str] = set()
@@ -114,6 +116,7 @@ class Watch:
         """The guests that a fault of this test has reached. Their agents are asked even if there are many."""
         self.ledger = CanaryWrites(observer, run)
         """The record of the canaries' writes."""
+        observer.afresh("watchdog/")  # this test's journal must name it too, although it hasn't changed
         observer.guest_answers.begin(self._sampler, self._slow_probes)
 
     def add(self, *subjects: Guests | Guest | Nodes | Node) -> None:
@@ -217,10 +220,21 @@ class Watch:
         self._observer.look()
 
     def ask_witnesses(self) -> None:
-        """Make the witnesses poll all nodes now, so that two faults in quick succession don't look like one."""
-        for witness in self._witnesses:
-            if isinstance(witness, Witness):
+        """Make every witness read now, even out of turn."""
+        with no_pass():
+            for witness in self._witnesses:
                 witness.ask_now()
+
+    def read_after_waits(self) -> None:
+        """Read the cluster and ask the witnesses again if the test has waited, so that no claim rests on older values.
+
+        A wait asks its own questions, and may see a change seconds before the next regular reading does.
+        """
+        if self._observer.waits == self._waits_before_reading:
+            return
+        self.ask_witnesses()
+        self._observer.look()
+        self._waits_before_reading = self._observer.waits
 
     def watch_whole_site(self) -> None:
         """Record the site's initial state, and start watching all guests, services and cluster tasks. Idempotent.

@@ -244,10 +244,16 @@ def flaps(meant: Iterable[HasId] = ()) -> Measure:
 
 
 def judge_rebuilt(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return how many placement groups were not active+clean when they were last seen."""
+    """Return how many placement groups were not active+clean when they were last seen.
+
+    Raises:
+        Inconclusive: some lacked copies, but the test has waited since that reading.
+    """
     del subject, params
-    _require_watched_period(test)
+    _, last_answer = _require_watched_period(test)
     last = _group_counts(sorted(test.told("ceph/unclean"), key=lambda seen: seen.high))[-1]
+    if last and any(last_answer < (wait.high or 0) for wait in test.expects):
+        raise Inconclusive("Ceph gave no answer after the test's last wait")
     return counted(last, last)
 
 

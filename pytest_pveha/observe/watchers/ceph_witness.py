@@ -54,6 +54,11 @@ class CephWitness:
         del view
         self._ask()
 
+    def ask_now(self) -> None:
+        """Read Ceph's status and its OSDs now, even out of turn."""
+        self._due = self._map_due = 0
+        self._ask()
+
     def _ask(self) -> None:
         """Ask Ceph, if two seconds have passed."""
         if self._asking or self._clock.now().mono < self._due:

@@ -58,7 +58,9 @@ class NodePoller:
                 self._asking.release()
 
     def take_all(self) -> None:
-        """Ask each node now, even out of turn."""
+        """Ask each node now, even out of turn. A round that is under way ends first, because its answers are older."""
+        while self._asking.locked():  # blocking on the lock would stop a simulated clock
+            self._clock.sleep(0.1)
         self._due = dict.fromkeys(self._due, 0)
         self.take()
 

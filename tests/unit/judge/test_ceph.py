@@ -15,6 +15,7 @@ from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures import ceph
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.logbook.kinds import ExpectLine
 from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained, claim, fault, ns, samples, seen
 
 EVERY = 2.0
@@ -207,6 +208,15 @@ def test_rebuilt_is_what_was_seen_last() -> None:
     """What lacked before does not count."""
     assert of(ceph.judge_rebuilt, *noted("ceph/unclean", (-10, "0"), (10, "40"), (200, "0"))) == (0, 0)
     assert of(ceph.judge_rebuilt, *noted("ceph/unclean", (-10, "0"), (10, "40"), (200, "2"))) == (2, 2)
+
+
+def test_missing_copies_count_only_if_ceph_answered_after_the_last_wait() -> None:
+    test = facts(asked(last=300), *noted("ceph/unclean", (-10, "0"), (10, "40")))
+    test.expects.append(ExpectLine("all are clean", 60, outcome="met", low=ns(298), high=ns(299)))
+    assert ceph.judge_rebuilt(test, "Ceph", {}).low == 40
+    test.expects.append(ExpectLine("all are clean", 60, outcome="met", low=ns(300), high=ns(301)))
+    with pytest.raises(Inconclusive):
+        ceph.judge_rebuilt(test, "Ceph", {})
 
 
 def test_an_osd_may_be_lost_once_where_it_was_meant_to() -> None:

@@ -1,6 +1,7 @@
 """Ceph is asked every two seconds, whatever the run waits for."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +13,7 @@ from pytest_pveha.observe.answer import no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.ceph_witness import MAP_EVERY, CephWitness
+from pytest_pveha.scenario.watch import Watch
 from tests.support.provision_kit import Played
 from tests.support.servers_kit import shell
 
@@ -95,3 +97,23 @@ def test_the_osd_map_is_read_only_when_its_epoch_has_changed():
     observer.pause(12)
     _, change = (line for line in lines if line.get("what") == "osd/0")
     assert change["high"] - change["low"] <= MAP_EVERY
+
+
+def test_claims_after_a_wait_get_a_new_reading():
+    """A wait may see a change before the witness's next turn. Claims in a row share one reading."""
+    played = Played(ceph={})
+    observer = Observer(played.site, lambda kind, data: None)
+    watch = Watch(observer, "run", SimpleNamespace(guests={}), None)
+    watch.add_witness(CephWitness(observer))
+    before = observer.last("ceph/in")
+    shell(played.gate, "ceph osd out 2")
+    wait_for_something_else(observer, 0)
+    assert observer.last("ceph/in") == before
+
+    watch.read_after_waits()
+    after = observer.last("ceph/in")
+    assert after != before
+    shell(played.gate, "ceph osd out 1")
+    watch.read_after_waits()
+    assert observer.last("ceph/in") == after
+    watch.stop()
