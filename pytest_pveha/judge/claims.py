@@ -21,8 +21,8 @@ EVERYBODY: Final = "cluster"
 """The subject of a claim or rule that is about no single guest or node."""
 
 UNMEASURED: Final = (
-    "Look in the test's timeline for gaps in what was observed. Give this machine a path to the nodes and the guests' "
-    "probes that doesn't depend on the part that fails, and repeat the test"
+    "Look in the test's timeline for what wasn't observed, and repeat the test. If the fault has cut this machine off "
+    "from the nodes or the guests' probes, first give it a path that doesn't depend on the part that fails"
 )
 """The remedy if a measure or a rule lacks observations."""
 _TOO_CLOSE: Final = (

@@ -75,8 +75,9 @@ def too_rare(observer: Observer, replicas: Replicas) -> Guests:
 
 
 def _record_lag(observer: Observer, guest: Guest, lag: Lag) -> None:
-    now = observer.site.clock.now()
-    observer.note(f"replica_lag/{guest.sid}", f"{lag.seconds:.1f}", now, now, str(lag))
+    """Write the lag even if an earlier test saw the same one, because each test is judged by its own lines."""
+    now = observer.site.clock.now().mono
+    Seen(f"replica_lag/{guest.sid}", None, f"{lag.seconds:.1f}", now, now, str(lag)).write_to(observer.write)
 
 
 @expectation(

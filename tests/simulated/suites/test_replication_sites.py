@@ -106,4 +106,8 @@ def test_a_spared_guest_is_judged_by_its_best_schedule(schedules: tuple[str, ...
     )
     node = fake_node("pve1", clock_offset=ClockOffset(0.0, 0.0))
     observer = observer_of(world, FIRST, nodes=[node], replica_rpo={"vm:101": rpo})
-    assert list(too_rare(observer, replicas_on(observer.site, Guests([FIRST]), [node]))) == [FIRST] * late
+    replicas, lines = replicas_on(observer.site, Guests([FIRST]), [node]), []
+    observer.write = lambda kind, data: lines.append(data["what"])
+    for _ in range(2):  # a later test needs the unchanged lag in its own lines
+        assert list(too_rare(observer, replicas)) == [FIRST] * late
+    assert lines == ["replica_lag/vm:101"] * 2 * late
