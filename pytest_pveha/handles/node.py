@@ -288,6 +288,9 @@ class Node:
     def __repr__(self) -> str:
         return f"<node {self.name}>"
 
+    def __str__(self) -> str:
+        return self.name
+
     def __eq__(self, other: object) -> bool:
         """A node also equals its name, or ``assert guest.node != "pve1"`` would always pass."""
         return other is self or (isinstance(other, str) and other == self.name)
