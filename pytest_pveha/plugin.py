@@ -149,7 +149,7 @@ def pytest_configure(config: pytest.Config) -> None:
             from pytest_pveha.hooks.head_start import await_turn
             from pytest_pveha.hooks.transcript import Transcript
 
-        await_turn()  # `pveha demo` starts pytest early, and holds it back here
+        await_turn(config)  # `pveha demo` starts pytest early, and holds it back here
         if inventory is not None:
             config.pluginmanager.register(Transcript(config), "pveha-transcript")
         # only the inventory has switched us on, so the project's configuration lacks our settings

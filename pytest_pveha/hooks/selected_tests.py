@@ -14,10 +14,11 @@ from typing import cast
 import pytest
 
 from pytest_pveha.errors import PvehaError
+from pytest_pveha.hooks.head_start import IN_DEMO
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.schedule import Schedule
-from pytest_pveha.hooks.selection_notices import all_mistakes, own_tests_left_out, why_no_test_is_left
+from pytest_pveha.hooks.selection_notices import all_mistakes, files_left_out, own_tests_left_out, why_no_test_is_left
 from pytest_pveha.hooks.site_look import SiteLook
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.results.history import plain
@@ -33,7 +34,7 @@ from pytest_pveha.run.selection.preset import Preset, Restores
 from pytest_pveha.run.selection.random_tests import DrawRequest, step_of
 from pytest_pveha.run.selection.result import LeftOut, Selection
 from pytest_pveha.run.selection.rules import of_other_nodes, select, without_excused
-from pytest_pveha.run.selection.suite_files import every_test, installed_id, parametrised_again
+from pytest_pveha.run.selection.suite_files import every_test, installed_id, parametrised_again, unsearched_files
 from pytest_pveha.run.selection.suite_test import SuiteTest, add_missing_mark, suite_test, uses_our
 from pytest_pveha.run.selection.waivers import deleted_tests, refusal, without_test
 from pytest_pveha.scenario.footprint import PARAMETRISED
@@ -286,7 +287,10 @@ class SelectedTests:
             )
 
     def own_tests_left_out(self, selected: list[SuiteTest]) -> Iterator[str]:
-        return own_tests_left_out(self._own_tests, self._selection.with_tests(selected))
+        yield from own_tests_left_out(self._own_tests, self._selection.with_tests(selected))
+        if IN_DEMO not in self._config.stash:  # the demo runs only the suites
+            files = unsearched_files(self._config, self.given.inventory.path)
+            yield from files_left_out(files, self._config.invocation_params.dir.resolve())
 
     def explain_empty(self, progress: Progress) -> None:
         """Print why no test is left to run."""

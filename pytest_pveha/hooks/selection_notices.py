@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Sequence, Set
+from pathlib import Path
 from typing import Final
 
 from pytest_pveha.run.selection.given import Request
+from pytest_pveha.run.selection.own_files import files_with_tests, is_for_us
 from pytest_pveha.run.selection.result import Heading, Selection
 from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pytest_ids import without_target
 
 _MOST_LISTED = 5
@@ -53,6 +57,22 @@ def own_tests_left_out(own_tests: Set[str], selection: Selection) -> Iterator[st
         if name in missing:
             missing.remove(name)
             yield f"your test {name} is left out: {row['reason']}"
+
+
+def files_left_out(files: Sequence[Path], here: Path) -> Iterator[str]:
+    """Yield why pytest doesn't collect these files. They may belong to another project, so each reason has one line."""
+    nearby = set(files_with_tests(here))
+    foreign = {file for file in files if file in nearby and not is_for_us(file, here)}
+    if names := [os.path.relpath(file, here) for file in files if file in foreign]:
+        yield (
+            f"the tests in {listed(names)} are left out, because they don't clearly use an import, a mark or a fixture "
+            "of ours. If a file is meant for this cluster, add the line `import pytest_pveha` to it"
+        )
+    if names := [os.path.relpath(file, here) for file in files if file not in foreign]:
+        yield (
+            f"the tests in {listed(names)} are left out, because they are outside pytest's `testpaths`. If a file is "
+            "meant for this cluster, add it there, or start in its folder if you have no pytest configuration"
+        )
 
 
 def why_no_test_is_left(selection: Selection, request: Request, *, is_brief: bool) -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 import pytest
 from _pytest.main import search_pypath
 
+from pytest_pveha.run.selection.own_files import files_with_tests, is_for_us
 from pytest_pveha.terms.pytest_ids import file_of
 
 _PACKAGE = Path(__file__).parents[2]
@@ -18,8 +18,6 @@ INSTALLED = _PACKAGE / "suites"
 SUITES = INSTALLED if INSTALLED.is_dir() else _PACKAGE.parent / "suites"
 """The folder of the suites that this package comes with."""
 
-_FOR_US = re.compile(rb"mark\.(readiness|destructive|roles|needs)\b|pytest_pveha")
-
 
 def is_built_in(path: Path) -> bool:
     """Return whether that file is one of the suites, or a copy of one."""
@@ -27,19 +25,23 @@ def is_built_in(path: Path) -> bool:
 
 
 def default_paths(folder: Path) -> list[str]:
-    """Return the test paths of a folder without our configuration: the suites, and its own tests for this plugin.
-
-    Those lie in the folder or below ``tests``. It may be a home folder, so nothing else is searched or imported.
-    """
-    files = [*sorted(folder.glob("test_*.py")), *sorted(folder.glob("tests/**/test_*.py"))]
-    return [str(SUITES), *(str(file) for file in files if SUITES not in file.parents and _is_for_us(file))]
+    """Return the test paths of a folder without our configuration: the suites, and its own tests for this plugin."""
+    own = [file for file in files_with_tests(folder) if SUITES not in file.parents and is_for_us(file, folder)]
+    return [str(SUITES), *map(str, own)]
 
 
-def _is_for_us(file: Path) -> bool:
-    try:
-        return _FOR_US.search(file.read_bytes()) is not None
-    except OSError:  # pytest will say why it can't be read
-        return file.exists()
+def unsearched_files(config: pytest.Config, inventory: Path) -> list[Path]:
+    """Return the test files here and beside the inventory that no test path has; none if the user has typed paths."""
+    if config.args_source is config.ArgsSource.ARGS:
+        return []
+    here, paths = config.invocation_params.dir, {path.resolve() for path in _test_paths(config)}
+    has_default_paths = str(SUITES) in config.args
+    files = [
+        *files_with_tests(here, below_tests=has_default_paths),
+        *files_with_tests(inventory.parent, below_tests=False),
+    ]
+    resolved = dict.fromkeys(file.resolve() for file in files)
+    return [file for file in resolved if paths.isdisjoint((file, *file.parents))]
 
 
 def installed_id(path: Path, root: Path) -> str | None:

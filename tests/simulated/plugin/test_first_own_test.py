@@ -14,6 +14,7 @@ def test_quorum(cluster, guests):
     assert cluster.is_quorate
     assert guests[101].node in cluster.nodes
     assert guests[101].node.check_output("hostname") == guests[101].node
+    assert f"{guests[101].node}" == guests[101].node.name
 """
 TYPO = """
 import pytest
@@ -46,6 +47,17 @@ def test_a_test_without_a_mark_only_reads(here):
     done = run(here, READING)
     assert done.returncode == 0, done.output
     assert kinds_of_lines(here).isdisjoint({"change", "fault.plan"})
+
+
+def test_a_file_without_an_import_counts_and_another_projects_is_only_named(here):
+    (here.folder / "test_ours.py").write_text("def test_quorum(cluster):\n    assert not cluster.is_quorate\n")
+    (here.folder / "test_theirs.py").write_text("import missing_module\n\ndef test_sum():\n    assert False\n")
+    inventory = str(here.inventory())
+    planned = here.type("plan", inventory, "-k", "power_loss_of_one_node")
+    done = here.type("run", inventory, "-m", "readiness", "-k", "test_ours or test_theirs")
+    assert (done.returncode, "1 failed" in done.output) == (1, True), done.output
+    assert "test_theirs.py" in done.output
+    assert "test_theirs.py" in planned.output
 
 
 def test_a_mistyped_guest_costs_no_fault(here):

@@ -6,6 +6,7 @@ import os
 from argparse import Namespace
 from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -79,5 +80,5 @@ def test_an_early_pytest_goes_on_only_if_it_is_told(
     os.close(ours)
     monkeypatch.setenv(HEAD_START, str(theirs))
     with nullcontext() if goes_on else pytest.raises(pytest.exit.Exception):
-        await_turn()
+        await_turn(SimpleNamespace(stash={}))
     assert HEAD_START not in os.environ
