@@ -60,6 +60,10 @@ class Decision:
         """Whether the test may get as far as a fault."""
         return not self.refused and not self.skipped
 
+    def is_refused_only_by(self, gate: Gate) -> bool:
+        """Return whether nothing but the readiness checks is known to refuse the test."""
+        return bool(self.refused) and all(why in gate.shut or why in gate.narrow for why in self.refused)
+
     @property
     def verdict(self) -> str:
         """The test's verdict if all that isn't known goes well."""

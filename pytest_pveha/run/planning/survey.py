@@ -145,7 +145,7 @@ class PlanSurvey:
                     self._add_prerequisites(findings, observer)
                     gate = self._add_readiness(findings, observer)
                     self._add_tests(findings, observer, gate)
-                    self._add_offers(findings, observer)
+                    self._add_offers(findings, observer, gate)
             else:
                 findings.document = self._planner.document(self._asked, self._tests, findings.scene)
             findings.troubles += missing_papers
@@ -227,7 +227,7 @@ class PlanSurvey:
             findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)
             findings.kernel_change = kernel_change(observer.site, document, running_tests(tests, findings.decisions))
 
-    def _add_offers(self, findings: PlanFindings, observer: Observer) -> None:
+    def _add_offers(self, findings: PlanFindings, observer: Observer, gate: Gate) -> None:
         """Add what further permissions would achieve, and why some that were given have no effect."""
         for evacuation in self._staging.emptied:
             for sid, why in evacuation.not_restarted.items():
@@ -249,7 +249,10 @@ class PlanSurvey:
         findings.offers += offers.to_empty_nodes()
         findings.shortages += offers.shortages()
         if self._preset.ends_with_record and never_crashes(self._inventory.production):
-            restarts = offers.to_time_boots(running_tests(self._tests, findings.decisions))
+            # a yes lasts as long as the consent, so count on the restores that only wait for the cluster to be ready
+            waiting = {name for name, decision in findings.decisions.items() if decision.is_refused_only_by(gate)}
+            running_later = [test for test in self._tests if test.id in waiting]
+            restarts = offers.to_time_boots([*running_tests(self._tests, findings.decisions), *running_later])
             findings.offers += restarts.offers
             findings.withheld_restarts = restarts.withheld
 

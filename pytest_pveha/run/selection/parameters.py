@@ -107,6 +107,8 @@ def guests_in_turn(function: pytest.Function, given: Given, suits: Suits, system
     test, typed = without_target(function.nodeid), _typed(function, given)
 
     def is_allowed(sid: str) -> bool:
+        if given.request.asks_for_consent:  # the new consent will name every guest that isn't protected
+            return sid not in given.inventory.never_touch and suits(sid)
         return grants(given.inventory, target=sid) and suits(sid)
 
     if backup not in needs_of(function):

@@ -24,6 +24,22 @@ GUESTS = [
 ]
 
 
+def test_a_consent_that_names_only_nodes_leads_to_no_restarts() -> None:
+    inventory = small_site()
+    with lasting_site(inventory) as site:
+        asked = site.type("plan", SITE, "--preset", "acceptance", "--consent", limit=LIMIT)
+        consent = YAML(typ="safe").load(signed(asked.output))["consent"] | {"targets": list(inventory["nodes"])}
+        site.write_inventory(inventory | {"consent": consent})
+        again = site.type("plan", SITE, "--preset", "acceptance", "--consent", limit=LIMIT)
+        assert "--may-restart" not in asked.out + again.out
+
+
+def test_a_cluster_that_is_not_ready_leads_to_no_restarts() -> None:
+    with lasting_site(small_site(defects=["ring-link-dead"])) as site:
+        asked = site.type("plan", SITE, "--preset", "acceptance", "--consent", limit=LIMIT)
+        assert ("REJECTED" in asked.out, "--may-restart" in asked.out) == (True, False), asked.out
+
+
 def test_a_full_pair_without_backups_gets_its_record_from_the_printed_command() -> None:
     inventory = small_site(guests=GUESTS) | {"nodes": {"pve1": {}, "pve2": {}}, "quorum_device": {"host": "192.0.2.9"}}
     del inventory["backup"]
