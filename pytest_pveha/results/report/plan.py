@@ -122,6 +122,8 @@ class PlanPage:
     """The warnings that the plan's own estimate exceeds a limit of the inventory."""
     offers: Sequence[str] = ()
     """What further permissions would achieve and cost. No screen is too full for that."""
+    replaces_window: bool = False
+    """Whether a standing consent is proposed in place of one that still grants the plan."""
     proposes: bool = False
     """The consent doesn't suffice, and a new one follows. What the present one refuses is then left out."""
     next_step: str = ""
@@ -179,7 +181,7 @@ class PlanPage:
         if self.document.destructive_tests:
             yield from production_lines(self.document, self._running, self.risks, cut, width)
             yield ""
-        yield from _site(self.document, cut, with_window=not self.proposes)
+        yield from _site(self.document, cut, with_window=not (self.proposes or self.replaces_window))
         yield from self.document.update
         yield from self._faults_in_detail() if cut is Cut.NOTHING else self._faults(cut)
         yield from self._figures(cut)

@@ -359,6 +359,10 @@ class Preview:
         all_risks = list(risks)
         if self._is_narrowed:
             all_risks.append("This is only what is due now. A consent for an acceptance also grants its other tests.")
+        if self._proposes_consent and self._standing_window and findings.gaps is not None:
+            all_risks.append(
+                "This plan prices a whole acceptance. A job with --if-due runs only the tests that are due."
+            )
         if self._proposes_consent:
             hands_over = findings.hands_over or self._standing_window is not None
             all_risks += also_granted(
@@ -384,6 +388,7 @@ class Preview:
             short_window=self._short_window(document, proposed),
             notices=list(self._notices(document, consent_check)),
             remarks=[*guest_remarks(self._inventory, guests_before), *findings.remarks],
+            replaces_window=proposed is not None,
             proposes=self._proposes_consent and consent_check.lacks_consent,
         )
 
