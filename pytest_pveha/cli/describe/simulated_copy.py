@@ -148,8 +148,19 @@ def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
         guest["ha"] = False
     else:
         guest |= _ha_settings(source, resource)
+    if images := _images(source, sid, storages):
+        guest["settings"] = images
     disks = [disk.name for disk in source.disks_of(sid) if disk.name in storages]
     return {**guest, "storage": disks[0]} if disks else guest
+
+
+def _images(source: Source, sid: str, storages: set[str]) -> dict[str, str]:
+    """Return the guest's CD drives that hold an ISO image. One on a local storage keeps the guest on its node."""
+    images = {}
+    for drive in source.hardware[sid].drives if sid in source.hardware else ():
+        if drive.medium and drive.storage in storages and ":iso/" in drive.volume:
+            images[drive.key] = f"{drive.volume},media=cdrom"
+    return images
 
 
 def _ha_settings(source: Source, resource: Mapping[str, str]) -> dict[str, Any]:

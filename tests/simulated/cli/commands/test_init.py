@@ -61,7 +61,9 @@ objectives: {tiers: {gold: {rto: 6 min}}}
 simulator:
   version: "8.4.14"
   groups: {left: {nodes: {pve1: 2, pve2: 1}, restricted: true}}
-  guests: [{id: "vm:101", group: left}, {id: "vm:102", state: stopped}]
+  guests:
+    - {id: "vm:101", group: left}
+    - {id: "vm:102", state: stopped, settings: {ide2: "local:iso/debian.iso,media=cdrom"}}
 """
 OFFICE = """\
 site: {name: office}
@@ -288,6 +290,7 @@ def test_groups_and_redfish(tmp_path: Path) -> None:
     simulator = load(tmp_path / "eight.rehearsal.yml").model.simulator
     assert simulator is not None
     assert (simulator.version, list(simulator.groups)) == ("8.4.14", ["left"])
+    assert [guest.settings for guest in simulator.guests] == [{}, {"ide2": "local:iso/debian.iso,media=cdrom"}]
 
 
 @pytest.mark.slow
