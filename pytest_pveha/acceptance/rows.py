@@ -267,7 +267,7 @@ class Incident:
     restarts: Sequence[GuestRestart] = ()
     """Its HA guests that ran before."""
     late: Sequence[str] = ()
-    """Those that kept their RTO as far as we know, but started only after the time that the record gives them."""
+    """Those that kept their RTO as far as we know, but started too late for the time that the record gives them."""
 
     @property
     def is_unplanned(self) -> bool:

@@ -140,16 +140,19 @@ class GuestForecasts(FreshResults):
 
     @cached_property
     def outages(self) -> list[Incident]:
-        """The sealed outages, each with the guests that started later than their answers promise."""
+        """The sealed outages, each with the guests that started too late to be back as their answers promise."""
         return [replace(outage, late=self._late_in(outage)) for outage in self.incidents]
 
     def _late_in(self, outage: Incident) -> list[str]:
         late = []
         for guest in outage.restarts:
-            if outage.is_unplanned and guest.is_failover and guest.sid not in outage.rto_missed:
-                promised = self.answers[guest.sid].forecast.latest if guest.sid in self.answers else None
-                if promised is not None and guest.at_least > promised:
-                    late.append(guest.sid)
+            is_promised = outage.is_unplanned and guest.is_failover and guest.sid in self.answers
+            if not is_promised or guest.sid in outage.rto_missed:
+                continue
+            forecast = self.answers[guest.sid].forecast
+            shortest_boot = forecast.boot.low if forecast.boot else 0.0  # the logs show only its start
+            if forecast.latest is not None and guest.at_least + shortest_boot > forecast.latest:
+                late.append(guest.sid)
         return late
 
     def is_repaired_since(self, sid: str, run: SourceRun) -> bool:

@@ -25,7 +25,7 @@ __all__ = ["spared"]
 
 
 def analysis(lab: Lab, name: str, after: list[float | None], **loss: Any) -> None:
-    """Seal an outage of pve1, after which vm:101 started in time for its RTO. Its signed time is 225 s."""
+    """Seal an outage of pve1, after which vm:101 started in time for its RTO. It boots for 20 of its signed 225 s."""
     path = lab.incident(name, LATER) / INCIDENT
     content = json.loads(path.read_bytes())
     content["outages"][0] |= {
@@ -40,7 +40,8 @@ def analysis(lab: Lab, name: str, after: list[float | None], **loss: Any) -> Non
     ("after", "loss", "reopened"),
     [
         ([171, 182], {}, []),
-        ([220, 240], {}, []),
+        ([200, 240], {}, []),
+        ([220, 240], {}, ["vm:101"]),
         ([230, 240], {}, ["vm:101"]),
         ([230, None], {}, ["vm:101"]),
         ([230, 240], {"fenced": None}, []),
