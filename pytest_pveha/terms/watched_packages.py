@@ -45,7 +45,7 @@ PACKAGES: Final = frozenset((_OF_PROXMOX + _FURTHER + _OF_STORAGES_AND_BOOT).spl
 NICS, CEPH_DAEMONS = "NICs", "Ceph daemons"
 """Parts of a node's software: the names of its physical NICs, and the versions that its mons and OSDs run."""
 ALL_LINKS: Final = "network cards"
-"""What runs up to 0.7.0 stored instead of ``NICS``. It also has VNets, and bridges with free names."""
+"""The released key of ``NICS``, which programs may read. In runs up to 0.7.0 it also has VNets and some bridges."""
 NIC_NAME: Final = re.compile(r"(?:en[ospP]|ib[ops]?|eth|nic)\d+(?:[a-z]{1,2}\d+)*|enx[0-9a-f]{12}")
 """The names that the kernel, udev (systemd.net-naming-scheme(7)) and Proxmox's pinning give to a NIC."""
 
