@@ -16,7 +16,7 @@ from pytest_pveha.faults.safety.heal_fault import record_fired
 from pytest_pveha.faults.shell_fault import TYPE_PREFIX
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.journal import Line, of_kind
-from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
+from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, RunOpen, SnapshotLine, StageLine
 from pytest_pveha.logbook.later_heals import open_for_healing, read_with_heals
 from pytest_pveha.logbook.open_runs import OpenFault, OpenRuns, open_faults, waits_for_proof
 from pytest_pveha.logbook.operator_questions import OperatorInbox
@@ -34,6 +34,8 @@ from pytest_pveha.staging.moves.maintenance import keep_unproven_out
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import remove_test_guests, require_undone, restore_production
 from pytest_pveha.terms.finding import some
+
+_FINISH_UPDATE = " To finish the update instead, run `pveha update --continue` with its command."
 
 
 def heal(
@@ -219,7 +221,10 @@ def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, acc
     for left in remove_test_guests(changes):
         observer.tell(left, "")
     keep_unproven_out(changes)
-    require_undone(changes)
+    if changes and not unhealed and all(line.down_since is None for line in changes.lines):
+        compare_restarted(observer)  # the heal will fail, but no guest is down and waits for people
+    is_update = any(of_kind(lines, NodeUpdate)) and not (unhealed or changes.of(Unproven))
+    require_undone(changes, more_advice=_FINISH_UPDATE if is_update else "")
 
 
 def _failure(errors: list[Exception], observer: Observer, lines: list[Line]) -> HealFailed:

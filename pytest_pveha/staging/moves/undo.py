@@ -170,7 +170,7 @@ def remove_test_guests(changes: OpenChanges) -> list[str]:
     return []
 
 
-def require_undone(changes: OpenChanges, *, but_test_guests: bool = False) -> None:
+def require_undone(changes: OpenChanges, *, but_test_guests: bool = False, more_advice: str = "") -> None:
     """Raise HealFailed if a change is open. The message lists each with the command that ends it."""
     now = changes.observer.site.clock.now().utc / SECOND
     left = [line for line in changes.lines if not (but_test_guests and line.type == Created.__name__)]
@@ -179,7 +179,7 @@ def require_undone(changes: OpenChanges, *, but_test_guests: bool = False) -> No
         remedies = " ".join(f"{line.told(now)}. {line.by_hand}." for line in left)
         raise HealFailed(
             f"the site is DIRTY: {remedies} Then type `pveha heal`. "
-            "If the guests should stay where they are, type `pveha heal --accept`."
+            f"If the guests should stay where they are, type `pveha heal --accept`.{more_advice}"
         )
 
 
