@@ -34,7 +34,7 @@ help:
 	@echo "make test      lint, types, and the quick tests (TESTERS=$(TESTERS) at the same time)"
 	@echo "make proof     kept seeds, histories, planted defects and killed runs, then new seeds, for MINUTES=$(MINUTES); SEED=N plays one"
 	@echo "               seed, HISTORY=N one history, and TESTS=PATH one file or folder"
-	@echo "make test-seeds  only the kept seeds and histories of the proof, each of which has found a bug"
+	@echo "make test-seeds  only the kept seeds, histories and interruptions, each of which has found a bug"
 	@echo "make test-all  everything: before a release, as root (a night)"
 	@echo "make test-safeguards  remove each safeguard in turn, and show that make test notices it (a few minutes)"
 	@echo "make test-slow  whole runs and plans on simulated sites, and the other slow tests (half an hour)"
@@ -94,6 +94,7 @@ test-slow: test-programs $(VENV)/dev.stamp
 
 test-seeds: test-programs $(VENV)/dev.stamp
 	$(PYTEST) tests/proof/generated/test_cases.py::test_case tests/proof/generated/histories/test_histories.py::test_history $(SIDE_BY_SIDE) -m proof
+	$(PYTEST) tests/proof/crash/test_interruptions.py::test_kept_interruption -m proof
 
 test-corpus: $(VENV)/dev.stamp
 	$(PYTEST) tests/corpus $(SIDE_BY_SIDE)
