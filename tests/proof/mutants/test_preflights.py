@@ -476,7 +476,10 @@ MOVES, UNDOS = (
     "tests/simulated/staging/moves/test_undo_of_changes.py",
 )
 CLOSED = "tests/simulated/faults/test_closed_network.py"
+BESIDE = "tests/unit/acceptance/test_beside_other_runs.py"
 ELSEWHERE = {
+    "present.py:look_between_runs": f"{BESIDE}::test_no_record_is_written_during_a_run",
+    "present.py:_refuse_beside_another_run": f"{BESIDE}::test_only_a_living_run_of_another_process_holds_the_cluster",
     "closed_network.py:closed_network": f"{CLOSED}::test_there_is_no_closed_network_without_a_guest_for_the_consent",
     "closed_network.py:preflight": f"{CLOSED}::test_a_link_with_our_name_is_never_adopted",
     "copies.py: has locked the backup": f"{CLOSED}::test_a_backup_that_a_sync_has_locked_isnt_called_broken",

@@ -34,6 +34,7 @@ ALIKE = RecordNeeds(stands_for={"pve3": frozenset(NODES)})
 def test_only_a_consent_that_names_it_lets_an_update_renew_the_record(tmp_path, purpose, options, has_record, renews):
     if has_record:
         (tmp_path / "shop/acceptance/20260102T080000Z").mkdir(parents=True)
+        (tmp_path / "shop/acceptance/20260102T080000Z/MANIFEST").touch()
     inventory = SimpleNamespace(name="shop", model=SimpleNamespace(consent=SimpleNamespace(purpose=purpose)))
     assert _renews_record(parsed(["update", "site.yml", f"--reports={tmp_path}", *options]), inventory) == renews
 
