@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from pytest_pveha.acceptance.completeness import criteria
 from pytest_pveha.acceptance.model import Status
-from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.judge.stored_come_back import MeasuredFailovers
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
@@ -31,7 +29,7 @@ def owners_answer(status: Status) -> Answer | None:
             forecasts=forecasts,
             rtos=site.rtos,
             failovers=_slowest_failovers(site),
-            failed_tests=[read_test(result.stored) for result in site.fresh if result.outcome.is_failure],
+            failed_tests=[read_test(result.test.to_json()) for result in site.fresh if result.outcome.is_failure],
             names=GuestNames(names, test_guests),
             on_test_guests=any(result.on_test_guests for result in site.fresh),
         )
@@ -40,8 +38,8 @@ def owners_answer(status: Status) -> Answer | None:
 
 def _slowest_failovers(site: Evidence) -> dict[str, Timed]:
     """Return by the lost node's role the slowest failover: of the newest forecasts, or of any run that still counts."""
-    newest_come_back: Json = next((run.verdict["come_back"] for run in reversed(site.runs) if run.forecasts), {})
-    slowest = dict(MeasuredFailovers.from_json(newest_come_back).failovers)
+    newest = next((run.verdict.come_back for run in reversed(site.runs) if run.forecasts), None)
+    slowest = dict(newest.failovers) if newest else {}
     counted = dict.fromkeys(result.run for result in site.passes)
     for run in counted:
         for role, timed in run.entry.times.failovers.items():

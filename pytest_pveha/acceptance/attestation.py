@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_pveha.acceptance.boots import timed_in
-from pytest_pveha.acceptance.changes import Versions
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Requirement, Status
 from pytest_pveha.acceptance.sealed_runs import SourceRun
@@ -104,7 +103,7 @@ def _has_cut(run: SourceRun, node: str) -> bool:
 def _was_timed_before_an_update(site: Evidence, sid: str) -> bool:
     """A boot's time outlasts an update, but a guest's own system may not boot on a new QEMU, firmware or LXC."""
     run = timed_in(site, sid)
-    return run is not None and bool(site.versions.updates_since(Versions.of(run.opened), Proofs.FAILOVER))
+    return run is not None and bool(site.versions.updates_since(run.versions, Proofs.FAILOVER))
 
 
 def _seen_less(status: Status, proven_guests: Sequence[Requirement]) -> Iterator[str]:

@@ -96,11 +96,6 @@ class Versions:
     pve: Mapping[str, Any] = field(default_factory=dict)
     software: Mapping[str, Any] = field(default_factory=dict)
 
-    @classmethod
-    def of(cls, opened: Mapping[str, Any]) -> Versions:
-        """Return the versions in a journal's first line."""
-        return cls(mapping(opened.get("pve")), mapping(opened.get("software")))
-
     def updated_by(self, newer: Versions, nodes: Collection[str]) -> Versions:
         """Return a copy with the newer versions of these nodes, as far as those are known."""
         pve, software = _known(newer.pve, nodes), _known(newer.software, nodes)

@@ -14,7 +14,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json, tier_of_test_guest
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.judge.stored_tests import Claim
-from pytest_pveha.judge.stored_verdict import ChangedLevel, Verdict
+from pytest_pveha.judge.stored_verdict import ChangedLevel
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.found_guests import WITHOUT_HA, found_from_json
@@ -140,7 +140,7 @@ def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Lowered
     for run in (*runs, None):  # None stands for the present inventory
         levels = ChangedLevel.each(inventory.levels.to_json())
         if run:
-            levels = Verdict.from_json(run.verdict).levels_of_site
+            levels = run.verdict.levels_of_site
         # the codes that this run's inventory raised to failures
         failing = {row.code for row in levels if row.level == "fail"}
         lowered_now = dict.fromkeys(ever_raised - failing, "An earlier inventory had raised it to a failure.")

@@ -13,6 +13,7 @@ from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.inventory.objectives import tier_of_test_guest
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import extended_by_heal
 from pytest_pveha.logbook.journal import Line, read
@@ -47,7 +48,7 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
     A run of other rules stays as it is, because today's judge might change more than that.
     """
     has_limits = run.objectives.keys() >= {"tiers", "scenarios", "guests"}
-    if run.opened.get("rules") != RULES or not has_limits or run.objectives == objectives:
+    if run.opened.rules != RULES or not has_limits or run.objectives == objectives:
         return run
     limits, rtos = _met_limits(run, objectives), _raised_rtos(run, objectives)
     late = [forecast for forecast in run.forecasts.values() if forecast.in_time in (InTime.NO, InTime.MAYBE)]
@@ -58,8 +59,10 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
     sealed = extended.sealed if extended else read(run.path / "journal.jsonl")
     lines = [_corrected(line, limits, rtos) for line in sealed]
     verdict = json.loads(dump(judge(lines)))
-    summary = replace(entry(run.folder, lines, verdict), past=run.entry.past, appended=run.entry.appended)
-    return replace(run, entry=summary, verdict=verdict, as_sealed=run)
+    summary = replace(
+        entry(run.folder, lines, Verdict.from_json(verdict)), past=run.entry.past, appended=run.entry.appended
+    )
+    return replace(run, entry=summary, stored=verdict, as_sealed=run)
 
 
 def _met_limits(run: SourceRun, objectives: Json) -> _Limits:
@@ -77,7 +80,7 @@ def _met_limits(run: SourceRun, objectives: Json) -> _Limits:
                 continue
             limit = _present_limit(run, objectives, claim, scenario)
             if limit is not None and limit != claim.objective and not claim.may_miss(limit):
-                limits[result.stored["id"], claim.measure, claim.subject, claim.objective] = limit
+                limits[result.test.id, claim.measure, claim.subject, claim.objective] = limit
     return limits
 
 

@@ -90,9 +90,9 @@ def outage_row(outage: Mapping[str, Any], folder: str, runs: Sequence[SourceRun]
 
 def _caused(run: SourceRun, outage: Mapping[str, Any]) -> bool:
     """Return whether the outage began during a run that injected faults."""
-    if not run.entry.targets:
+    if not run.entry.targets or run.verdict.started is None:
         return False
-    return _moment(run.verdict, "started") <= _moment(outage) <= _moment(run.verdict, "finished")
+    return datetime.fromisoformat(run.verdict.started) <= _moment(outage) <= run.finished
 
 
 def adds_to(known: Sequence[Incident], outage: Incident) -> bool:
@@ -114,8 +114,8 @@ def _same(first: Incident, second: Incident) -> bool:
     return not set(first.nodes).isdisjoint(second.nodes) or first.headline == second.headline
 
 
-def _moment(row: Mapping[str, Any], key: str = "at") -> datetime:
-    return datetime.fromisoformat(row[key])
+def _moment(outage: Mapping[str, Any]) -> datetime:
+    return datetime.fromisoformat(outage["at"])
 
 
 @dataclass(frozen=True, slots=True)

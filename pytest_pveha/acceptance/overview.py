@@ -134,7 +134,7 @@ def _end_of(day: date) -> datetime:
 
 def _in_short(run: SourceRun, *, with_page_one: bool = False) -> RunSummary:
     """Return a run's verdict and key figures. ``with_page_one`` adds its report's first sentence and scope."""
-    stored, verdict = StoredRun.read(run.verdict, environment_of(run.path, ())), run.entry.past.verdict
+    stored, verdict = StoredRun.read(run.stored, environment_of(run.path, ())), run.entry.past.verdict
     compared = since(stored.environment.comparison, verdict)
     worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""
     short = RunSummary(run.id, run.folder, run.began.isoformat(), verdict, figures(stored.verdict), worse)

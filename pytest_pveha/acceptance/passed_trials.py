@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from pytest_pveha.acceptance.changes import Versions
 from pytest_pveha.acceptance.proving_runs import BACKUP_TRIAL
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -41,7 +40,7 @@ def _counts(site: Evidence, step: Result) -> bool:
     if not step.is_step or not step.id.endswith("_trial[all]") or site.expires_soon(step.run):
         return False
     attempts = [result for result in site.fresh if without_target(result.id) == without_target(step.id)]
-    is_updated = bool(site.versions.updates_since(Versions.of(step.run.opened)))
+    is_updated = bool(site.versions.updates_since(step.run.versions))
     return all(attempt.is_accepted for attempt in attempts) and not is_updated
 
 

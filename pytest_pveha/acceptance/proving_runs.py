@@ -303,8 +303,9 @@ def _repetition_of_fault(site: Evidence, result: Result) -> ProvingRun:
     if is_in_preset and target in ("", "other-1"):  # the quick preset has only these targets
         return same_fault
     # a smaller scope might not have this target
-    needs_scope = run.scope in ("all", "one-per-room") and not same_fault.node and target not in run.production
-    return replace(same_fault, test=without_file(result.id), scope=run.scope if needs_scope else "")
+    scope = run.verdict.scope
+    needs_scope = scope in ("all", "one-per-room") and not same_fault.node and target not in run.production
+    return replace(same_fault, test=without_file(result.id), scope=scope if needs_scope else "")
 
 
 def _node_to_repeat(site: Evidence, result: Result) -> str:
@@ -319,7 +320,7 @@ def _production_to_repeat(site: Evidence, result: Result) -> str:
     """Return the ``--production`` that hits the harmed guests again, if the inventory spares them; empty otherwise."""
     has_harmed_production = result.harmed and result.targets and not result.run.spared
     if has_harmed_production and site.inventory.model.production == "spare":
-        return result.run.mode or "all"
+        return result.run.verdict.production.mode or "all"
     return ""
 
 

@@ -22,9 +22,9 @@ from pytest_pveha.judge.classic import CLASSICS, RESTORE, ClassicOutcome
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim
-from pytest_pveha.logbook.kinds import RecordedConsent
 from pytest_pveha.results.report.results import caveat, reservations
-from pytest_pveha.results.report.values import ClassicTest, Outcome, read_test
+from pytest_pveha.results.report.values import ClassicTest, Outcome
+from pytest_pveha.results.report.words import clean
 from pytest_pveha.terms.completeness import Kind, State
 
 
@@ -178,10 +178,9 @@ def _tickets(runs: list[SourceRun]) -> list[str]:
 
 
 def _consent(run: SourceRun) -> rows.ConsentRow:
-    stored = run.opened.get("consent")
-    consent = RecordedConsent.from_json(stored or {})
-    if not consent.granted_by:
-        return rows.ConsentRow(recorded=stored is not None, ticket=run.environment.get("ticket"), **stamp(run))
+    consent = run.opened.consent
+    if consent is None or not consent.granted_by:
+        return rows.ConsentRow(recorded=consent is not None, ticket=run.environment.get("ticket"), **stamp(run))
     return rows.ConsentRow(
         recorded=True,
         granted_by=consent.granted_by,
@@ -209,7 +208,7 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
     row = vars(replace(ClassicTest.of(judged), verdict=result.outcome, shown=shown, note=note))
     if source is None:
         return rows.ClassicRow(**row, test_guests=False, checked="")
-    checked = " ".join(source.content_checks[:1])
+    checked = " ".join(source.test.content_checks[:1])
     shown_row = rows.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
     return _with_backups(status.evidence, shown_row, result) if RESTORE in judged.classic.tests else shown_row
 
@@ -235,9 +234,9 @@ def _with_worst_figure(result: ClassicResult, requirement: Requirement) -> tuple
         return None
     source = worst.result
     # ``taken`` is the classic test as the judge sees it; put that proof first
-    judged = replace(result.taken, tests=(source.stored, *result.taken.tests), claim=worst.figure.stored)
+    judged = replace(result.taken, tests=(source.test, *result.taken.tests), claim=worst.figure)
     if judged.worst is not judged.claim:  # a related test took longer, so the row names that one's run
-        source = next((other for other in result.sources if judged.worst in other.stored["claims"]), source)
+        source = next((other for other in result.sources if judged.worst in other.claims), source)
     return judged, source
 
 
@@ -259,20 +258,19 @@ def _come_back(status: Status) -> rows.Forecasts | None:
             guests.append(replace(withdrawn, stale=unproven[sid].why))
         else:
             guests.append(replace(forecast, since=answer.since.id))
-    return rows.Forecasts(run.verdict["come_back"]["failovers"], guests, **stamp(run))
+    return rows.Forecasts(run.stored["come_back"]["failovers"], guests, **stamp(run))
 
 
 def _row(site: Evidence, result: Result) -> rows.ResultRow:
     """Return a test's row in acceptance.json. One that met a dirty site before its fault is only inconclusive."""
-    test = read_test(result.stored)
     return rows.ResultRow(
         id=result.id,
-        verdict=Outcome.INCONCLUSIVE if result.stored.get("without_fault") else result.outcome,
+        verdict=Outcome.INCONCLUSIVE if result.test.without_fault else result.outcome,
         reason=result.reason,
         code=result.cause.code if result.cause else "",
         findings=[finding for finding in result.findings if finding.counts],
-        caveat=caveat(test),
-        reservations=reservations(test),
+        caveat=clean(caveat(result.test)),
+        reservations=clean(reservations(result.test)),
         targets=sorted(result.targets),
         test_guests=result.on_test_guests,
         stale=site.stale.get(result, ""),
@@ -298,7 +296,7 @@ def _of_verdicts(key: str, runs: list[SourceRun]) -> list[Json]:
     """Return the rows that the runs' verdicts have under that key, each with its run."""
     all_rows: list[Json] = []
     for run in runs:
-        all_rows += [{**row, **stamp(run)} for row in run.verdict.get(key, ())]
+        all_rows += [{**row, **stamp(run)} for row in run.stored.get(key, ())]
     return all_rows
 
 
@@ -318,8 +316,8 @@ def _run(run: SourceRun) -> rows.RunRow:
         folder=run.folder,
         verdict=run.entry.past.verdict,
         watched=run.watched,
-        pveha=run.opened.get("pveha"),
-        build=run.opened.get("build"),
+        pveha=run.opened.pveha,
+        build=run.opened.build,
         manifest_sha256=run.manifest_sha256,
         lines_after_seal=run.entry.appended,
         key=run.key,

@@ -167,11 +167,11 @@ def _qualifiers(site: Evidence, *, has_gaps: bool, is_complete: bool) -> list[st
     qualifiers = []
     if has_gaps and not is_complete:
         qualifiers.append("partial")
-    if not has_gaps and any(result.targets and result.run.scope == "covering" for result in site.fresh):
+    if not has_gaps and any(result.targets and result.run.verdict.scope == "covering" for result in site.fresh):
         qualifiers.append("covering")
     if site.inventory.simulated:
         qualifiers.append("simulated")
-    if not all(result.run.had_proxmox for result in site.fresh):
+    if not all(result.run.opened.proxmox for result in site.fresh):
         qualifiers.append("without Proxmox")
     return qualifiers
 

@@ -11,19 +11,19 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.changes import SiteState
-from pytest_pveha.acceptance.stored import Json, ListedTest, Setting, same_id, settings_of
+from pytest_pveha.acceptance.changes import SiteState, Versions
+from pytest_pveha.acceptance.stored import FoundSite, Json, ListedTest, Setting, same_id, settings_of
 from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
 from pytest_pveha.judge.endings import DIRTY, ERROR
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
-from pytest_pveha.judge.records import dicts, mapping, strings, text
 from pytest_pveha.judge.stand_ins import is_own
-from pytest_pveha.judge.stored_tests import Claim
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.tested_nodes import NO_TURN
-from pytest_pveha.logbook.kinds import GateCheck, RecoveryTimes, TakeoverTurn
+from pytest_pveha.logbook.kinds import RecoveryTimes, RunOpen, TakeoverTurn
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.present_site import CheckAnswer
 from pytest_pveha.results.report.values import Forecast, Outcome, forecasts_of
@@ -32,7 +32,7 @@ from pytest_pveha.terms.left_out import NOT_DUE, OTHER_NODE, OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, target_of, without_target
 from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
-from pytest_pveha.terms.updates import FINISHED, WATCH
+from pytest_pveha.terms.updates import FINISHED
 from pytest_pveha.terms.verdicts import END
 
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
@@ -40,13 +40,14 @@ _STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
 
 @dataclass(frozen=True, eq=False)
 class SourceRun:
-    """A sealed and verified run. Its properties parse the stored JSON once, and read no file."""
+    """A sealed and verified run. Its properties read no file."""
 
     path: Path
     entry: HistoryEntry
-    verdict: Json
-    opened: Json
-    """The journal's first line, with the site's snapshot. After ``pveha update``, with the new versions."""
+    stored: Json
+    """Its verdict.json as it was written. A record copies rows from it, and the rules read ``verdict``."""
+    opened: RunOpen
+    found: FoundSite
     as_sealed: SourceRun | None = None
     """The same run with its sealed verdict, if this one was judged by corrected limits."""
     is_healed: bool = False
@@ -57,6 +58,11 @@ class SourceRun:
     """The fingerprint of the key that signed it."""
     environment: Json = field(default_factory=dict)
     """Its environment.json."""
+
+    @cached_property
+    def verdict(self) -> Verdict:
+        """Its verdict, which may be of any version. A part that is missing or damaged proves nothing."""
+        return Verdict.from_json(self.stored)
 
     @property
     def id(self) -> str:
@@ -76,78 +82,62 @@ class SourceRun:
     @cached_property
     def finished(self) -> datetime:
         """When the run ended, by the clock that the site's tasks and logs follow."""
-        return datetime.fromisoformat(self.verdict.get("finished") or self.entry.past.at)
+        return datetime.fromisoformat(self.verdict.finished or self.entry.past.at)
 
     @property
     def outcome(self) -> Outcome:
         """The run's verdict; dirty if it was accepted although it left a difference that no result reports."""
         outcome = Outcome.of(self.entry.past.verdict)
-        if outcome is Outcome.ACCEPTED and self.entry.targets and mapping(self.verdict.get("left")).get("differences"):
+        if outcome is Outcome.ACCEPTED and self.entry.targets and self.verdict.left.differences:
             # Earlier versions accepted a run without a word about a difference that appeared after its last test.
             return outcome if any(result.id == END for result in self.results) else Outcome.DIRTY
         return outcome
 
     @property
-    def scope(self) -> str:
-        return text(self.verdict.get("scope"))
-
-    @property
     def watched(self) -> bool:
-        return self.scope == WATCH
+        return self.verdict.is_watched
 
     @property
     def lacks_new_versions(self) -> bool:
         """Whether it watched an update, or was killed in one. Then it has only the versions from before."""
         is_killed_update = bool(self.updated_nodes) and "sealed_by" in self.environment
-        return self.watched or (is_killed_update and not self.verdict.get("updated_software"))
-
-    @property
-    def mode(self) -> str:
-        """How it treated production; empty if it had no test guests."""
-        return text(mapping(self.verdict.get("production")).get("mode"))
+        return self.watched or (is_killed_update and self.verdict.updated_software is None)
 
     @property
     def spared(self) -> bool:
         """Whether test guests were measured instead of production."""
-        return never_crashes(self.mode)
+        return never_crashes(self.verdict.production.mode)
 
-    @property
-    def version(self) -> str:
-        """The version of pytest-pveha that made it."""
-        return text(self.opened.get("pveha"))
-
-    @property
-    def had_proxmox(self) -> bool:
-        return self.opened.get("proxmox") is not False
+    @cached_property
+    def versions(self) -> Versions:
+        """What the nodes ran when it began; after ``pveha update``, when it ended."""
+        read = self.verdict.updated_software or self.opened
+        return Versions(read.pve or {}, read.software or {})
 
     # --- the site as the run found it
 
-    def _found(self, key: str) -> Json:
-        """Return a part of the site's snapshot."""
-        return mapping(mapping(self.opened.get("site")).get(key))
-
     @cached_property
     def nodes(self) -> frozenset[str]:
-        return frozenset(self._found("nodes"))
+        return frozenset(self.found.nodes)
 
     @cached_property
     def test_guests(self) -> frozenset[str]:
-        return frozenset(strings(mapping(self.verdict.get("production")).get("test_guests")))
+        return frozenset(self.verdict.production.test_guests)
 
     @cached_property
     def production(self) -> frozenset[str]:
         """The site's own guests."""
-        return frozenset(self._found("guests")) - self.test_guests
+        return frozenset(self.found.guests) - self.test_guests
 
     def node_of(self, sid: str) -> str:
         """Return the node on which the run found that guest; empty if it didn't."""
-        return text(self._found("guests").get(sid)).partition("@")[2]
+        return self.found.guests.get(sid, "").partition("@")[2]
 
     @cached_property
     def state(self) -> SiteState:
         ours = {f"HA resource {guest}" for guest in self.test_guests}
-        settings = {name: value for name, value in self._found("settings").items() if name not in ours}
-        return SiteState(self._found("configuration"), settings)
+        settings = {name: value for name, value in self.found.settings.items() if name not in ours}
+        return SiteState(self.found.configuration, settings)
 
     @cached_property
     def settings(self) -> dict[Setting, str]:
@@ -155,42 +145,37 @@ class SourceRun:
 
     @property
     def objectives(self) -> Json:
-        return mapping(self.opened.get("objectives"))
+        return self.opened.objectives
 
     @cached_property
     def checks(self) -> tuple[CheckAnswer, ...]:
         """The readiness checks before its first fault; none if it only read."""
-        rows = dicts(mapping(self.verdict.get("gate")).get("checks"))
-        return tuple(CheckAnswer.of(GateCheck.from_json(row)) for row in rows)
+        return tuple(map(CheckAnswer.of, self.verdict.gate.checks))
 
     # --- its selection
 
-    def _listed(self, *keys: str) -> list[ListedTest]:
-        tests: list[ListedTest] = []
-        for key in keys:
-            tests += map(ListedTest.from_json, dicts(self.opened.get(key)))
-        return tests
-
     @cached_property
     def selected(self) -> frozenset[str]:
-        return frozenset(test.id for test in self._listed("selected"))
+        return frozenset(same_id(test.id) for test in self.opened.selected)
 
     @cached_property
     def not_selected(self) -> list[ListedTest]:
-        return self._listed("not_selected")
+        return list(map(ListedTest.of, self.opened.not_selected))
 
     @cached_property
     def not_asked(self) -> list[ListedTest]:
         """The tests whose absence makes no run partial."""
-        return self._listed("not_asked")
+        return list(map(ListedTest.of, self.opened.not_asked))
 
     @cached_property
     def not_applicable(self) -> list[ListedTest]:
-        return self._listed("not_applicable")
+        return list(map(ListedTest.of, self.opened.not_applicable))
 
     @cached_property
     def applicable(self) -> list[ListedTest]:
-        return [*self._listed("selected"), *self.not_selected, *self.not_asked, *self._listed("waived", "unprovable")]
+        selected = map(ListedTest.of, self.opened.selected)
+        excused = map(ListedTest.of, (*self.opened.waived, *(self.opened.unprovable or ())))
+        return [*selected, *self.not_selected, *self.not_asked, *excused]
 
     @cached_property
     def titles(self) -> dict[str, str]:
@@ -220,11 +205,11 @@ class SourceRun:
 
     @cached_property
     def results(self) -> list[Result]:
-        return [Result.from_json(self, test) for test in dicts(self.verdict.get("tests"))]
+        return [Result.of(self, test) for test in self.verdict.tests]
 
     @cached_property
     def forecasts(self) -> dict[str, Forecast]:
-        return {forecast.sid: forecast for forecast in forecasts_of(self.verdict)}
+        return {forecast.sid: forecast for forecast in forecasts_of(self.stored)}
 
     @cached_property
     def obstacles(self) -> dict[str, Finding]:
@@ -233,23 +218,18 @@ class SourceRun:
         for result in self.results:
             if result.has_found(NOT_SHUT_DOWN):
                 found += [why for why in result.findings if why.code == NOT_SHUT_DOWN.name]
-        for row in dicts(self.verdict.get("not_proven")):
-            if row.get("id") == NO_TURN:
-                found.append(Finding.from_json(mapping(row.get("finding"))))
+        found += [row.finding for row in self.verdict.not_proven if row.id == NO_TURN and row.finding]
         return {why.subject: why for why in found}
 
     @property
     def provable(self) -> set[tuple[str, str]]:
         """Each fault of its coverage map with each target."""
-        return {(cell["fault"], cell["subject"]) for cell in dicts(mapping(self.verdict.get("coverage")).get("cells"))}
-
-    @property
-    def has_compared_site(self) -> bool:
-        return bool(mapping(self.verdict.get("left")).get("compared"))
+        return {(cell.fault, cell.subject) for cell in self.verdict.coverage.cells}
 
     @property
     def has_seen_an_alert(self) -> bool:
-        return any(fault["verdict"] == "accepted" for fault in dicts(mapping(self.verdict.get("alerts")).get("faults")))
+        alerts = self.verdict.alerts
+        return alerts is not None and any(fault.verdict == Outcome.ACCEPTED for fault in alerts.faults)
 
     def loss_of(self, node: str) -> Outcome:
         """Return the verdict about that node's sudden loss.
@@ -289,7 +269,7 @@ class SourceRun:
     @cached_property
     def updated_nodes(self) -> dict[str, bool]:
         """Node → whether its update was done when the run ended; empty unless the run steered an update."""
-        return {text(row.get("node")): row.get("state") in FINISHED for row in dicts(self.verdict.get("updated_nodes"))}
+        return {row.node: row.state in FINISHED for row in self.verdict.updated_nodes}
 
 
 @dataclass(frozen=True, eq=False)
@@ -299,22 +279,21 @@ class Result:
     run: SourceRun
     id: str
     outcome: Outcome
-    stored: Json
-    """Its object in verdict.json."""
+    test: JudgedTest
+    """As its run's verdict has it, with the id that it had there."""
 
     @classmethod
-    def from_json(cls, run: SourceRun, test: Json) -> Result:
-        defaults = {"title": "", "reason": "", "findings": [], "claims": []}
-        return cls(run, same_id(test["id"]), Outcome.of(test["verdict"]), {**defaults, **test})
+    def of(cls, run: SourceRun, test: JudgedTest) -> Result:
+        return cls(run, same_id(test.id), Outcome.of(test.verdict), test)
 
     @classmethod
     def implied(cls, run: SourceRun, test: str, outcome: Outcome, reason: str = "") -> Result:
         """Return a result that verdict.json doesn't list."""
-        return cls.from_json(run, {"id": test, "verdict": outcome.value, "reason": reason})
+        return cls.of(run, JudgedTest(test, verdict=outcome.value, reason=reason))
 
     @property
     def title(self) -> str:
-        return str(self.stored["title"])
+        return self.test.title
 
     @property
     def is_accepted(self) -> bool:
@@ -334,44 +313,39 @@ class Result:
         return bool(causes) and all(map(_is_mistake_in_code, causes))
 
     @property
-    def content_checks(self) -> list[str]:
-        """Sentences about what it checked in a restored copy."""
-        return strings(self.stored.get("content_checks"))
-
-    @property
     def is_step(self) -> bool:
         """Whether it is a trial or a move, such as ``return[pve1]``."""
         return "::" not in self.id and self.id.endswith("]")
 
     @property
     def had_its_turn(self) -> bool:
-        return self.stored["id"] in self.run.entry.tried
+        return self.test.id in self.run.entry.tried
 
-    @cached_property
-    def findings(self) -> tuple[Finding, ...]:
-        return tuple(map(Finding.from_json, self.stored["findings"]))
+    @property
+    def findings(self) -> Sequence[Finding]:
+        return self.test.findings
 
     def has_found(self, code: Code) -> bool:
-        return any(finding["code"] == code.name for finding in self.stored["findings"])
+        return any(finding.code == code.name for finding in self.findings)
 
-    @cached_property
-    def takeovers(self) -> tuple[TakeoverTurn, ...]:
+    @property
+    def takeovers(self) -> Sequence[TakeoverTurn]:
         """The guests' turns, if it is a standby's drill that came to its end."""
-        return tuple(map(TakeoverTurn.from_json, self.stored.get("takeovers", ())))
+        return self.test.takeovers
 
-    @cached_property
-    def claims(self) -> tuple[Claim, ...]:
-        return tuple(map(Claim.from_json, self.stored["claims"]))
+    @property
+    def claims(self) -> Sequence[Claim]:
+        return self.test.claims
 
     @property
     def cause(self) -> Finding | None:
         """The finding that gives it its verdict."""
-        return next((finding for finding in self.findings if finding.counts and finding.verdict == self.outcome), None)
+        return self.test.cause
 
     @property
     def explanation(self) -> str:
         """The judge's sentence, with all causes and their details."""
-        return str(self.stored["reason"])
+        return self.test.reason
 
     @property
     def reason(self) -> str:
@@ -382,16 +356,16 @@ class Result:
 
     @cached_property
     def caveats(self) -> tuple[Caveat, ...]:
-        return caveats_of(self.stored)
+        return caveats_of(self.test)
 
     @cached_property
     def targets(self) -> frozenset[str]:
         """The nodes and guests that its faults hit."""
-        return frozenset(self.run.entry.targets.get(self.stored["id"], ()))
+        return frozenset(self.run.entry.targets.get(self.test.id, ()))
 
     @cached_property
     def _proven_cells(self) -> list[Cell]:
-        test, proofs = without_target(self.stored["id"]), self.run.entry.proofs
+        test, proofs = without_target(self.test.id), self.run.entry.proofs
         return [proof.cell for proof in proofs if proof.test == test and proof.cell.subject in self.targets]
 
     @cached_property
@@ -410,7 +384,7 @@ class Result:
     @property
     def is_stand_in(self) -> bool:
         """Whether it is a site's own test that measured something else than an application's recovery."""
-        return bool(self.stored.get("stand_in") or self.stored.get("notes"))
+        return bool(self.test.stand_in or self.test.notes)
 
     @property
     def on_test_guests(self) -> bool:
@@ -423,7 +397,7 @@ class Result:
         A step keeps its other findings. A test is rejected if it had injected its fault, and inconclusive otherwise.
         A built-in test changes nothing before its fault, so without one it merely hasn't run.
         """
-        if self.stored.get("without_fault") and not is_own(self.id):
+        if self.test.without_fault and not is_own(self.id):
             return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, "the site needed a repair before its fault")
         findings = [finding for finding in self.findings if finding.verdict != Outcome.DIRTY]
         # a test, and not a step such as ``return[pve1]``
@@ -437,12 +411,9 @@ class Result:
         if not any(finding.counts for finding in findings):
             return None
         verdict = verdict_on(self.id, self.title, findings)
-        restated = {
-            "verdict": verdict.verdict,
-            "reason": verdict.reason,
-            "findings": list(map(Finding.to_json, findings)),
-        }
-        return Result.from_json(self.run, {**self.stored, **restated})
+        return Result.of(
+            self.run, replace(self.test, verdict=verdict.verdict, reason=verdict.reason, findings=findings)
+        )
 
     def timed(self, *outcomes: Outcome) -> set[str]:
         """Return the guests whose downtime has one of these verdicts."""

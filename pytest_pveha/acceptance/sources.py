@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
+from pytest_pveha.acceptance.stored import FoundSite
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.records import dicts, mapping, text
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, digest, extended_by_heal, is_plain_file
 from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.kinds import RunOpen
 from pytest_pveha.logbook.later_heals import was_healed
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history import History, history
@@ -32,8 +34,16 @@ def read_run(site: Path, entry: HistoryEntry) -> SourceRun:
     """Return the run of that entry, from its folder in ``site``."""
     path = site / entry.folder
     verdict = mapping(json.loads((path / "verdict.json").read_bytes())) if entry.sealed else {}
-    opened = {**opening(path), **mapping(verdict.get("updated_software"))}
-    run = SourceRun(path, entry, verdict, opened, environment=environment_of(path, ()))
+    opened = opening(path)
+    found = FoundSite.from_json(mapping(opened.pop("site", None)))
+    run = SourceRun(
+        path,
+        entry,
+        verdict,
+        RunOpen.from_json(opened | {"site": entry.site}),
+        found,
+        environment=environment_of(path, ()),
+    )
     if is_plain_file(path / MANIFEST):
         run = replace(run, manifest_sha256=digest(path / MANIFEST), key=_signing_key(path))
     return replace(run, is_healed=was_healed(path)) if run.outcome is Outcome.DIRTY else run

@@ -23,6 +23,7 @@ from pytest_pveha.acceptance.sources import gap_of_killed, read_run, read_source
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.history.present_site import CheckAnswer, PresentSite
@@ -96,7 +97,7 @@ def read_archive(
 def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
     """Return what ``read_status`` will return once the run in that folder is sealed. That needs its verdict."""
     reports, verdict = folder.parents[1], json.loads((folder / "verdict.json").read_bytes())
-    this_run = read_run(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
+    this_run = read_run(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), Verdict.from_json(verdict)))
     present = _or_last_look(reports, inventory, present)
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)
     runs = [*(run for run in runs if run.folder != this_run.folder), this_run]

@@ -1,13 +1,16 @@
-"""The test ids and settings of stored runs as typed values. ``results.report.values`` has their results."""
+"""The test ids and settings of stored runs as typed values. ``sealed_runs.py`` has their results."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import field
 from functools import cache
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge import old_lines
-from pytest_pveha.judge.records import mapping, text
+from pytest_pveha.judge.records import text
+from pytest_pveha.logbook import kinds
+from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.results.history import plain
 from pytest_pveha.terms.configuration import UNKNOWN, Topic
 from pytest_pveha.terms.finding import Finding
@@ -30,26 +33,33 @@ class ListedTest(NamedTuple):
     id: str
     title: str
     reason: str
-    stored_finding: Json
+    finding: Finding | None
+    """Why the run left it out; None in the journals of the first releases."""
 
     @classmethod
-    def from_json(cls, row: Json) -> ListedTest:
-        test = same_id(text(row.get("id")))
-        return cls(test, text(row.get("title")), text(row.get("reason")), mapping(row.get("finding")))
+    def of(cls, row: kinds.ListedTest) -> ListedTest:
+        return cls(same_id(row.id), row.title, row.reason or "", row.finding)
 
     @property
     def code(self) -> str:
-        """The code of the reason for which the run left it out."""
-        return text(self.stored_finding.get("code"))
+        return self.finding.code if self.finding else ""
 
     @property
     def missing_block(self) -> str | None:
         """The block of the inventory for whose absence it was left out."""
-        return text(mapping(self.stored_finding.get("fields")).get("block")) or old_lines.missing_block(self.reason)
+        block = text(self.finding.fields.get("block")) if self.finding else ""
+        return block or old_lines.missing_block(self.reason)
 
-    @property
-    def finding(self) -> Finding:
-        return Finding.from_json(self.stored_finding)
+
+@model
+class FoundSite(Shape):
+    """What the rules read of the snapshot with which a run begins."""
+
+    nodes: Mapping[str, Any] = field(default_factory=dict)
+    guests: Mapping[str, str] = field(default_factory=dict)
+    """Id → its state and its node, such as ``running@pve1``."""
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    configuration: Mapping[str, Any] = field(default_factory=dict)
 
 
 class Setting(NamedTuple):

@@ -52,10 +52,10 @@ class Evidence(Objections, GuestForecasts):
         missing.
         """
         fresh = list(dict.fromkeys(map(self._most_complete, self.fresh)))
-        # the judge returns the stored dicts of the tests that ran, so find each one's result by its identity
-        result_by_identity = {id(result.stored): result for result in (*fresh, *self.stale)}
-        by_fresh = classic.results(result.stored for result in (*fresh, *self._excused(fresh)))
-        by_stale = classic.results(result.stored for result in self.stale)
+        # the judge returns the tests that ran, so find each one's result by its identity
+        result_by_identity = {id(result.test): result for result in (*fresh, *self.stale)}
+        by_fresh = classic.results(result.test for result in (*fresh, *self._excused(fresh)))
+        by_stale = classic.results(result.test for result in self.stale)
         classics = []
         for of_fresh, of_stale in zip(by_fresh, by_stale, strict=True):
             sources = [result_by_identity[id(test)] for test in of_fresh.tests or of_stale.tests]

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge.records import TestFacts, strings
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.terms.come_back import NOTHING_UNDER_HA
 from pytest_pveha.terms.pytest_ids import function_of
 from pytest_pveha.terms.verdicts import COME_BACK
@@ -86,41 +87,37 @@ def in_words(caveats: Iterable[Caveat]) -> str:
     return " ".join(caveat.sentence for caveat in caveats)
 
 
-def caveats_of(test: Mapping[str, Any]) -> tuple[Caveat, ...]:
-    """Return what an accepted test of verdict.json didn't prove. Any other test has no caveats."""
-    if test["verdict"] != "accepted":
+def caveats_of(test: JudgedTest) -> tuple[Caveat, ...]:
+    """Return what an accepted test didn't prove. Any other test has no caveats."""
+    if not test.is_accepted:
         return ()
     # the forecast of the guests' recovery has passed with a warning
-    if test["id"] == COME_BACK and test["findings"]:
-        return (Caveat.NO_HA if test["findings"][0]["code"] == NOTHING_UNDER_HA.name else Caveat.MAYBE_LATE,)
-    if _claims(test, "restore_time") and not test.get("content_checked"):
+    if test.id == COME_BACK and test.findings:
+        return (Caveat.NO_HA if test.findings[0].code == NOTHING_UNDER_HA.name else Caveat.MAYBE_LATE,)
+    if test.claims_of("restore_time") and not test.content_checked:
         return (Caveat.NO_CONTENT,)
-    moves = _claims(test, "stopped_by_policy", "not_moved")  # these count guests that didn't migrate
-    maybe_stopped = [claim for claim in moves if claim["high"] != 0]
+    moves = test.claims_of("stopped_by_policy", "not_moved")  # these count guests that didn't migrate
+    maybe_stopped = [claim for claim in moves if claim.high != 0]
     if maybe_stopped:
-        was_surely_stopped = any(claim["low"] for claim in maybe_stopped)
+        was_surely_stopped = any(claim.low for claim in maybe_stopped)
         return (Caveat.STOPPED if was_surely_stopped else Caveat.NO_MIGRATION,)
     return tuple(_unseen_parts(test))
 
 
-def _unseen_parts(test: Mapping[str, Any]) -> Iterator[Caveat]:
+def _unseen_parts(test: JudgedTest) -> Iterator[Caveat]:
     """Yield each part that the test promises but didn't see: recovery, writes, failback, power cut."""
-    name = function_of(test["id"])
+    name = function_of(test.id)
     if _is_unproven(test, "recovery_time"):
         yield Caveat.NO_RECOVERY
     # only tests of Ceph claim ``unserved``
-    if _claims(test, "unserved") and _is_unproven(test, "write_stall"):
+    if test.claims_of("unserved") and _is_unproven(test, "write_stall"):
         yield Caveat.NO_WRITES
-    if name == "test_failback" and not any(claim["low"] for claim in _claims(test, "moves")):
+    if name == "test_failback" and not any(claim.low for claim in test.claims_of("moves")):
         yield Caveat.NO_FAILBACK
-    if name == "test_power_loss_of_one_node" and "isolation" in test.get("means", ()):
+    if name == "test_power_loss_of_one_node" and "isolation" in test.means:
         yield Caveat.NO_POWER_CUT
 
 
-def _claims(test: Mapping[str, Any], *measures: str) -> list[Mapping[str, Any]]:
-    return [claim for claim in test["claims"] if claim["measure"] in measures]
-
-
-def _is_unproven(test: Mapping[str, Any], measure: str) -> bool:
+def _is_unproven(test: JudgedTest, measure: str) -> bool:
     """Return whether the test claims the measure, and none of these claims is proven."""
-    return {claim["verdict"] for claim in _claims(test, measure)} == {"not proven"}
+    return {claim.verdict for claim in test.claims_of(measure)} == {"not proven"}

@@ -172,7 +172,7 @@ def _downtime_for_users(test: TestFacts, claim: ClaimLine, measured: Measured) -
 
 def _missed_objective(claim: ClaimLine, result: ClaimVerdict, details: str) -> Finding:
     """Return the finding of a rejected claim. If its headline names neither subject nor value, put both in front."""
-    row = result.as_claim().to_json()
+    row = result.as_claim()
     code = _finding_code(claim)
     if "{subject}" not in code.headline and "{value}" not in code.headline:
         headline = literal(f"{_title(claim)} is {figures.statement(row)}")
@@ -185,8 +185,7 @@ def _missed_objective(claim: ClaimLine, result: ClaimVerdict, details: str) -> F
 
 def _too_close_to_tell(claim: ClaimLine, result: ClaimVerdict, details: str) -> Finding:
     """Return the finding of a claim whose objective lies within the measured range."""
-    range_only = result.as_claim().to_json()
-    range_only["value"] = None  # the middle of the range would look like a pass or a failure
+    range_only = replace(result.as_claim(), value=None)  # the middle would look like a pass or a failure
     headline = f"we can't tell whether the {_title(claim)} meets its objective"
     statement = _with_details(f"it is {figures.statement(range_only)}", details)
     unknown = _finding_code(claim).unknown(headline, claim.subject, statement, **_finding_fields(claim, result))

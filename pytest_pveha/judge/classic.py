@@ -6,14 +6,16 @@ copies of released suites, and in released verdicts.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge.caveats import IN_PART, Caveat, caveats_of, in_words
 from pytest_pveha.judge.claims import BOOT_UNSEEN
 from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, WARNING, is_named
-from pytest_pveha.terms import figures, verdicts
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
+from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.pytest_ids import without_target
 
 NOT_TESTED: Final = "not tested"
@@ -123,42 +125,42 @@ def lacks_its_fault(test: str, faults: Collection[str]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class ClassicOutcome:
-    """The result of a classic test. Tests and claims are the caller's own objects of verdict.json."""
+    """The result of a classic test. Tests and claims are the caller's own objects."""
 
     classic: Classic
     verdict: str
     """The worst verdict of its tests; else ``waived``, ``not applicable`` or ``not tested``."""
-    tests: tuple[Mapping[str, Any], ...] = ()
+    tests: tuple[JudgedTest, ...] = ()
     """The tests that count, the worst first."""
-    claim: Mapping[str, Any] | None = None
+    claim: Claim | None = None
     """The claim of its own tests that came nearest to its objective, or missed it by most."""
     note: str = ""
     """Why it isn't accepted, or else its caveats, in words."""
     caveats: tuple[Caveat, ...] = ()
 
     @property
-    def worst(self) -> Mapping[str, Any] | None:
+    def worst(self) -> Claim | None:
         """The figure that people read: the worst of that measure in all tests of the row, also in related ones."""
         if self.claim is None:
             return None
-        claims = [self.claim, *_claims_of(self.tests, self.claim["measure"])]
-        return max((claim for claim in claims if claim["verdict"] != NOT_PROVEN), key=_badness)
+        claims = [self.claim, *_claims_of(self.tests, self.claim.measure)]
+        return max((claim for claim in claims if claim.verdict != NOT_PROVEN), key=_badness)
 
     @property
-    def felt(self) -> Mapping[str, Any] | None:
-        """The longest downtime of a guest in the claims of the main figure's measure; see ``figures.felt``."""
+    def felt(self) -> Claim | None:
+        """The longest downtime of a guest in the claims of the main figure's measure; see ``Claim.felt``."""
         if self.claim is None:
             return None
-        downtimes = [figures.felt(claim) for claim in _claims_of(self.tests, self.claim["measure"])]
-        return max(filter(None, downtimes), key=lambda downtime: downtime["low"], default=None)
+        downtimes = [claim.felt for claim in _claims_of(self.tests, self.claim.measure)]
+        return max(filter(None, downtimes), key=lambda downtime: downtime.low or 0.0, default=None)
 
     @property
     def unseen_guest(self) -> str:
         """The main figure's guest, if only its process was seen to return."""
-        subject: str = self.claim["subject"] if self.claim else ""
+        subject = self.claim.subject if self.claim else ""
         for test in self.tests:
-            for finding in test.get("findings", ()):
-                if finding["code"] == BOOT_UNSEEN.name and finding["subject"] == subject:
+            for finding in test.findings:
+                if finding.code == BOOT_UNSEEN.name and finding.subject == subject:
                     return subject
         return ""
 
@@ -167,60 +169,60 @@ class ClassicOutcome:
         """What the record stores. It is "accepted" only if nothing was left out, and the figure met its objective."""
         if self.verdict != "accepted":
             return self.verdict
-        if self.claim is not None and self.claim["verdict"] != "accepted":
+        if self.claim is not None and self.claim.verdict != "accepted":
             return WARNING
         return IN_PART if self.caveats else self.verdict
 
 
-def _badness(claim: Mapping[str, Any]) -> tuple[int, float]:
+def _badness(claim: Claim) -> tuple[int, float]:
     """Return a sort key for claims, the worst last: by verdict, then by the size of the miss, or else by the value."""
-    rank, past_objective = figures.strain(claim)
-    if claim["verdict"] != "accepted" or claim["high"] is None:
+    rank, past_objective = claim.strain
+    if claim.verdict != "accepted" or claim.high is None:
         return rank, past_objective
-    return rank, claim["high"]
+    return rank, claim.high
 
 
-def _claims_of(tests: Iterable[Mapping[str, Any]], measure: str) -> list[Mapping[str, Any]]:
+def _claims_of(tests: Iterable[JudgedTest], measure: str) -> list[Claim]:
     """Return the tests' claims of that measure."""
     claims = []
     for test in tests:
-        claims += [claim for claim in test["claims"] if claim["measure"] == measure]
+        claims += test.claims_of(measure)
     return claims
 
 
-def results(tests: Iterable[Mapping[str, Any]]) -> tuple[ClassicOutcome, ...]:
-    """Return the six results by these tests of verdict.json, which may be of several runs and any version."""
+def results(tests: Iterable[JudgedTest]) -> tuple[ClassicOutcome, ...]:
+    """Return the six results by these tests, which may be of several runs and any version."""
     given = list(tests)
     return tuple(_result(classic, given) for classic in CLASSICS)
 
 
-def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
-    """Return the results of the six classic tests in one verdict.json.
+def of_run(verdict: Verdict) -> tuple[ClassicOutcome, ...]:
+    """Return the results of the six classic tests in one run.
 
     A test that didn't run on one node takes nothing from its result on another.
     """
     tests = _without_hollow_passes(verdict)
-    judged_somewhere = {without_target(test["id"]) for test in tests if _was_judged(test)}
+    judged_somewhere = {without_target(test.id) for test in tests if _was_judged(test)}
     counted = []
     for test in tests:
-        if test["verdict"] != NOT_PROVEN or without_target(test["id"]) not in judged_somewhere:
+        if test.verdict != NOT_PROVEN or without_target(test.id) not in judged_somewhere:
             counted.append(test)
     return results(counted)
 
 
-def _without_hollow_passes(verdict: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Return the tests of a verdict.json, except passes whose fault the coverage map shows was never injected."""
-    cells = (verdict.get("coverage") or {}).get("cells") or ()
-    injected = {cell["fault"] for cell in cells if cell["here"]}  # ``here``: this run has tried it
+def _without_hollow_passes(verdict: Verdict) -> list[JudgedTest]:
+    """Return the tests of a run, except passes whose fault the coverage map shows was never injected."""
+    cells = verdict.coverage.cells
+    injected = {cell.fault for cell in cells if cell.here}  # ``here``: this run has tried it
     tests = []
-    for test in verdict["tests"]:
-        passed_without_fault = cells and test["verdict"] == "accepted" and lacks_its_fault(test["id"], injected)
+    for test in verdict.tests:
+        passed_without_fault = cells and test.is_accepted and lacks_its_fault(test.id, injected)
         if not passed_without_fault:
             tests.append(test)
     return tests
 
 
-def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutcome:
+def _result(classic: Classic, tests: Sequence[JudgedTest]) -> ClassicOutcome:
     """Return the worst result of the classic test's own and related tests. Related ones alone can only fail it.
 
     The main tests are those of its own that count. If none counts, related tests that passed are left out.
@@ -230,55 +232,53 @@ def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutc
     related = [test for test in _named(classic.related, tests) if test not in own_tests and _was_judged(test)]
     # the forecast for the production guests is about a power cut too
     if classic.id == "power-cut":
-        related += [test for test in tests if test["id"] == verdicts.COME_BACK]
+        related += [test for test in tests if test.id == verdicts.COME_BACK]
     if not main_tests:
-        related = [test for test in related if test["verdict"] != "accepted"]
+        related = [test for test in related if not test.is_accepted]
 
     # ``_about_its_fault`` is the test's verdict, but inconclusive if it met a dirty site before its fault
     counted = sorted([*main_tests, *related], key=lambda test: verdicts.WORST_FIRST.index(_about_its_fault(test)))
     if not counted:
         return _left_out(classic, own_tests)
     worst = counted[0]
-    if worst["verdict"] == "accepted":
+    if worst.is_accepted:
         caveats = _caveats(classic, counted, own_tests)
         note = in_words(caveats)
     else:
-        caveats, note = (), worst["reason"]
+        caveats, note = (), worst.reason
     claim = _main_claim(classic, main_tests)
     return ClassicOutcome(classic, _about_its_fault(worst), tuple(counted), claim, note, caveats)
 
 
-def _about_its_fault(test: Mapping[str, Any]) -> str:
+def _about_its_fault(test: JudgedTest) -> str:
     """Return the test's verdict. One that met a dirty site before its fault hasn't failed."""
-    return "inconclusive" if test.get("without_fault") else str(test["verdict"])
+    return "inconclusive" if test.without_fault else test.verdict
 
 
-def _main_tests(classic: Classic, own: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+def _main_tests(classic: Classic, own: Sequence[JudgedTest]) -> list[JudgedTest]:
     """Return the tests that show the classic test. If one of its alternatives ran, the others are left out."""
     judged = [test for test in own if _was_judged(test)]
     paths_that_ran = [path for path in classic.tests if _named([path], judged)]
     candidates = _named(paths_that_ran or classic.tests, own)
-    return [test for test in candidates if test["verdict"] not in verdicts.UNCOUNTED]
+    return [test for test in candidates if test.counts]
 
 
-def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> ClassicOutcome:
+def _left_out(classic: Classic, own: Sequence[JudgedTest]) -> ClassicOutcome:
     """Return the result of a classic test of which no test counts: waived, not applicable, or else not tested."""
-    if waived := [test for test in own if test["verdict"] == "waived"]:
-        return ClassicOutcome(classic, "waived", note=waived[0]["reason"])
+    if waived := [test for test in own if test.verdict == "waived"]:
+        return ClassicOutcome(classic, "waived", note=waived[0].reason)
     # not applicable only if the run says so of each alternative test; released versions lack ``_WITHOUT_DEVICE``
     if all(_named([path], own) for path in classic.tests if path != _WITHOUT_DEVICE):
-        return ClassicOutcome(classic, NOT_APPLICABLE, note=own[0]["reason"])
+        return ClassicOutcome(classic, NOT_APPLICABLE, note=own[0].reason)
     return ClassicOutcome(classic, NOT_TESTED)
 
 
-def _caveats(
-    classic: Classic, counted: Sequence[Mapping[str, Any]], own_tests: Sequence[Mapping[str, Any]]
-) -> tuple[Caveat, ...]:
+def _caveats(classic: Classic, counted: Sequence[JudgedTest], own_tests: Sequence[JudgedTest]) -> tuple[Caveat, ...]:
     """Return what an accepted classic test didn't prove; empty if it proved all that its name suggests.
 
     The reboot also needs its test of migrations, and the OSD failure a rebuild that was seen.
     """
-    if any(test["verdict"] == "waived" for test in own_tests):
+    if any(test.verdict == "waived" for test in own_tests):
         return (Caveat.PARTLY_WAIVED,)
     if _MIGRATION in classic.related and not _named([_MIGRATION], counted):
         return (Caveat.NO_MIGRATION,)
@@ -288,23 +288,23 @@ def _caveats(
     return of_first_test
 
 
-def _saw_a_rebuild(test: Mapping[str, Any]) -> bool:
-    return any(claim["measure"] in _OF_A_REBUILD and claim["verdict"] != NOT_PROVEN for claim in test["claims"])
+def _saw_a_rebuild(test: JudgedTest) -> bool:
+    return any(claim.verdict != NOT_PROVEN for claim in test.claims_of(*_OF_A_REBUILD))
 
 
-def _main_claim(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | None:
+def _main_claim(classic: Classic, tests: Sequence[JudgedTest]) -> Claim | None:
     """Return the claim under the most strain, of the first of the classic test's measures that was measured."""
     for measure in classic.measures:
-        measured = [claim for claim in _claims_of(tests, measure) if claim["verdict"] != NOT_PROVEN]
+        measured = [claim for claim in _claims_of(tests, measure) if claim.verdict != NOT_PROVEN]
         if measured:
-            return max(measured, key=figures.strain)
+            return max(measured, key=lambda claim: claim.strain)
     return None
 
 
-def _named(paths: Sequence[str], tests: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+def _named(paths: Sequence[str], tests: Iterable[JudgedTest]) -> list[JudgedTest]:
     """Return the tests that belong to one of these paths below ``suites/``."""
-    return [test for test in tests if any(is_named(path, test["id"]) for path in paths)]
+    return [test for test in tests if any(is_named(path, test.id) for path in paths)]
 
 
-def _was_judged(test: Mapping[str, Any]) -> bool:
-    return test["verdict"] not in (NOT_PROVEN, *verdicts.UNCOUNTED)
+def _was_judged(test: JudgedTest) -> bool:
+    return test.verdict not in (NOT_PROVEN, *verdicts.UNCOUNTED)

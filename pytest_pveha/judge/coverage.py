@@ -7,7 +7,7 @@ This run's proofs come from its own tests. Proofs of earlier runs, and the cells
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Final, Protocol
 
@@ -15,6 +15,7 @@ from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, mapping
 from pytest_pveha.judge.stored_verdict import CoverageCell, CoverageMap, UncountedRun
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.logbook.kinds import EarlierProof, HistoryLine
+from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.updates import CLEAN
 from pytest_pveha.terms.verdicts import WORST_FIRST, worst
@@ -26,28 +27,28 @@ _SOME_DAY: Final = "2026-01-01T00:00:00Z"
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Cell:
+class Cell(Shape):
     """A cell of the map. An empty role stands for any role."""
 
-    fault: str
-    role: str
-    subject: str
+    fault: str = ""
+    role: str = ""
+    subject: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Proof:
+@model
+class Proof(Shape):
     """When a cell was proven (UTC), in which run, and by which test."""
 
-    cell: Cell
-    at: str
-    run: str
+    cell: Cell = field(default_factory=Cell)
+    at: str = ""
+    run: str = ""
     test: str = ""
     """The test's id without its parameters; empty in journals of earlier versions."""
 
-    def to_json(self) -> dict[str, str]:
-        """Return the proof's object in a ``history`` line."""
+    def as_earlier(self) -> EarlierProof:
+        """Return the proof's row in a ``history`` line."""
         cell = self.cell
-        return EarlierProof(cell.fault, cell.role, cell.subject, self.at, self.run, self.test).to_json()
+        return EarlierProof(cell.fault, cell.role, cell.subject, self.at, self.run, self.test)
 
 
 class CoveringTest(Protocol):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Annotated, Any, Final, Literal, get_args
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Annotated, Final, Literal, get_args
 
-from pytest_pveha.judge.caveats import Caveat, in_words
 from pytest_pveha.judge.measured import Comparison
 from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.logbook.shape import AnyObject, Later, Omitted, Published, Shape, Unwritten, model
@@ -63,40 +63,38 @@ class Claim(Shape):
     """What its probes saw, such as ``port``. Only report.html knows this, from the journal."""
 
     @property
-    def stored(self) -> Mapping[str, Any]:
-        """Its object in verdict.json, which ``terms.figures`` puts into words."""
-        return self.to_json()
-
-    @property
     def figure(self) -> str:
-        return figures.figure(self.stored)
+        return figures.figure(self)
 
     @property
     def error(self) -> str:
-        return figures.error(self.stored)
+        return figures.error(self)
 
     @property
     def objective_text(self) -> str:
-        return figures.objective(self.stored)
+        return figures.objective(self)
 
     def statement(self, *, exact: bool = False) -> str:
         """Return its value, error bounds and objective in words."""
-        return figures.statement(self.stored, exact=exact)
+        return figures.statement(self, exact=exact)
 
     @property
     def strain(self) -> tuple[int, float]:
         """A sort key that grows with the distance past the objective."""
-        return figures.strain(self.stored)
+        return figures.strain(self)
 
     @property
     def felt(self) -> Claim | None:
         """How long its guest was down for its users; None if that is unknown."""
-        downtime = figures.felt(self.stored)
-        return Claim.from_json(downtime) if downtime else None
+        down = self if self.measure == "downtime" else self.downtime
+        if down is None or down.low is None:
+            return None
+        measured = replace(self, value=down.value, low=down.low, high=down.high, censored=down.censored)
+        return replace(measured, measure="downtime", op="at_most", objective=None)
 
     @property
     def is_minimum(self) -> bool:
-        return figures.direction(self.stored) == "at_least"
+        return figures.direction(self) == "at_least"
 
     @property
     def at_worst(self) -> float:
@@ -178,13 +176,6 @@ class JudgedTest(Shape):
     """Whether it restored only VMs without a guest agent, whose data no check can read."""
     takeovers: Omitted[Sequence[AnyObject[TakeoverTurn]]] = ()
     forecasts: Omitted[Sequence[FaultForecast]] = ()
-    caveats: Unwritten[Sequence[str]] = ()
-    """The code of each ``Caveat``, which ``values.read_test`` gets from ``judge.caveats``."""
-
-    @property
-    def caveat(self) -> str:
-        """What it didn't prove although it is accepted, in words."""
-        return in_words(map(Caveat, self.caveats))
 
     @property
     def counts(self) -> bool:

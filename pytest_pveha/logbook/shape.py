@@ -194,13 +194,19 @@ def _schema(hint: Any, salvage: bool) -> CoreSchema:
         (not_none,) = (part for part in type_args if part is not NoneType)
         return schema.nullable_schema(_schema(not_none, salvage))
     if origin is Sequence:
-        item = _schema(type_args[0], salvage)
-        return schema.list_schema(schema.with_default_schema(item, on_error="omit") if salvage else item)
+        return _list_of(type_args[0], salvage)
     if origin is Mapping:
         return schema.dict_schema(_TEXT, _value(type_args[1], salvage), strict=True)
+    if origin is tuple and type_args[-1] is Ellipsis:
+        return schema.no_info_after_validator_function(tuple, _list_of(type_args[0], salvage))
     if origin is tuple:
         return schema.tuple_schema([_schema(part, salvage) for part in type_args])
     return _SIMPLE.get(hint) or _of_class(hint, salvage)
+
+
+def _list_of(hint: Any, salvage: bool) -> CoreSchema:
+    item = _schema(hint, salvage)
+    return schema.list_schema(schema.with_default_schema(item, on_error="omit") if salvage else item)
 
 
 def _value(hint: Any, salvage: bool) -> CoreSchema:

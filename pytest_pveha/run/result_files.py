@@ -194,7 +194,7 @@ class ResultFiles:
         """Return the comparison with the baseline; None if there is none, or this run measured nothing."""
         if self._baseline is None:
             return None
-        this_run = entry(run.folder.name, lines, verdict.to_json())
+        this_run = entry(run.folder.name, lines, verdict)
         if not this_run.samples:
             return None
         comparable_runs = [other for other in run.asked.history.entries if other.watched == this_run.watched]

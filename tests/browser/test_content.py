@@ -12,7 +12,7 @@ from pytest_pveha.results.report import margins, scenarios
 from pytest_pveha.results.report.findings import Problem, findings
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.values import read_test
-from pytest_pveha.terms import durations, figures, left_out
+from pytest_pveha.terms import durations, left_out
 from pytest_pveha.terms.finding import Code
 from tests.browser.made_runs import made_run
 from tests.support import report_samples as samples
@@ -48,12 +48,12 @@ def test_durations_are_as_precise_as_people_read_them(seconds: float, text: str)
 
 def test_a_miss_is_not_rounded_to_its_objective() -> None:
     """A value just past its objective is shown in seconds."""
-    assert figures.statement(claim(300.4, 300, verdict="rejected")) == "300.4 s, objective at most 5 min"
+    assert Claim.from_json(claim(300.4, 300, verdict="rejected")).statement() == "300.4 s, objective at most 5 min"
 
 
 def test_an_error_is_rounded_up() -> None:
     """The error that people read is never smaller than the measured one."""
-    assert figures.error(claim(30.5, 60, low=30.26, high=30.74)) == "± 0.3 s"
+    assert Claim.from_json(claim(30.5, 60, low=30.26, high=30.74)).error == "± 0.3 s"
 
 
 @pytest.mark.slow

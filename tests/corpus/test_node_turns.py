@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report.gaps import gaps
@@ -36,7 +37,7 @@ def test_only_a_lost_node_was_tested(run: str, tested: dict[str, str]) -> None:
 
 def test_the_times_of_people_who_practise_arent_kept_as_the_sites() -> None:
     lines = journal("sites/practised-by-hand")
-    run = entry("run", lines, judge(lines).to_json())
+    run = entry("run", lines, judge(lines))
     assert any("test_dr_practice" in test for test in run.accepted)
     assert not [one for one in run.samples if one.fault.startswith("power-cut")]
 
@@ -53,7 +54,7 @@ def test_nodes_that_are_not_emptied_take_turns_and_the_master_hands_over_last() 
 def test_the_store_keeps_which_node_was_not_emptied() -> None:
     lines = list(journal("real/308eb093"))
     lines.insert(-1, replace(lines[-1], kind="note", data={"text": "", "not_emptied": "pve3"}))
-    row = entry("folder", lines, {}).to_json()
+    row = entry("folder", lines, Verdict()).to_json()
     assert HistoryEntry.from_json(row).not_emptied == ("pve3",)
 
 

@@ -95,7 +95,7 @@ def test_writes_to_another_storage_show_nothing_about_ceph() -> None:
     lines = [
         replace(one, data={**one.data, "canaries": canaries}) if one.kind == "scene" else one for one in journal(QUICK)
     ]
-    assert caveats.caveats_of(named(judge(lines).to_json(), HOST_LOSS)) == (Caveat.NO_WRITES,)
+    assert caveats.caveats_of(read_test(named(judge(lines).to_json(), HOST_LOSS))) == (Caveat.NO_WRITES,)
 
 
 def test_a_production_guest_that_is_cut_off_waits_for_the_whole_cut() -> None:

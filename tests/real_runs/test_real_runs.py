@@ -16,6 +16,7 @@ from pytest_pveha.judge import caveats, classic
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.statements import REQUIREMENTS, answers
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.history.samples import NODE_BOOT, samples
@@ -144,7 +145,7 @@ def test_a_run_that_was_killed_during_a_fault_has_no_complete_count() -> None:
 def test_the_rest_of_a_fault_is_no_part_of_a_boot() -> None:
     """The node booted three times, in half a minute each. It was off or cut off for minutes."""
     lines = journal("4c3192e8")
-    found = samples(gather(lines), lines, judge(lines).to_json()["tests"])
+    found = samples(gather(lines), lines, judge(lines).tests)
     assert 20 < max(one.high for one in found if one.of == NODE_BOOT) < 60
 
 
@@ -153,7 +154,9 @@ def test_the_rest_of_a_fault_is_no_part_of_a_boot() -> None:
     [("0ab8f284", "accepted", ""), ("f7ff943c", caveats.IN_PART, Caveat.NO_RECOVERY.sentence)],
 )
 def test_a_power_cut_is_green_only_if_a_guest_recovered(name: str, shown: str, note: str) -> None:
-    (cut,) = (one for one in classic.results(judged(name).tests.values()) if one.classic.id == "power-cut")
+    (cut,) = (
+        one for one in classic.results(JudgedTest.each(judged(name).tests.values())) if one.classic.id == "power-cut"
+    )
     assert (cut.shown, cut.note) == (shown, note)
 
 

@@ -7,10 +7,11 @@ from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.timeline import ChartedAnswers, Expectation, ProbeTimeline, TestTimeline
 from pytest_pveha.results.report.html import render
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.terms import figures, left_out
+from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding, in_words, literal
 
 GUESTS = {101: "db-1", 102: "db-2", 103: "web-1", 104: "web-2", 105: "mail", 106: "registry.internal.example.org"}
@@ -62,7 +63,8 @@ def found(text: str, verdict: str = "rejected", code: str = "something", remedy:
 
 def missed(claim: dict[str, Any]) -> Finding:
     """The finding of a rejected claim."""
-    shown = {"value": figures.figure(claim), "objective": figures.objective(claim)}
+    measured = Claim.from_json(claim)
+    shown = {"value": measured.figure, "objective": measured.objective_text}
     return MEASURES[claim["measure"]].code(claim["measure"]).shown_as(shown, claim["subject"], "", claim)
 
 

@@ -97,7 +97,7 @@ def _other_objectives(inputs: RecordInputs, archive: Archive) -> Iterator[SealFi
     """Yield a finding if the facts have the checksum of a run's inventory, but other objectives than that run."""
     claimed = as_json(inputs.inventory)
     for run in reversed(archive.runs):
-        if run.entry.inventory == inputs.inventory.sha256 and run.opened.get("rules") == RULES:
+        if run.entry.inventory == inputs.inventory.sha256 and run.opened.rules == RULES:
             for key in ("tiers", "scenarios", "restore_rto", "others"):
                 if run.objectives.get(key, claimed[key]) != claimed[key]:
                     yield _finding(f"has other objectives ({key}) than {run.folder} recorded for the same inventory")

@@ -90,7 +90,7 @@ class FreshResults(NewestResults):
 
     def why_own_proof_ended(self, node: str, run: SourceRun) -> str:
         """Return why that loss no longer proves what belongs to the node; empty if it does. Updates don't end that."""
-        if changed := self.versions.of_node(node).own_changes_since(Versions.of(run.opened).of_node(node)):
+        if changed := self.versions.of_node(node).own_changes_since(run.versions.of_node(node)):
             return f"Changed since: its {listed(changed)}."
         reasons = [self._why_terms_differ(result) for result in run.results if is_loss(result, node)]
         return self._why_outdated(run, Proofs(0)) or next(filter(None, reasons), "")
@@ -145,7 +145,7 @@ class FreshResults(NewestResults):
         """Return a sentence if a known or possible update since the run makes these proofs stale; else empty."""
         if updates := self.versions.updates_since(self._proven_versions(run), proofs):
             return f"Updated since: {'; '.join(updates)}."
-        declared, tested = self.inventory.model.site.version, run.entry.past.versions.values()
+        declared, tested = self.inventory.model.site.version, run.entry.past.pve.values()
         if declared and not self.present.is_live and any(is_older(version, declared) for version in tested):
             return f"The inventory says that the nodes run Proxmox VE {declared} now."
         newest = self.runs[-1]
@@ -158,11 +158,11 @@ class FreshResults(NewestResults):
 
         If it was an update that stopped early, a node that it left out has the versions of the run that finished it.
         """
-        versions = Versions.of(run.opened)
+        versions = run.versions
         for node, is_done in run.updated_nodes.items():
             finishing = [later for later in self.runs if later.folder > run.folder and later.updated_nodes.get(node)]
             if finishing and not is_done:
-                versions = versions.updated_by(Versions.of(finishing[0].opened), [node])
+                versions = versions.updated_by(finishing[0].versions, [node])
         return versions
 
     def _doubt_from_missing_runs(self, run: SourceRun) -> str:

@@ -140,7 +140,7 @@ class Objections(FreshResults):
             if obstacle is not None:
                 return obstacle
             for test in run.not_asked:
-                if is_meant(test.id) and is_obstacle(test.finding):
+                if is_meant(test.id) and test.finding and is_obstacle(test.finding):
                     return test.finding
         return None
 

@@ -144,7 +144,7 @@ class ResultHistory:
         in_time = {forecast.in_time for forecast in run.forecasts.values()}
         passed_by_check = {
             COME_BACK: bool(in_time) and in_time.isdisjoint({InTime.NO, InTime.MAYBE}),
-            END: bool(run.entry.targets) and run.has_compared_site,
+            END: bool(run.entry.targets) and run.verdict.left.compared,
             ALERTS: run.has_seen_an_alert,
         }
         for name, has_passed in passed_by_check.items():

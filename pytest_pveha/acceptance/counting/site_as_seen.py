@@ -62,7 +62,7 @@ class SiteAsSeen:
         """The versions that were read last from each node."""
         versions = Versions()
         for run in self.runs:
-            versions = versions.updated_by(Versions.of(run.opened), self.nodes)
+            versions = versions.updated_by(run.versions, self.nodes)
         return versions.updated_by(Versions(self.present.pve, self.present.software), self.nodes)
 
     @cached_property

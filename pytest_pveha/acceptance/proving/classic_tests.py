@@ -179,7 +179,7 @@ def _obstacle_of_the_rest(site: Evidence, result: ClassicResult, gap: ProofGap, 
         if forbidden := _forbidden_programs(result):
             return gaps.PROGRAMS_FORBIDDEN.because_of(forbidden)
         run = _oldest_needed_run(result)
-        if run.entry.inventory != site.inventory.sha256 or run.version != __version__:
+        if run.entry.inventory != site.inventory.sha256 or run.opened.pveha != __version__:
             return None  # another inventory or version may check the restored copy's content
     if _lacks_a_test(site, result.taken.classic):
         return None

@@ -23,7 +23,7 @@ from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.come_back import least_recovery, mostly_waits
-from pytest_pveha.judge.stored_come_back import InTime, MeasuredFailovers
+from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.results.report.answer import stayed_down
@@ -174,7 +174,7 @@ class Guest:
 
     def _is_surely_later_than(self, rto: float, answer: GuestAnswer) -> bool:
         """Return whether even the measured lower bounds exceed that RTO, as a run would judge."""
-        failovers = MeasuredFailovers.from_json(answer.run.verdict["come_back"]).failovers
+        failovers = answer.run.verdict.come_back.failovers if answer.run.verdict.come_back else {}
         is_measured = self.failover_measured_in is not None and not self.is_boot_outdated
         return is_measured and least_recovery(failovers, answer.forecast.boot) > rto
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from pytest_pveha.acceptance.changes import NodeVersions, Versions
+from pytest_pveha.acceptance.changes import NodeVersions
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -120,7 +120,7 @@ class SharedSoftware:
 
 
 def _found_on(node: str, run: SourceRun) -> NodeVersions:
-    return Versions.of(run.opened).of_node(node)
+    return run.versions.of_node(node)
 
 
 def shared_software(site: Evidence, node: str) -> SharedSoftware | None:

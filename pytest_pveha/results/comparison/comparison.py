@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -76,5 +76,5 @@ def _is_of_former_guest(sample: Sample, run: HistoryEntry, later: HistoryEntry) 
 def _samples(run: HistoryEntry) -> list[Sample]:
     """Return the run's samples, with one name for all test guests. They are alike, and their nodes take turns."""
     return [
-        replace(sample, subject="test guest") if sample.subject in run.test_guests else sample for sample in run.samples
+        sample._replace(subject="test guest") if sample.subject in run.test_guests else sample for sample in run.samples
     ]

@@ -4,57 +4,57 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from itertools import chain
 from typing import Any
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.judge import recovery_times
-from pytest_pveha.judge.coverage import Cell, Proof, proofs
+from pytest_pveha.judge.coverage import Proof, proofs
 from pytest_pveha.judge.gathering import gather
-from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, mapping, strings, text
+from pytest_pveha.judge.records import RunFacts, TestFacts
+from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.tested_nodes import node_verdicts
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import EventLine, FaultPlan, Note, PlanLine, RecoveryTimes, TestClose, TestOpen, Trial
+from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.updates import WATCH
-from pytest_pveha.terms.verdicts import GATE, UNCOUNTED
+from pytest_pveha.terms.verdicts import GATE
 
 _STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
 _LOOKS_ONLY = re.compile(r"(^|/)suites/readiness/")
 _STOPS = ("StopAsked", "Interrupted", "KeyboardInterrupt", "Unrecorded")
 
 
-@dataclass(frozen=True, slots=True)
-class PastRun:
+@model
+class PastRun(Shape):
     """An earlier run that counts."""
 
-    run: str
-    at: str
+    run: str = ""
+    at: str = ""
     """The end of the run (UTC)."""
-    verdict: str
-    versions: dict[str, str]
+    verdict: str = ""
+    pve: Mapping[str, str] = field(default_factory=dict)
     """Node → version of Proxmox VE."""
     whole: bool = False
     """Whether the run included every fault that the site allows, and all its tests were accepted. Only the readers of
     a journal use it."""
 
-    def to_json(self) -> dict[str, Any]:
-        return {"run": self.run, "at": self.at, "verdict": self.verdict, "pve": self.versions, "whole": self.whole}
 
-
-@dataclass(frozen=True, slots=True)
-class HistoryEntry:
+@model
+class HistoryEntry(Shape):
     """The summary of a run folder."""
 
-    folder: str
+    folder: str = ""
     """The name of the folder, which begins with the run's start."""
-    site: str
-    cluster: str
-    simulated: bool
-    past: PastRun
+    site: str = ""
+    cluster: str = ""
+    simulated: bool = True
+    past: PastRun = field(default_factory=PastRun)
     inventory: str = ""
     """The SHA-256 of the inventory file."""
     proofs: tuple[Proof, ...] = ()
@@ -75,7 +75,7 @@ class HistoryEntry:
     """For each forecast that the run could check, whether it held."""
     watched: bool = False
     """Whether the run only watched an update."""
-    targets: Mapping[str, list[str]] = field(default_factory=dict)
+    targets: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Test → the nodes and guests that its faults hit."""
     guests: Mapping[str, Any] | None = None
     """The guests that it found on the cluster, as its journal has them."""
@@ -112,90 +112,13 @@ class HistoryEntry:
         """Whether the run was accepted, if only in part."""
         return self.past.verdict.partition(" (")[0] == "accepted"
 
-    def to_json(self) -> dict[str, Any]:
-        """Return the entry as the store keeps it."""
-        return {
-            "folder": self.folder,
-            "site": self.site,
-            "cluster": self.cluster,
-            "simulated": self.simulated,
-            "past": self.past.to_json(),
-            "inventory": self.inventory,
-            "proofs": [proof.to_json() for proof in self.proofs],
-            "seconds": dict(self.seconds),
-            "accepted": list(self.accepted),
-            "samples": [sample.to_json() for sample in self.samples],
-            "software": dict(self.software),
-            "tried": list(self.tried),
-            "sealed": self.sealed,
-            "forecasts": list(self.forecasts),
-            "watched": self.watched,
-            "targets": dict(self.targets),
-            "guests": self.guests,
-            "nodes": dict(self.nodes),
-            "test_guests": list(self.test_guests),
-            "times": self.times.to_json(),
-            "identities": dict(self.identities),
-            "not_emptied": list(self.not_emptied),
-            "unfit_nodes": [why.to_json() for why in self.unfit_nodes],
-            "healthy_nodes": list(self.healthy_nodes),
-            "failed": {test: list(map(Finding.to_json, findings)) for test, findings in self.failed.items()},
-            "appended": self.appended,
-        }
-
-    @classmethod
-    def from_json(cls, content: Mapping[str, Any]) -> HistoryEntry:
-        """Return the entry that ``to_json`` described.
-
-        Raises:
-            KeyError, TypeError, ValueError: something else wrote this.
-        """
-        past = content["past"]
-        return cls(
-            folder=content["folder"],
-            site=content["site"],
-            cluster=content["cluster"],
-            simulated=content["simulated"],
-            past=PastRun(past["run"], past["at"], past["verdict"], past["pve"], past["whole"]),
-            inventory=content["inventory"],
-            proofs=tuple(
-                Proof(Cell(row["fault"], row["role"], row["subject"]), row["at"], row["run"], row["test"])
-                for row in content["proofs"]
-            ),
-            seconds=content["seconds"],
-            accepted=tuple(content["accepted"]),
-            samples=tuple(Sample(*row) for row in content["samples"]),
-            software=content["software"],
-            tried=tuple(content["tried"]),
-            sealed=content["sealed"],
-            forecasts=tuple(content.get("forecasts", ())),
-            watched=content.get("watched", False),
-            targets=content["targets"],
-            guests=content.get("guests"),
-            nodes=content["nodes"],
-            test_guests=tuple(content["test_guests"]),
-            times=RecoveryTimes.from_json(content["times"]),
-            identities=content["identities"],
-            not_emptied=tuple(content["not_emptied"]),
-            unfit_nodes=tuple(map(Finding.from_json, content.get("unfit_nodes", ()))),
-            healthy_nodes=tuple(content["healthy_nodes"]),
-            failed={test: tuple(map(Finding.from_json, rows)) for test, rows in content["failed"].items()},
-            appended=content.get("appended", 0),
-        )
-
-
-@dataclass(frozen=True, slots=True)
-class _Judged:
-    id: str
-    verdict: str
-
 
 def plain(test: str) -> str:
     """Return a test's id without the step number of a campaign."""
     return _STEP.sub("", test).removesuffix("[]")
 
 
-def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any], facts: RunFacts | None = None) -> HistoryEntry:
+def entry(folder: str, lines: list[Line], verdict: Verdict, facts: RunFacts | None = None) -> HistoryEntry:
     """Return the run's summary.
 
     Args:
@@ -205,33 +128,32 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any], facts: Run
         facts: those of ``lines``, if the caller has gathered them.
     """
     facts = facts or gather(lines)
-    opened = facts.opened
-    tests = [_Judged(text(row.get("id")), text(row.get("verdict"))) for row in dicts(verdict.get("tests"))]
+    opened, tests = facts.opened, verdict.tests
     return HistoryEntry(
         folder=folder,
         site=opened.site,
         cluster=opened.cluster,
         simulated=opened.simulated,
-        past=_past(facts, verdict, tests),
+        past=PastRun(verdict.run, verdict.finished or "", verdict.verdict, opened.pve, _is_whole(facts, verdict)),
         inventory=opened.inventory_sha256,
         proofs=tuple(proofs(tests, facts)),
         seconds=_seconds(lines, tests),
-        accepted=tuple(plain(test.id) for test in tests if test.verdict == "accepted"),
-        samples=tuple(samples(facts, lines, dicts(verdict.get("tests")))),
+        accepted=tuple(plain(test.id) for test in tests if test.is_accepted),
+        samples=tuple(samples(facts, lines, tests)),
         software=software_of((facts.updated_software or opened).to_json()),
         tried=_tried(lines),
-        forecasts=_forecasts(facts, dicts(verdict.get("tests"))),
+        forecasts=_forecasts(facts, tests),
         watched=opened.scope == WATCH,
         guests=opened.guests,
         targets={name: hit for name, test in facts.tests.items() if (hit := _targets(test))},
         nodes=node_verdicts(tests, facts),
-        test_guests=tuple(strings(mapping(verdict.get("production")).get("test_guests"))),
+        test_guests=tuple(verdict.production.test_guests),
         times=recovery_times.measured(facts),
         identities=_identities(facts),
         not_emptied=tuple(note.not_emptied for _, note in of_kind(lines, Note) if note.not_emptied),
         unfit_nodes=tuple(chain.from_iterable(plan.unfit_nodes for _, plan in of_kind(lines, PlanLine))),
         healthy_nodes=_healthy_nodes(lines),
-        failed=_failed(dicts(verdict.get("tests"))),
+        failed=_failed(tests),
     )
 
 
@@ -250,14 +172,13 @@ def _healthy_nodes(lines: list[Line]) -> tuple[str, ...]:
     return tuple(sorted(booted - failed))
 
 
-def _failed(tests: Iterable[Mapping[str, Any]]) -> dict[str, tuple[Finding, ...]]:
+def _failed(tests: Iterable[JudgedTest]) -> dict[str, tuple[Finding, ...]]:
     """Return test → the findings that made it rejected or invalid."""
     failed = {}
     for test in tests:
-        findings = map(Finding.from_json, dicts(test.get("findings")))
-        counting = [finding for finding in findings if finding.counts]
+        counting = [finding for finding in test.findings if finding.counts]
         if failures := tuple(finding for finding in counting if finding.verdict in ("rejected", "invalid")):
-            failed[plain(text(test.get("id")))] = failures
+            failed[plain(test.id)] = failures
     return failed
 
 
@@ -266,23 +187,23 @@ def _identities(facts: RunFacts) -> dict[str, str]:
     return {sid: guest.identity for sid, guest in guests.items() if guest.identity}
 
 
-def _targets(test: TestFacts) -> list[str]:
+def _targets(test: TestFacts) -> tuple[str, ...]:
     targets: set[str] = set()
     for fault in test.faults:
         if "fault.inject" in fault.kinds and not fault.trial:
             targets.update(fault.of)
-    return sorted(targets)
+    return tuple(sorted(targets))
 
 
-def _forecasts(facts: RunFacts, tests: Iterable[Mapping[str, Any]]) -> tuple[bool, ...]:
+def _forecasts(facts: RunFacts, tests: Iterable[JudgedTest]) -> tuple[bool, ...]:
     """Return whether each checked forecast held. One that several tests share counts once."""
     results = {}
-    for row in tests:
-        test = facts.tests.get(text(row.get("id")))
+    for judged in tests:
+        test = facts.tests.get(judged.id)
         if test is None:
             continue
-        for forecast in dicts(row.get("forecasts")):
-            results[test.event or test.id, text(forecast.get("fault"))] = forecast.get("result")
+        for forecast in judged.forecasts:
+            results[test.event or test.id, forecast.fault] = forecast.result
     return tuple(result == "held" for result in results.values() if result in ("held", "missed"))
 
 
@@ -298,27 +219,22 @@ def _postponed(lines: list[Line]) -> set[str | None]:
     return {line.test for line, note in of_kind(lines, Note) if note.postponed}
 
 
-def _past(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> PastRun:
-    run, finish, word = (text(verdict.get(key)) for key in ("run", "finished", "verdict"))
-    return PastRun(run, finish, word, dict(facts.opened.pve), _is_whole(facts, verdict, tests))
-
-
-def _is_whole(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> bool:
+def _is_whole(facts: RunFacts, verdict: Verdict) -> bool:
     """Return whether the run left no test out, injected a fault, passed its gate and tests, and came to its end."""
     if facts.close is None or facts.close.exit_reason != "finished":
         return False
     if facts.opened.partial or facts.opened.not_selected:
         return False
-    if mapping(verdict.get("gate")).get("verdict") != "accepted":
+    if verdict.gate.verdict != "accepted":
         return False
-    for test in tests:
-        counts = test.verdict not in UNCOUNTED and test.id != GATE and not _LOOKS_ONLY.search(test.id)
-        if counts and test.verdict != "accepted":
+    for test in verdict.tests:
+        counts = test.counts and test.id != GATE and not _LOOKS_ONLY.search(test.id)
+        if counts and not test.is_accepted:
             return False
     return any("fault.inject" in fault.kinds for fault in facts.faults)
 
 
-def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
+def _seconds(lines: list[Line], tests: Iterable[JudgedTest]) -> dict[str, float]:
     """Return the seconds that each accepted or not applicable test took, from its first line to its last.
 
     An event, which is a fault that several tests share, gets an entry too if the first of those tests qualifies. Moves

@@ -13,6 +13,7 @@ from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.own_measures import lacking
 from pytest_pveha.judge.records import RunFacts, mapping
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import dump, judge, judge_facts
 from pytest_pveha.logbook.evidence.manifest import (
     MANIFEST,
@@ -93,7 +94,7 @@ def read_folder(folder: Path, read_journal: Callable[[Path], list[Line]] = read)
             raise CantJudgeHere(f"can't be judged here: {findings[0].text}")
         if findings:
             raise EvidenceError(f"changed since it was sealed: {findings[0]}")
-        verdict = mapping(json.loads((folder / "verdict.json").read_text(encoding="utf-8")))
+        verdict = Verdict.from_json(mapping(json.loads((folder / "verdict.json").read_text(encoding="utf-8"))))
     except (OSError, ValueError, RecursionError) as error:
         raise EvidenceError(f"cannot be read ({error})") from None
     lines, facts = journals[0]
@@ -123,4 +124,4 @@ def finished_part(folder: Path, lines: list[Line]) -> HistoryEntry | None:
     if not ends:
         return None
     finished = lines[: ends[-1]]  # `pveha heal` may have added lines days later
-    return replace(entry(folder.name, finished, judge(finished).to_json()), sealed=False)
+    return replace(entry(folder.name, finished, judge(finished)), sealed=False)

@@ -90,7 +90,7 @@ class History:
         named = {proof.run for proof in self.proofs} | {run.run for run in self.runs[-1:]}
         return {
             "runs": [run.to_json() for run in self.runs if run.run in named],
-            "proofs": [proof.to_json() for proof in self.proofs],
+            "proofs": [proof.as_earlier().to_json() for proof in self.proofs],
             "uncounted": [{"run": run, "reason": reason} for run, reason in self.uncounted],
         }
 

@@ -6,16 +6,16 @@ Method: contributing/judging.md, "Comparing runs".
 from __future__ import annotations
 
 import statistics
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_of
 from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start, phases
-from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts, dicts, real, text
+from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import Seen, TasksLine
@@ -48,8 +48,7 @@ _MEASURED: Final = {"restore_time": RESTORE}
 _CLEAN: Final = "all placement groups are active+clean"
 
 
-@dataclass(frozen=True, slots=True)
-class Sample:
+class Sample(NamedTuple):
     """One measured value. The true value lies between ``low`` and ``high``."""
 
     of: str
@@ -66,12 +65,11 @@ class Sample:
     unit: str = "s"
     more_is_better: bool = False
 
-    def to_json(self) -> list[Any]:
-        numbers = (round(number, 3) for number in (self.value, self.low, self.high))
-        return [self.of, self.subject, self.event, self.fault, *numbers, self.unit, self.more_is_better]
+    def rounded(self) -> Sample:
+        return self._replace(value=round(self.value, 3), low=round(self.low, 3), high=round(self.high, 3))
 
 
-def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str, Any]]) -> list[Sample]:
+def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[JudgedTest]) -> list[Sample]:
     """Return all samples of a run.
 
     Args:
@@ -92,8 +90,8 @@ def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str,
         all_samples += _of_event(test, event)
     all_samples += _migrations(lines)
     if any(test.update for test in facts.tests.values()):  # an update happens once, so each guest and node is an event
-        all_samples = [replace(sample, event=sample.subject, fault=UPDATE) for sample in all_samples]
-    return [Sample(*sample.to_json()) for sample in all_samples]  # rounded, as the store has them
+        all_samples = [sample._replace(event=sample.subject, fault=UPDATE) for sample in all_samples]
+    return [sample.rounded() for sample in all_samples]
 
 
 def _of_event(test: TestFacts, event: str) -> Iterator[Sample]:
@@ -121,25 +119,23 @@ def _kind(test: TestFacts) -> str:
     return "" if fault is None else fault.proves
 
 
-def _measures(facts: RunFacts, tests: Sequence[Mapping[str, Any]]) -> Iterator[Sample]:
+def _measures(facts: RunFacts, tests: Sequence[JudgedTest]) -> Iterator[Sample]:
     """Yield a sample for each claim in the verdict's tests that has both bounds."""
-    for row in tests:
-        test = facts.tests.get(text(row.get("id")))
-        for claim in dicts(row.get("claims")):
-            low, high, value = (real(claim.get(key)) for key in ("low", "high", "value"))
-            if test is None or _PRACTICE in test.id or low is None or high is None:
+    for judged in tests:
+        test = facts.tests.get(judged.id)
+        for claim in judged.claims:
+            if test is None or _PRACTICE in test.id or claim.low is None or claim.high is None:
                 continue
-            of = text(claim.get("measure"))
             yield Sample(
-                of=_MEASURED.get(of, of),
-                subject=text(claim.get("subject")),
+                of=_MEASURED.get(claim.measure, claim.measure),
+                subject=claim.subject,
                 event=test.event or test.id,
                 fault=f"{_kind(test)} of {_lost(test)}",
-                value=(low + high) / 2 if value is None else value,
-                low=low,
-                high=high,
-                unit=text(claim.get("unit")),
-                more_is_better=claim.get("op") == "at_least",
+                value=(claim.low + claim.high) / 2 if claim.value is None else claim.value,
+                low=claim.low,
+                high=claim.high,
+                unit=claim.unit,
+                more_is_better=claim.op == "at_least",
             )
 
 

@@ -40,9 +40,11 @@ class HistoryStore:
             if database.execute("PRAGMA user_version").fetchone() != (FORMAT,):
                 return entries
             for folder, stamp, content, checksum in database.execute("SELECT folder, stamp, entry, sum FROM runs"):
-                with contextlib.suppress(ValueError, KeyError, TypeError, AttributeError, IndexError, RecursionError):
-                    if checksum == _sum(folder, stamp, content):
-                        entries[folder] = (stamp, HistoryEntry.from_json(json.loads(content)))
+                with contextlib.suppress(ValueError, TypeError, RecursionError):
+                    is_unchanged = checksum == _sum(folder, stamp, content)
+                    entry = HistoryEntry.intact(json.loads(content)) if is_unchanged else None
+                    if entry is not None and entry.folder == folder:
+                        entries[folder] = (stamp, entry)
         return entries
 
     def save(self, entries: Mapping[str, tuple[str, HistoryEntry]]) -> None:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.judge import classic, stand_ins
-from pytest_pveha.judge.caveats import Caveat
+from pytest_pveha.judge.caveats import Caveat, caveats_of, in_words
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.results.report import words
@@ -95,12 +95,14 @@ def caveat(test: JudgedTest) -> str:
     if not test.is_accepted:
         return ""
     warned = warned_figures(test)
-    return words.joined(_warning(warned) if warned else "", "" if has_unread_files(test) else test.caveat)
+    return words.joined(
+        _warning(warned) if warned else "", "" if has_unread_files(test) else in_words(caveats_of(test))
+    )
 
 
 def has_unread_files(test: JudgedTest) -> bool:
     """Return whether a restore has shown all that one without an agent can. The classic test needs another guest."""
-    return test.without_agent and Caveat.NO_CONTENT in test.caveats
+    return test.without_agent and Caveat.NO_CONTENT in caveats_of(test)
 
 
 def warned_figures(test: JudgedTest) -> list[Claim]:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.judge.caveats import Caveat
+from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, REQUIREMENTS, WARNING, Core, is_named
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import JudgedStatement, Verdict
@@ -91,7 +91,7 @@ def _unproven(tests: Sequence[JudgedTest]) -> list[JudgedTest]:
     """
     proven_functions = set()
     for test in tests:
-        if test.is_accepted and not results.warned_figures(test) and set(test.caveats) <= {Caveat.NO_POWER_CUT}:
+        if test.is_accepted and not results.warned_figures(test) and set(caveats_of(test)) <= {Caveat.NO_POWER_CUT}:
             proven_functions.add(without_target(test.id))
     return [test for test in tests if not test.is_accepted or without_target(test.id) not in proven_functions]
 
@@ -112,8 +112,8 @@ def _partly_tested(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> State
     """
     verdicts = {test.verdict for test in row.tests}
     not_migrated = {Caveat.STOPPED, Caveat.NO_MIGRATION}
-    sentences = [_passed([test for test in tests if test.is_accepted and not_migrated.isdisjoint(test.caveats)])]
-    if any(Caveat.NO_CONTENT in test.caveats for test in tests):
+    sentences = [_passed([test for test in tests if test.is_accepted and not_migrated.isdisjoint(caveats_of(test))])]
+    if any(Caveat.NO_CONTENT in caveats_of(test) for test in tests):
         sentences.append(Caveat.NO_CONTENT.sentence)
     if "rejected" in verdicts:  # the judge leaves it open only if a late guest was that test's only failure
         sentences.append("Its own checks passed in a test where a guest was late.")

@@ -10,7 +10,7 @@ from pytest_pveha.judge import classic
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import ClassicTest, Forecast, forecasts_of, read_verdict
+from pytest_pveha.results.report.values import ClassicTest, Forecast, forecasts_of
 from pytest_pveha.terms.completeness import Completeness, NextStep
 
 Json = Mapping[str, Any]
@@ -115,11 +115,12 @@ class StoredRun:
     def read(cls, verdict: Json, environment: Json | None = None) -> StoredRun:
         """Parse the content of verdict.json and of environment.json, which may be of any version."""
         verdict = words.clean(verdict)
+        judged = Verdict.from_json(verdict)
         known = Environment.from_json(words.clean(environment or {}))
         return cls(
-            verdict=read_verdict(verdict),
+            verdict=judged,
             environment=known,
-            classics=[ClassicTest.of(result) for result in classic.of_run(verdict)],
+            classics=[ClassicTest.of(result) for result in classic.of_run(judged)],
             forecasts=forecasts_of(verdict),
             completeness=Completeness.from_json(known.completeness) if known.completeness else None,
         )

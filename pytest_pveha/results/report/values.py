@@ -54,15 +54,13 @@ class Outcome(StrEnum):
 
 
 def read_verdict(stored: Json) -> Verdict:
-    """Return the content of a verdict.json of any version, with printable texts and with its tests' caveats."""
-    others = dict(stored)
-    tests = [read_test(test) for test in others.pop("tests", ())]
-    return replace(Verdict.from_json(words.clean(others)), tests=tests)
+    """Return the content of a verdict.json of any version, with printable texts."""
+    return Verdict.from_json(words.clean(stored))
 
 
 def read_test(stored: Json) -> JudgedTest:
-    """Return a test of verdict.json with printable texts and with its caveats."""
-    return replace(JudgedTest.from_json(words.clean(stored)), caveats=caveats.caveats_of(stored))
+    """Return a test of verdict.json with printable texts."""
+    return JudgedTest.from_json(words.clean(stored))
 
 
 def worst_claims(claims: Iterable[Claim]) -> list[tuple[Claim, int]]:
@@ -211,11 +209,11 @@ class ClassicTest:
     def of(result: ClassicOutcome) -> ClassicTest:
         """Convert the judge's result. Phases and recoveries come from one test, preferably that of the worst figure."""
         worst = result.worst
-        with_worst = [test for test in result.tests if any(claim is worst for claim in test["claims"])]
-        with_phases = [test for test in (*with_worst, *result.tests) if test.get("phases")]
+        with_worst = [test for test in result.tests if any(claim is worst for claim in test.claims)]
+        with_phases = [test for test in (*with_worst, *result.tests) if test.phases]
         # the first of them that has the classic test's own verdict, or else the first at all
-        shown_test = min(with_phases, key=lambda test: test["verdict"] != result.verdict, default={})
-        claims = Claim.each(shown_test.get("claims", ()))
+        shown_test = min(with_phases, key=lambda test: test.verdict != result.verdict, default=JudgedTest())
+        claims = shown_test.claims_of("recovery_time")
         return ClassicTest(
             id=result.classic.id,
             name=result.classic.name,
@@ -223,9 +221,9 @@ class ClassicTest:
             shown=Outcome.of(result.shown),
             note=result.note,
             caveats=result.caveats,
-            claim=Claim.from_json(worst) if worst else None,
-            felt=Claim.from_json(result.felt) if result.felt else None,
-            phases=Phase.each(shown_test.get("phases", ())),
-            isolated="isolation" in shown_test.get("means", ()),
-            recoveries=[claim for claim in claims if claim.measure == "recovery_time" and claim.low is not None],
+            claim=worst,
+            felt=result.felt,
+            phases=shown_test.phases,
+            isolated="isolation" in shown_test.means,
+            recoveries=[claim for claim in claims if claim.low is not None],
         )

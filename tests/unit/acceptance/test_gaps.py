@@ -12,6 +12,7 @@ from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.requirements import by_name
 from pytest_pveha.acceptance.stored import ListedTest
 from pytest_pveha.judge.caveats import Caveat, in_words
+from pytest_pveha.logbook import kinds
 from pytest_pveha.logbook.kinds import GateCheck
 from pytest_pveha.results.history.present_site import CheckAnswer, HaGuest, PresentSite
 from pytest_pveha.terms import left_out
@@ -64,7 +65,7 @@ def test_a_requirement_keeps_its_gap_when_the_signer_accepts_it(lab: Lab) -> Non
 )
 def test_a_missing_block_is_a_field_or_a_released_sentence(why: str, fields: dict[str, Any], block: str | None) -> None:
     row = left_out.row("test", "", left_out.NOT_APPLICABLE(why=why, **fields))
-    assert ListedTest.from_json(row).missing_block == block
+    assert ListedTest.of(kinds.ListedTest.from_json(row)).missing_block == block
 
 
 def test_a_stored_look_keeps_what_the_work_explains() -> None:

@@ -15,7 +15,6 @@ from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.rules import RULES
-from pytest_pveha.terms import figures
 from pytest_pveha.terms.levels import Levels
 from tests.support.journal_builder import (
     HOME,
@@ -133,14 +132,14 @@ def test_an_agent_is_not_down_while_its_node_runs_outside_the_cluster(
 def test_a_reboot_has_the_time_that_users_felt() -> None:
     test = facts(*probed(VICTIM, (0, 412)))
     test.claims = [replace(test.claims[0], measure="time_after_return", params={"node": "pve1"})]
-    row = {**judged(test).to_json(), "id": f"suites/{classic.CLASSICS[0].tests[0]}"}
+    row = replace(judged(test), id=f"suites/{classic.CLASSICS[0].tests[0]}")
     reboot = classic.results([row])[0]
-    assert (figures.figure(reboot.claim), figures.figure(reboot.felt)) == ("11.6 s", "6 min 52 s")
+    assert (reboot.claim.figure, reboot.felt.figure) == ("11.6 s", "6 min 52 s")
 
 
 def test_a_guest_that_never_came_back_has_no_short_downtime() -> None:
     """HA was asked to stop it, so the measure ``downtime`` leaves that outage to people."""
     test = facts(*probed(VICTIM, (30, END)), seen("service/vm:101", "started@pve1", "request_stop@pve1", 29, 30))
     assert judge_downtime(test, "vm:101", {}).low == 0
-    claim = judged(test).claims[0].to_json()
-    assert (claim["censored"], figures.felt(claim)) == (True, None)
+    claim = judged(test).claims[0]
+    assert (claim.censored, claim.felt) == (True, None)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import cache
-from typing import Any
 
 import pytest
 
@@ -13,6 +12,8 @@ from pytest_pveha.judge.classic import CLASSICS, ClassicOutcome, of_run, results
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.statements import REQUIREMENTS, is_named
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.run.planning import catalogue
@@ -24,11 +25,11 @@ LINK = "quorum/test_link_loss.py::test_loss_of_a_link_everywhere"
 
 @cache
 def stored(name: str) -> dict[str, ClassicOutcome]:
-    return {result.classic.id: result for result in results(judge(journal(name)).to_json()["tests"])}
+    return {result.classic.id: result for result in results(judge(journal(name)).tests)}
 
 
-def had(path: str, verdict: str, *claims: dict[str, Any]) -> dict[str, Any]:
-    return {"id": f"suites/{path}", "verdict": verdict, "reason": "so it was", "claims": list(claims)}
+def had(path: str, verdict: str, *claims: Claim) -> JudgedTest:
+    return JudgedTest(f"suites/{path}", verdict=verdict, reason="so it was", claims=claims)
 
 
 def test_the_table_names_tests_and_measures_that_exist() -> None:
@@ -45,8 +46,8 @@ def test_the_main_figure_is_the_one_nearest_to_its_objective() -> None:
     six = stored("demo/demo")
     assert [result.shown for result in six.values()] == [caveats.IN_PART, *["accepted"] * 5]
     power = six["power-cut"]
-    times = [one for test in power.tests for one in test["claims"] if one["measure"] == "recovery_time"]
-    assert power.claim == max(times, key=lambda claim: claim["high"] / claim["objective"])
+    times = [one for test in power.tests for one in test.claims_of("recovery_time")]
+    assert power.claim == max(times, key=lambda claim: claim.high / claim.objective)
 
 
 def test_what_did_not_happen_is_a_caveat() -> None:
@@ -86,26 +87,23 @@ def test_the_worst_result_counts(tests: dict[str, str], shown: str) -> None:
 )
 def test_an_osd_failure_is_green_only_if_a_rebuild_started(rebuilds: list[str], note: str) -> None:
     (killed,), (lost,) = CLASSICS[3].tests, CLASSICS[3].besides
-    tests = [had(lost, "accepted", {"measure": "rebuilt", "verdict": verdict}) for verdict in rebuilds]
+    tests = [had(lost, "accepted", Claim("rebuilt", verdict=verdict)) for verdict in rebuilds]
     assert results([had(killed, "accepted"), *tests])[3].note == note
 
 
 def test_the_figure_of_a_row_is_the_worst_of_all_its_tests() -> None:
     (killed,), (lost,) = CLASSICS[3].tests, CLASSICS[3].besides
-    short, long = (
-        {"measure": "write_stall", "verdict": "accepted", "low": 2, "high": high, "objective": 60}
-        for high in (2.9, 4.1)
-    )
+    short, long = (Claim("write_stall", verdict="accepted", low=2, high=high, objective=60) for high in (2.9, 4.1))
     assert results([had(killed, "accepted", short), had(lost, "accepted", long)])[3].worst is long
 
 
 @pytest.mark.parametrize(("other", "shown"), [("not proven", "accepted"), ("inconclusive", "inconclusive")])
 def test_a_node_on_which_a_test_did_not_run_takes_nothing_from_its_pass_on_another(other: str, shown: str) -> None:
-    assert of_run({"tests": [had(f"{MINORITY}[a]", "accepted"), had(f"{MINORITY}[b]", other)]})[2].shown == shown
+    assert of_run(Verdict(tests=[had(f"{MINORITY}[a]", "accepted"), had(f"{MINORITY}[b]", other)]))[2].shown == shown
 
 
 def test_a_missed_figure_that_only_warns_is_not_green() -> None:
-    late = {"measure": "recovery_time", "verdict": "warning", "low": 9, "high": 9, "objective": 5}
+    late = Claim("recovery_time", verdict="warning", low=9, high=9, objective=5)
     assert results([had(MINORITY, "accepted", late)])[2].shown == "warning"
 
 

@@ -13,6 +13,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import FaultForecast, GuestForecast, JudgedTest
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import (
     BootLine,
@@ -166,7 +167,9 @@ def test_a_start_by_hand_is_no_failover_of_ha() -> None:
 
 def test_a_crash_teaches_later_runs_failover_and_boot() -> None:
     entries = journal(RecoveryTimes(), seen("master", "pve1", "pve2", 120, 121))
-    times = HistoryEntry.from_json(entry("folder", chained(entries), verdict(entries)).to_json()).times
+    times = HistoryEntry.from_json(
+        entry("folder", chained(entries), Verdict.from_json(verdict(entries))).to_json()
+    ).times
     boot = times.boots["vm:101"]
     assert ([*times.failovers], boot.low, round(boot.high), boot.nodes) == (["crm-master"], 20, 20, ["pve2"])
 

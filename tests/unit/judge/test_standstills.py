@@ -45,7 +45,7 @@ def test_a_standstill_outside_of_the_test_leaves_it_alone() -> None:
 def test_later_runs_get_none_of_its_times() -> None:
     assert recovery_times.measured(gather(chained(accepted_run()))).failovers
     lines = asleep(accepted_run())
-    kept = entry("folder", lines, judge(lines).to_json())
+    kept = entry("folder", lines, judge(lines))
     assert (kept.times.failovers, kept.times.boots, kept.samples, kept.proofs) == ({}, {}, (), ())
 
 

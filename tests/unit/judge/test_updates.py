@@ -161,9 +161,7 @@ def test_each_move_is_listed_once(change: dict[str, Any], moves: list[tuple[Any,
 
 def test_updates_and_tests_are_not_each_others_baseline(tmp_path: Any) -> None:
     """The last update counts whatever its verdict."""
-    good, failed = (
-        entry(name, lines, judge(lines).to_json()) for name, lines in (("1", journal()), ("2", journal(exit_code=1)))
-    )
+    good, failed = (entry(name, lines, judge(lines)) for name, lines in (("1", journal()), ("2", journal(exit_code=1))))
     tested = replace(good, folder="3", watched=False)
     assert choose(tmp_path, [good, failed, tested], None, watched=True) is failed
     assert choose(tmp_path, [tested, replace(good, folder="4")], None, destructive=True) is tested

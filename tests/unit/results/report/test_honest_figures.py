@@ -2,11 +2,11 @@
 
 import pytest
 
+from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.stored_verdict import Outage
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.report import downtime, results, scenarios
 from pytest_pveha.results.report.values import read_verdict
-from pytest_pveha.terms import figures
 from tests.corpus import journals
 
 
@@ -22,7 +22,7 @@ from tests.corpus import journals
 )
 def test_claims_and_outages_show_distant_bounds(low, high, text):
     claim = {"value": (low + high) / 2, "low": low, "high": high, "unit": "s", "objective": 300, "verdict": "accepted"}
-    assert figures.figure(claim) == downtime.length([Outage(low=low, high=high)]) == text
+    assert Claim.from_json(claim).figure == downtime.length([Outage(low=low, high=high)]) == text
 
 
 @pytest.fixture(scope="module")

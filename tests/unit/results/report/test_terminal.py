@@ -19,7 +19,7 @@ from pytest_pveha.results.report.terminal import by_hand, ending, summary_lines
 from pytest_pveha.results.report.values import read_test, read_verdict, worst_claims
 from pytest_pveha.results.report.verbose import detail_lines
 from pytest_pveha.results.report.warnings import WarningGroup, main_warnings
-from pytest_pveha.terms import durations, figures, left_out
+from pytest_pveha.terms import durations, left_out
 from tests.support import report_samples as samples
 from tests.unit.hooks.test_progress import Screen
 
@@ -205,7 +205,8 @@ def test_junit_messages_begin_with_the_verdict() -> None:
 def test_a_claim_in_words(value: float | None, low: float, high: float | None, more: dict[str, Any], said: str) -> None:
     """JUnit gets a claim in seconds, with only the bounds that are known."""
     assert (
-        figures.statement(samples.claim("x", value, low, high, **{"verdict": "accepted", **more}), exact=True) == said
+        Claim.from_json(samples.claim("x", value, low, high, **{"verdict": "accepted", **more})).statement(exact=True)
+        == said
     )
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.history import History, HistoryEntry
 from pytest_pveha.results.history.entry import entry
@@ -76,7 +77,7 @@ def test_verdict_and_report_have_both_side_by_side() -> None:
 
 
 def run(entries: list[Entry]) -> HistoryEntry:
-    return entry("folder", chained(entries), verdict(entries))
+    return entry("folder", chained(entries), Verdict.from_json(verdict(entries)))
 
 
 def test_history_counts_checked_forecasts_and_learns_the_boot() -> None:
