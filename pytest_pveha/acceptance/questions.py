@@ -56,7 +56,7 @@ def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
         return question
     result = min(counted, key=lambda result: result.is_accepted)
     if result in site.stale:
-        return replace(question, note=site.stale[result])
+        return replace(question, note=site.stale[result].text)
     if result.findings:
         return _against(question, result.cause or result.findings[0])
     return replace(question, word=results.word(result.outcome), note=result.reason or result.title)

@@ -266,15 +266,15 @@ def _row(site: Evidence, result: Result) -> rows.ResultRow:
     return rows.ResultRow(
         id=result.id,
         verdict=Outcome.INCONCLUSIVE if result.test.without_fault else result.outcome,
-        reason=result.reason,
+        reason=result.reason or "",
         code=result.cause.code if result.cause else "",
         findings=[finding for finding in result.findings if finding.counts],
         caveat=clean(caveat(result.test)),
         reservations=clean(reservations(result.test)),
         targets=sorted(result.targets),
         test_guests=result.on_test_guests,
-        stale=site.stale.get(result, ""),
-        remark=site.tests.counted.get(result, ""),
+        stale=site.stale[result].text if result in site.stale else "",
+        remark=site.tests.remark(result),
         since=site.tests.earlier.get(result, ""),
         **stamp(result.run),
     )

@@ -388,7 +388,7 @@ class _Job:
         run = results[0].run
         for result in results:
             if result in self.site.stale:
-                return f"Run {run.id} is stale. {self.site.stale[result]}"
+                return f"Run {run.id} is stale. {self.site.stale[result].text}"
         if self.site.expires_soon(run):
             age = (self.site.now - run.began).days
             return f"Run {run.id} is {age} days old, and tests are repeated within {self.site.interval.days} days."

@@ -129,9 +129,10 @@ class SourceRun:
         """The site's own guests."""
         return frozenset(self.found.guests) - self.test_guests
 
-    def node_of(self, sid: str) -> str:
-        """Return the node on which the run found that guest; empty if it didn't."""
-        return self.found.guests.get(sid, "").partition("@")[2]
+    @cached_property
+    def homes(self) -> dict[str, str]:
+        """Guest → the node on which the run found it."""
+        return {sid: state.partition("@")[2] for sid, state in self.found.guests.items()}
 
     @cached_property
     def state(self) -> SiteState:
@@ -348,10 +349,10 @@ class Result:
         return self.test.reason
 
     @property
-    def reason(self) -> str:
-        """Why it wasn't accepted, in short; empty if it was."""
+    def reason(self) -> str | None:
+        """Why it wasn't accepted, in short; None if it was."""
         if self.is_accepted:
-            return ""
+            return None
         return self.cause.headline if self.cause else self.explanation
 
     @cached_property

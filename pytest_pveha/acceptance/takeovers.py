@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.clock import SECOND
 from pytest_pveha.judge.stored_tests import Claim
@@ -111,8 +112,10 @@ def present_limit(findings: Iterable[Finding], sid: str) -> Finding | None:
     return None
 
 
-def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequence[TakeoverTurn], margin: float) -> str:
-    """Return why the drill's time for the guest doesn't hold for the planned steps; empty if it does.
+def why_time_is_stale(
+    sid: str, drilled: Sequence[TakeoverTurn], planned: Sequence[TakeoverTurn], margin: float
+) -> Finding | None:
+    """Return why the drill's time for the guest doesn't hold for the planned steps; None if it does.
 
     A turn is one guest's step in the runbook. ``drilled`` has the drill's turns, and ``planned`` today's.
 
@@ -120,28 +123,28 @@ def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequen
         margin: the seconds by which it met its RTO in the drill.
     """
     if planned and all(turn.guest != sid for turn in planned):
-        return "No drill could restore it now."
+        return reasons.NO_TURN(sid)
     drilled_turns = _turns_until(drilled, sid)
     tried_nodes = {turn.node for turn in drilled if turn.began is not None}
     extra_seconds = 0.0
     for now in _turns_until(planned, sid).values():  # each planned turn up to the guest's, against the drill's
         then = drilled_turns.get(now.guest)
         if then is None:
-            return f"The runbook now restores {now.guest} before it."
+            return reasons.EARLIER_GUEST(sid, guest=now.guest)
         if now.node != then.node and now.node not in tried_nodes:
-            return f"The runbook now restores {now.guest} on {now.node}, where the drill restored nothing."
+            return reasons.UNTRIED_NODE(sid, guest=now.guest, node=now.node)
         if now.guest == sid and now.crowded:
-            return f"Node {now.node} now has too little memory for it beside the guests before it."
+            return reasons.CROWDED_NODE(sid, node=now.node)
         # guests that came before it in the drill, and no longer do
         dropped = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
         if dropped and then.command_passed:
-            return f"The runbook no longer restores {min(dropped)} before {now.guest}, whose command may need it."
+            return reasons.GUEST_DROPPED(sid, dropped=min(dropped), guest=now.guest)
         if now.guest != sid:  # a start delay holds up only the later guests
             extra_seconds += max(0.0, now.delay - then.delay)
         extra_seconds += _longer_restore(then, now)
     if extra_seconds > margin:
-        return "Backups or start delays have grown so much that it may miss its RTO."
-    return ""
+        return reasons.SLOWER_RESTORES(sid)
+    return None
 
 
 def _longer_restore(then: TakeoverTurn, now: TakeoverTurn) -> float:

@@ -60,10 +60,10 @@ class Evidence(Objections, GuestForecasts):
         for of_fresh, of_stale in zip(by_fresh, by_stale, strict=True):
             sources = [result_by_identity[id(test)] for test in of_fresh.tests or of_stale.tests]
             if of_fresh.tests:
-                note = self.tests.counted.get(sources[0]) or sources[0].reason or of_fresh.note
+                note = self.tests.remark(sources[0]) or sources[0].reason or of_fresh.note
                 classics.append(ClassicResult(of_fresh, sources, Outcome.of(of_fresh.verdict), note))
             elif of_stale.tests:
-                classics.append(ClassicResult(of_stale, sources, Outcome.STALE, self.stale[sources[0]]))
+                classics.append(ClassicResult(of_stale, sources, Outcome.STALE, self.stale[sources[0]].text))
             else:
                 note = of_fresh.note or self.tests.why_never(of_fresh.classic.tests[0])
                 classics.append(ClassicResult(of_fresh, sources, Outcome.of(of_fresh.verdict), note))

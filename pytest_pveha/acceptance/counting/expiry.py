@@ -9,6 +9,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.changes import Versions, is_older
 from pytest_pveha.acceptance.concessions import other_drills, tightened
+from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.newest_results import NewestResults
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import Setting
@@ -17,6 +18,7 @@ from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.configuration import Topic
 from pytest_pveha.terms.fault_kinds import KINDS, fault_kind
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import in_order, listed
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.requests import GUESTS
@@ -32,13 +34,13 @@ class FreshResults(NewestResults):
     """Sorts the newest results into the fresh ones, which count, and the stale ones."""
 
     @cached_property
-    def stale(self) -> dict[Result, str]:
+    def stale(self) -> dict[Result, Finding]:
         """The newest passes that no longer count, each with the reason."""
-        reasons = {}
+        stale = {}
         for result in self.tests.counted:
             if result.is_accepted and (why := self.why_stale(result)):
-                reasons[result] = why
-        return reasons
+                stale[result] = why
+        return stale
 
     @cached_property
     def fresh(self) -> list[Result]:
@@ -63,53 +65,53 @@ class FreshResults(NewestResults):
         passed = [result for result in newest.values() if result.is_accepted and not self.why_stale(result)]
         return sorted(passed, key=lambda result: result.run.folder, reverse=True)
 
-    def why_stale(self, result: Result) -> str:
-        """Return why a passed test no longer counts; empty if it does."""
+    def why_stale(self, result: Result) -> Finding | None:
+        """Return why a passed test no longer counts; None if it does."""
         # The flags say which packages' updates make it stale. A test without a fault goes stale like a failover.
         proofs = Proofs(0) if result.faults else Proofs.FAILOVER
         for fault in result.faults:
             proofs |= fault_kind(fault).packages
         return self._why_outdated(result.run, proofs) or self._why_terms_differ(result)
 
-    def _why_terms_differ(self, result: Result) -> str:
-        """Return which setting or objective has changed so that the pass no longer counts; empty if none has."""
+    def _why_terms_differ(self, result: Result) -> Finding | None:
+        """Return which setting or objective has changed so that the pass no longer counts; None if none has."""
         if why := self.why_reconfigured(result.run, self.depends_on(result)):
             return why
         if changed := other_drills(result, self._objectives):
-            return f"The inventory has changed how the standby restores or checks {in_order(changed)}."
+            return reasons.DRILL_CHANGED(guests=in_order(changed))
         if missed := tightened(result, self._objectives):
-            return f"It misses the present value of {', '.join(missed)}."
-        return ""
+            return reasons.OBJECTIVE_TIGHTENED(objectives=list(missed))
+        return None
 
-    def why_loss_is_stale(self, node: str, run: SourceRun) -> str:
-        """Return why that run's test of the node's loss no longer counts; empty if it does."""
+    def why_loss_is_stale(self, node: str, run: SourceRun) -> Finding | None:
+        """Return why that run's test of the node's loss no longer counts; None if it does."""
         for result in run.results:
             if is_loss(result, node) and (why := self.why_stale(result)):
                 return why
         return self.stale_runs[run]
 
-    def why_own_proof_ended(self, node: str, run: SourceRun) -> str:
-        """Return why that loss no longer proves what belongs to the node; empty if it does. Updates don't end that."""
+    def why_own_proof_ended(self, node: str, run: SourceRun) -> Finding | None:
+        """Return why that loss no longer proves what belongs to the node; None if it does. Updates don't end that."""
         if changed := self.versions.of_node(node).own_changes_since(run.versions.of_node(node)):
-            return f"Changed since: its {listed(changed)}."
-        reasons = [self._why_terms_differ(result) for result in run.results if is_loss(result, node)]
-        return self._why_outdated(run, Proofs(0)) or next(filter(None, reasons), "")
+            return reasons.NODE_CHANGED(node, parts=listed(changed))
+        differences = [self._why_terms_differ(result) for result in run.results if is_loss(result, node)]
+        return self._why_outdated(run, Proofs(0)) or next(filter(None, differences), None)
 
     def last_test(self, node: str) -> SourceRun | None:
         """Return the newest run that took the node down, or failed at it."""
         return next((run for run in reversed(self.runs) if node in run.tested_nodes), None)
 
     @cached_property
-    def stale_runs(self) -> dict[SourceRun, str]:
-        """Run → why its failovers and forecasts no longer count; empty if they do."""
+    def stale_runs(self) -> dict[SourceRun, Finding | None]:
+        """Run → why its failovers and forecasts no longer count; None if they do."""
         return {run: self._why_outdated(run, Proofs.FAILOVER) for run in self.runs}
 
     @cached_property
-    def _why_outdated(self) -> Callable[[SourceRun, Proofs], str]:
-        """A cached function that returns why these proofs of a run no longer count; empty if they do."""
+    def _why_outdated(self) -> Callable[[SourceRun, Proofs], Finding | None]:
+        """A cached function that returns why these proofs of a run no longer count; None if they do."""
 
         @cache
-        def why(run: SourceRun, proofs: Proofs) -> str:
+        def why(run: SourceRun, proofs: Proofs) -> Finding | None:
             return (
                 self._change_of_nodes(run)
                 or self._change_of_versions(run, proofs)
@@ -129,29 +131,29 @@ class FreshResults(NewestResults):
     def expires_soon(self, run: SourceRun) -> bool:
         return self.now >= run.began + self.interval * EARLY
 
-    def why_old(self, run: SourceRun) -> str:
+    def why_old(self, run: SourceRun) -> Finding | None:
         if self.now > self.expiry(run):
-            return f"It is older than the {self.interval / timedelta(days=1):g} days for which a proof holds."
-        return ""
+            return reasons.EXPIRED(days=self.interval / timedelta(days=1))
+        return None
 
-    def _change_of_nodes(self, run: SourceRun) -> str:
+    def _change_of_nodes(self, run: SourceRun) -> Finding | None:
         if added := self.nodes - run.nodes:
-            return f"The cluster was tested without {in_order(added)}."
+            return reasons.NODES_ADDED(nodes=in_order(added))
         if gone := run.nodes - self.members:
-            return f"The cluster was tested before {in_order(gone)} left it."
-        return ""
+            return reasons.NODES_GONE(nodes=in_order(gone))
+        return None
 
-    def _change_of_versions(self, run: SourceRun, proofs: Proofs = Proofs.ALL) -> str:
-        """Return a sentence if a known or possible update since the run makes these proofs stale; else empty."""
+    def _change_of_versions(self, run: SourceRun, proofs: Proofs = Proofs.ALL) -> Finding | None:
+        """Return the known or possible update since the run that makes these proofs stale; None without one."""
         if updates := self.versions.updates_since(self._proven_versions(run), proofs):
-            return f"Updated since: {'; '.join(updates)}."
+            return reasons.UPDATED(updates="; ".join(updates))
         declared, tested = self.inventory.model.site.version, run.entry.past.pve.values()
         if declared and not self.present.is_live and any(is_older(version, declared) for version in tested):
-            return f"The inventory says that the nodes run Proxmox VE {declared} now."
+            return reasons.UPDATE_DECLARED(version=declared)
         newest = self.runs[-1]
         if newest.lacks_new_versions and not self.present.software.keys() >= self.nodes:
-            return f"Run {newest.id} watched an update, and no run has read the versions since."
-        return ""
+            return reasons.UPDATE_WATCHED(run=newest.id)
+        return None
 
     def _proven_versions(self, run: SourceRun) -> Versions:
         """Return the versions for which the run's proofs hold.
@@ -165,12 +167,12 @@ class FreshResults(NewestResults):
                 versions = versions.updated_by(finishing[0].versions, [node])
         return versions
 
-    def _doubt_from_missing_runs(self, run: SourceRun) -> str:
+    def _doubt_from_missing_runs(self, run: SourceRun) -> Finding | None:
         later = [gap for gap in self.gaps if run.folder < gap.doubts]
         for gap in later:
             if Outcome.of(gap.verdict).is_failure:
-                return f"The later run {gap.name} was {gap.verdict}, and its evidence is missing or unusable."
-        return f"The later run {later[0].name} can't be used, and may have rejected it." if later else ""
+                return reasons.FAILED_RUN_MISSING(run=gap.name, verdict=gap.verdict)
+        return reasons.RUN_UNUSABLE(run=later[0].name) if later else None
 
     def depends_on(self, result: Result) -> list[Setting]:
         """Return the settings whose change makes this pass stale.
@@ -191,13 +193,13 @@ class FreshResults(NewestResults):
                 settings.append(setting)
         return settings
 
-    def why_reconfigured(self, run: SourceRun, settings: Iterable[Setting]) -> str:
+    def why_reconfigured(self, run: SourceRun, settings: Iterable[Setting]) -> Finding | None:
         """Return which of these settings have changed since the run. What it didn't read isn't compared."""
         changed = []
         for setting in settings:
             if setting in run.settings and digests_differ(run.settings[setting], self.settings[setting]):
                 changed.append(str(setting))
-        return f"Changed since: {'; '.join(changed)}." if changed else ""
+        return reasons.RECONFIGURED(settings="; ".join(changed)) if changed else None
 
     def has_changed_since(self, run: SourceRun) -> bool:
         """Return whether the cluster has other nodes, software or settings than that run found."""

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from functools import cached_property
 from typing import Final
 
+from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.expiry import FreshResults
 from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import SourceRun
@@ -123,20 +124,20 @@ class GuestForecasts(FreshResults):
             return False
         return forecast.latest <= rto < forecast.latest + (now.waits - forecast.waits)
 
-    def setback_since(self, sid: str, run: SourceRun) -> str:
-        """Return how the guest has failed to come back after that run, as a sentence; empty if it hasn't."""
+    def setback_since(self, sid: str, run: SourceRun) -> Finding | None:
+        """Return how the guest has failed to come back after that run; None if it hasn't."""
         guest = (self.present.guests or {}).get(sid)
         failed_starts = guest.failed_starts if guest else {}
         nodes = {node for node, at in failed_starts.items() if datetime.fromtimestamp(at, UTC) > run.finished}
         if nodes:
-            return f"It failed to start on {in_order(nodes)} after it was tested."
+            return reasons.START_FAILED(sid, nodes=in_order(nodes))
         for outage in self.outages:
             if outage.is_unplanned and datetime.fromisoformat(outage.at) > run.finished:
                 if sid in outage.rto_missed:
-                    return "It missed its RTO in a real outage after it was tested."
+                    return reasons.RTO_MISSED(sid)
                 if sid in outage.late:
-                    return "It missed its signed time in a real outage after it was tested."
-        return ""
+                    return reasons.SIGNED_TIME_MISSED(sid)
+        return None
 
     @cached_property
     def outages(self) -> list[Incident]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.result_history import ResultHistory
 from pytest_pveha.acceptance.counting.site_as_seen import SiteAsSeen
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
@@ -14,6 +15,7 @@ from pytest_pveha.inventory.waivers import waives
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import in_order
 from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.verdicts import COME_BACK, GATE
@@ -23,8 +25,8 @@ from pytest_pveha.terms.verdicts import COME_BACK, GATE
 class SiteResults:
     """All tests of a site."""
 
-    counted: dict[Result, str] = field(default_factory=dict)
-    """Each with a remark if it counts although there is a newer one."""
+    counted: dict[Result, Finding | None] = field(default_factory=dict)
+    """Each with the reason if it counts although there is a newer one."""
     earlier: dict[Result, str] = field(default_factory=dict)
     """Rejections that no longer count, each with the reason."""
     left_out: dict[str, Result] = field(default_factory=dict)
@@ -41,6 +43,11 @@ class SiteResults:
         for result in results:
             if result.outcome.is_failure:
                 self.earlier[result] = why
+
+    def remark(self, result: Result) -> str:
+        """Return what a record prints beside a result that counts although there is a newer one."""
+        why = self.counted.get(result)
+        return why.text if why else ""
 
     def why_never(self, path: str) -> str:
         """Return why that test has no result: what stopped it if a run selected it, or else why none did."""
@@ -125,7 +132,7 @@ class NewestResults(SiteAsSeen):
     def _count(self, results: Sequence[Result], tests: SiteResults) -> None:
         """Add a test's newest result to ``tests.counted``, and each older rejection that no later one replaces."""
         *older, newest = results
-        tests.counted[newest] = ""
+        tests.counted[newest] = None
         for result in older:
             if not result.outcome.is_failure:
                 continue
@@ -135,30 +142,30 @@ class NewestResults(SiteAsSeen):
             else:
                 tests.earlier[result] = f"{newest.outcome} in run {newest.run.id}"
 
-    def _why_unanswered(self, failure: Result, later: Sequence[Result]) -> str:
-        """Return why the later results of the same test don't replace this rejection; empty if they do.
+    def _why_unanswered(self, failure: Result, later: Sequence[Result]) -> Finding | None:
+        """Return why the later results of the same test don't replace this rejection; None if they do.
 
         A later result must have timed or hit what failed. ``harmed`` are the production guests that the failure names.
         """
         if not later:
-            return "No later run has a clear result."
+            return reasons.NO_LATER_RESULT()
         if later[-1].takeovers:  # a standby's drill
             still_down = _not_taken_over_since(failure, later)
-            return f"No later drill has brought {in_order(still_down)} back." if still_down else ""
+            return reasons.NOT_TAKEN_OVER(guests=in_order(still_down)) if still_down else None
         if failure.id == COME_BACK:  # the forecast of the guests' recovery
             still_late = failure.harmed & _late_without_finding(later[-1])
             if still_late:
-                return f"No later run measured {in_order(still_late)} again."
+                return reasons.STILL_LATE(guests=in_order(still_late))
         harmed = failure.harmed & self._present_targets
         # a fault has harmed production, so only results that measured production replace it
         if harmed and failure.targets and not failure.run.spared:
             later = list(filter(_measured_production, later))
             if not later:
-                return f"Later runs measured test guests, not {in_order(harmed)}."
+                return reasons.ONLY_TEST_GUESTS(guests=in_order(harmed))
         return self._why_not_repeated(failure, later)
 
-    def _why_not_repeated(self, failure: Result, later: Sequence[Result]) -> str:
-        """Return which of the rejection's late guests or targets no later result covers; empty if none.
+    def _why_not_repeated(self, failure: Result, later: Sequence[Result]) -> Finding | None:
+        """Return which of the rejection's late guests or targets no later result covers; None if none.
 
         An id such as ``[other-1]`` names a role, so a repetition may hit another node and other guests.
         """
@@ -169,12 +176,12 @@ class NewestResults(SiteAsSeen):
             hit_later |= result.targets
         slow = failure.timed(Outcome.REJECTED) & self.rtos.keys()
         if untimed := slow - timed_later:
-            return f"No later run measured {in_order(untimed)} in this test."
+            return reasons.NOT_TIMED_AGAIN(guests=in_order(untimed))
         if slow and failure.failed_subjects <= slow:  # only these guests failed, so the node doesn't matter
-            return ""
+            return None
         if untested := (failure.targets & self._present_targets) - hit_later:
-            return f"No later run repeated this test on {in_order(untested)}."
-        return ""
+            return reasons.NOT_REPEATED(targets=in_order(untested))
+        return None
 
     @cached_property
     def _present_targets(self) -> set[str]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.check_answers import lasting_answer
 from pytest_pveha.acceptance.counting.expiry import FreshResults
 from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, is_caused_by_cluster, is_obstacle
@@ -115,13 +116,13 @@ class Objections(FreshResults):
                 return False
         return True
 
-    def why_backups_are_unseen(self, run: SourceRun) -> str:
-        """Return why the newest checks couldn't list the backups, although that run's could; empty if they could."""
+    def why_backups_are_unseen(self, run: SourceRun) -> Finding | None:
+        """Return why the newest checks couldn't list the backups, although that run's could; None if they could."""
         listing = {check.id for check in run.checks if check.has_listed_backups}
         for check in self.checks:
             if check.id in listing and not check.is_answered:
-                return check.saw
-        return ""
+                return reasons.BACKUPS_UNLISTED(error=check.saw) if check.saw else None
+        return None
 
     # --- refusals that show no defect, but keep a test from running
 

@@ -85,7 +85,7 @@ def _gap_of_pass(site: Evidence, result: ClassicResult, *, has_figure: bool) -> 
     """Return what a pass has left out. A restore also needs backups that can still be listed."""
     judged = result.taken
     if judged.classic.id == "restore" and (error := site.why_backups_are_unseen(_oldest_needed_run(result))):
-        return gaps.BACKUPS_UNSEEN(words.short(error, 240))
+        return gaps.BACKUPS_UNSEEN(words.short(error.text, 240))
     if judged.shown == Outcome.WARNING:
         if judged.unseen_guest:
             return gaps.RETURN_UNSEEN.because_of(PROCESS_ONLY(judged.unseen_guest))

@@ -177,7 +177,7 @@ class BootTiming:
         """Whether its node was last tested while it ran there, and that didn't time its boot."""
         site, sid = self.guest.site, self.guest.sid
         for run in reversed(site.fresh_runs):
-            is_tested = run.loss_of(run.node_of(sid)) is Outcome.ACCEPTED
+            is_tested = run.loss_of(run.homes.get(sid, "")) is Outcome.ACCEPTED
             if is_tested and sid in run.forecasts and not site.was_different(sid, run):
                 has_boot = sid in run.entry.times.boots or had_boot(site, sid, run)
                 return not has_boot and not self._may_be_timed_now(run)

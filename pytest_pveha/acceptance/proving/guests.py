@@ -116,7 +116,7 @@ class Guest:
         if forecast.outcome is Outcome.REJECTED:
             return self._rejection(forecast)
         if stale := site.stale_runs[answer.run] or site.why_reconfigured(answer.run, map(Setting, OF_A_FORECAST)):
-            return gaps.FORECAST_STALE(stale)
+            return gaps.FORECAST_STALE(stale.text)
         if doubt := forecast.doubt or self._earlier_doubt():
             return gaps.DOUBTED(doubt)
         if forecast.why and self.present.outlook is not None:  # today's outlook has no such cause
@@ -195,16 +195,16 @@ class Guest:
         if answer.forecast.boot is None:
             return gaps.BOOT_UNTIMED()
         if self.boot_timed_in and (old := self.site.why_old(self.boot_timed_in)):
-            return gaps.BOOT_EXPIRED(old)
+            return gaps.BOOT_EXPIRED(old.text)
         if setback := self.site.setback_since(self.sid, self.boot_timed_in or answer.run):
-            return gaps.SETBACK_SINCE_BOOT(setback)
+            return gaps.SETBACK_SINCE_BOOT(setback.text)
         return None
 
     def _failover_does_not_count(self, forecast: Forecast) -> ProofGap | None:
         if forecast.in_time is InTime.UNKNOWN or self.failover_measured_in is None:
             return gaps.NO_FAILOVER()
         if setback := self.site.setback_since(self.sid, self.failover_measured_in):
-            return gaps.SETBACK_SINCE_FAILOVER(setback)
+            return gaps.SETBACK_SINCE_FAILOVER(setback.text)
         return None
 
     # --- 7. its hardware, networks and storages were seen to work where HA would start it, and it fits there
@@ -225,7 +225,7 @@ class Guest:
         if software is None or self.answer is None or not self.answer.forecast.unseen:
             return False
         then = software.own_run.forecasts.get(self.sid)
-        if then is None or software.own_run.node_of(self.sid) != home:
+        if then is None or software.own_run.homes.get(self.sid, "") != home:
             return True
         return not set(self.answer.forecast.unseen) <= set(then.unseen)  # otherwise its last move didn't show it either
 
@@ -304,7 +304,7 @@ def _as_last_seen(site: Evidence) -> dict[str, HaGuest]:
     without_agent = _seen_without_agent(site)
     guests = {}
     for sid, name in names.items():
-        node = site.runs[-1].node_of(sid) if site.runs else ""
+        node = site.runs[-1].homes.get(sid, "") if site.runs else ""
         guests[sid] = HaGuest(name, node, has_agent=sid not in without_agent)
     return guests
 

@@ -44,8 +44,8 @@ def _requirement(site: Evidence, name: str) -> Requirement:
     if software is None:  # it was lost on its present software
         return replace(node, proofs=own_proofs).proven(last_run)
     if not (software.master_loss and software.kernel_loss and software.tried_in):
-        updates = site.why_loss_is_stale(name, last_run)
-        return node.lacking(gaps.SOFTWARE_UNPROVEN(words.joined(updates, software.what_is_missing)))
+        causes = site.why_loss_is_stale(name, last_run), software.what_is_missing
+        return node.lacking(gaps.SOFTWARE_UNPROVEN(" ".join(cause.text for cause in causes if cause)))
     proofs = (*own_proofs, *worst_first(site, [software.master_loss.result], _MEASURES))
     node = replace(node, proofs=proofs, software_by=software.proven_by)
     runs = (last_run, software.master_loss.result.run, software.kernel_loss.result.run, software.tried_in)
@@ -59,7 +59,7 @@ def _gap_of_loss(site: Evidence, node: str, run: SourceRun) -> ProofGap | None:
     if run.loss_of(node) is not Outcome.ACCEPTED:
         return gaps.LOSS_UNCLEAR()
     if stale := site.why_own_proof_ended(node, run):
-        return gaps.LOSS_STALE(stale)
+        return gaps.LOSS_STALE(stale.text)
     return None
 
 

@@ -11,10 +11,12 @@ from functools import cached_property
 from typing import NamedTuple
 
 from pytest_pveha.acceptance.changes import NodeVersions
+from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms.finding import Finding
 
 
 class Loss(NamedTuple):
@@ -52,15 +54,15 @@ class SharedSoftware:
         )
 
     @property
-    def what_is_missing(self) -> str:
-        """A sentence about the first condition that isn't met; empty while no run on this software counts."""
+    def what_is_missing(self) -> Finding | None:
+        """The first condition that isn't met; None while no run on this software counts."""
         if not self.site.fresh_runs:
-            return ""
+            return None
         if self.master_loss is None:
-            return "No node with its versions has been lost as CRM master since."
+            return reasons.NO_MASTER_LOSS(self.node)
         if self.kernel_loss is None:
-            return "No node that is known to have its hardware has been lost on that kernel."
-        return "No trial has seen test guests work on it since."
+            return reasons.NO_KERNEL_LOSS(self.node)
+        return reasons.NO_TRIAL(self.node)
 
     def would_follow_from(self, lost: Sequence[str]) -> bool:
         """Return whether conditions 1 and 2 hold once these nodes are lost today, any one of them as CRM master."""

@@ -14,6 +14,7 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
 from pytest_pveha.results.report.words import as_sentence
 from pytest_pveha.terms.completeness import Kind
+from pytest_pveha.terms.finding import Finding
 
 DRILL: Final = f"suites/backup/test_standby.py::test_{SCENARIO}[{ALL_TIERS}]"
 
@@ -50,7 +51,7 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
     if result is None or in_drill.turn is None:
         return guest.lacking(gaps.NO_DRILL())
     if stale := site.why_stale(result) or _why_steps_differ(site, result, in_drill, tier):
-        return guest.lacking(gaps.DRILL_STALE(stale))
+        return guest.lacking(gaps.DRILL_STALE(stale.text))
     if in_drill.is_proven:
         return replace(guest.proven(result.run), proofs=(Proof.of(site, result, in_drill.rto),))
     if in_drill.limit and not in_drill.mishap:
@@ -60,10 +61,10 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
     return guest.lacking(gaps.NOT_MEASURED())
 
 
-def _why_steps_differ(site: Evidence, drill: Result, in_drill: GuestInDrill, tier: str) -> str:
-    """Return why a proven guest's time may not hold for the runbook as it was read after the drill; else empty."""
+def _why_steps_differ(site: Evidence, drill: Result, in_drill: GuestInDrill, tier: str) -> Finding | None:
+    """Return why a proven guest's time may not hold for the runbook as it was read after the drill; else None."""
     if not in_drill.is_proven or not site.present.is_newer_than(drill.run.folder):
-        return ""
+        return None
     assert in_drill.turn is not None
     assert in_drill.rto is not None
     margin = site.inventory.model.objectives.tier(tier, SCENARIO).rto - in_drill.rto.at_worst

@@ -98,7 +98,7 @@ def other_tests(site: Evidence) -> Iterator[Requirement]:
         if result.id == verdicts.GATE and site.objections:  # the objections already tell its findings
             continue
         test = Requirement(Kind.OTHER, without_file(result.id), _name_of(result))
-        why = words.joined(words.as_sentence(result.reason), site.tests.counted[result])
+        why = words.joined(words.as_sentence(result.reason or ""), site.tests.remark(result))
         if result.outcome is Outcome.NOT_PROVEN:  # such a result counts only if the site lacks the redundancy for it
             yield test.lacking(gaps.NO_REDUNDANCY(why, words.as_sentence(left_out.UNPROVABLE.remedy)))
         elif result.outcome.is_failure:

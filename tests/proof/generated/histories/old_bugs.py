@@ -10,7 +10,7 @@ def refusals_are_forgotten(world):
 
 
 def settings_are_ignored(world):
-    Evidence.why_reconfigured = lambda *_: ""
+    Evidence.why_reconfigured = lambda *_: None
     Evidence.settings = property(lambda site: site.runs[0].settings)
     Evidence.objections = ()
 
