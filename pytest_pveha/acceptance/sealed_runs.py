@@ -217,8 +217,7 @@ class SourceRun:
         """Node → why the run found that it can't be emptied, or that its loss can't be tested."""
         found = list(self.entry.unfit_nodes)
         for result in self.results:
-            if result.has_found(NOT_SHUT_DOWN):
-                found += [why for why in result.findings if why.code == NOT_SHUT_DOWN.name]
+            found += [why for why in result.findings if why.code == NOT_SHUT_DOWN.name]
         found += [row.finding for row in self.verdict.not_proven if row.id == NO_TURN and row.finding]
         return {why.subject: why for why in found}
 

@@ -14,7 +14,6 @@ from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.judge.scene import left_down
 from pytest_pveha.judge.stored_tests import Bounds, Claim
 from pytest_pveha.logbook.kinds import ClaimLine
-from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import Code, Finding, define, literal
 
 EVERYBODY: Final = "cluster"
@@ -175,11 +174,11 @@ def _missed_objective(claim: ClaimLine, result: ClaimVerdict, details: str) -> F
     row = result.as_claim()
     code = _finding_code(claim)
     if "{subject}" not in code.headline and "{value}" not in code.headline:
-        headline = literal(f"{_title(claim)} is {figures.statement(row)}")
+        headline = literal(f"{_title(claim)} is {row.statement()}")
         if code.headline:
             headline += f": {code.headline}"
         code = replace(code, headline=headline)
-    formatted = {"value": figures.figure(row), "objective": figures.objective(row)}
+    formatted = {"value": row.figure, "objective": row.objective_text}
     return code.shown_as(formatted, claim.subject, details, _finding_fields(claim, result))
 
 
@@ -187,7 +186,7 @@ def _too_close_to_tell(claim: ClaimLine, result: ClaimVerdict, details: str) -> 
     """Return the finding of a claim whose objective lies within the measured range."""
     range_only = replace(result.as_claim(), value=None)  # the middle would look like a pass or a failure
     headline = f"we can't tell whether the {_title(claim)} meets its objective"
-    statement = _with_details(f"it is {figures.statement(range_only)}", details)
+    statement = _with_details(f"it is {range_only.statement()}", details)
     unknown = _finding_code(claim).unknown(headline, claim.subject, statement, **_finding_fields(claim, result))
     return unknown.advising(_TOO_CLOSE.format(place=place_of_limit(unknown)))
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Final, Protocol
+from typing import Final
 
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, mapping
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import CoverageCell, CoverageMap, UncountedRun
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.logbook.kinds import EarlierProof, HistoryLine
@@ -51,16 +52,7 @@ class Proof(Shape):
         return EarlierProof(cell.fault, cell.role, cell.subject, self.at, self.run, self.test)
 
 
-class CoveringTest(Protocol):
-    """A test with its verdict."""
-
-    @property
-    def id(self) -> str: ...
-    @property
-    def verdict(self) -> str: ...
-
-
-def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> CoverageMap:
+def coverage(tests: Sequence[JudgedTest], facts: RunFacts) -> CoverageMap:
     """Return the coverage map after this run: each cell with its newest proof, and with this run's worst verdict.
 
     A cell is one kind of fault on one node or guest.
@@ -85,7 +77,7 @@ def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> CoverageMap:
     return CoverageMap(sum(row.proven is not None for row in cells), len(cells), cells, uncounted)
 
 
-def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:
+def proofs(tests: Sequence[JudgedTest], facts: RunFacts) -> list[Proof]:
     """Return what the accepted tests of this run prove."""
     run = facts.opened.run
     at = facts.finished or ""
@@ -93,7 +85,7 @@ def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:
     return [Proof(cell, at, run, test) for cell, test in sorted(cells)]
 
 
-def _tried(tests: Sequence[CoveringTest], facts: RunFacts) -> list[tuple[Cell, CoveringTest]]:
+def _tried(tests: Sequence[JudgedTest], facts: RunFacts) -> list[tuple[Cell, JudgedTest]]:
     """Return each test with each cell that it tried: by an injected fault, or by a clean reboot during an update."""
     tried = []
     for test in tests:

@@ -60,12 +60,6 @@ class GuestComeBack(Shape):
 
 
 @model
-class MeasuredFailovers(Shape):
-    """The part of ``ComeBack`` that is the same for all guests, and quick to read."""
-
+class ComeBack(Shape):
     failovers: AnyObject[Mapping[str, Timed]] = field(default_factory=dict)
-
-
-@model
-class ComeBack(MeasuredFailovers):
     guests: Sequence[GuestComeBack] = ()

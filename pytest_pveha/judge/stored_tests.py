@@ -9,7 +9,8 @@ from typing import Annotated, Final, Literal, get_args
 from pytest_pveha.judge.measured import Comparison
 from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.logbook.shape import AnyObject, Later, Omitted, Published, Shape, Unwritten, model
-from pytest_pveha.terms import figures
+from pytest_pveha.terms import durations
+from pytest_pveha.terms.figures import error_bounds, quantity, span
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
@@ -26,6 +27,7 @@ ForecastResult = Literal["held", "missed", "not checked"]
 
 VerdictOfTest = Annotated[str, Published(enum=[*WORST_FIRST, *UNCOUNTED])]
 _RESULTS: Final = Published(enum=list(get_args(ForecastResult)))
+_OPERATORS: Final = {"at_most": "at most ", "at_least": "at least ", "": ""}
 _PAIR: Final = Published(type=["array", "null"], items={"type": ["number", "null"]}, minItems=2, maxItems=2)
 
 
@@ -64,24 +66,11 @@ class Claim(Shape):
 
     @property
     def figure(self) -> str:
-        return figures.figure(self)
-
-    @property
-    def error(self) -> str:
-        return figures.error(self)
+        return self._figure()
 
     @property
     def objective_text(self) -> str:
-        return figures.objective(self)
-
-    def statement(self, *, exact: bool = False) -> str:
-        """Return its value, error bounds and objective in words."""
-        return figures.statement(self, exact=exact)
-
-    @property
-    def strain(self) -> tuple[int, float]:
-        """A sort key that grows with the distance past the objective."""
-        return figures.strain(self)
+        return self._objective()
 
     @property
     def felt(self) -> Claim | None:
@@ -94,7 +83,7 @@ class Claim(Shape):
 
     @property
     def is_minimum(self) -> bool:
-        return figures.direction(self) == "at_least"
+        return self._direction == "at_least"
 
     @property
     def at_worst(self) -> float:
@@ -105,6 +94,93 @@ class Claim(Shape):
         if self.is_minimum:
             return self.low is None or self.low < limit
         return self.at_worst > limit
+
+    @property
+    def _direction(self) -> str:
+        """``at_most`` or ``at_least``, whichever the objective demands; empty if that is unknown.
+
+        verdict.json may lack it, but an accepted or rejected interval nearly always implies it.
+        """
+        low, high, limit = self.low, self.high, self.objective
+        if self.op == "none":  # that means at most 0
+            return "at_most"
+        if self.op:
+            return self.op if self.op in _OPERATORS else ""
+        if limit is None or low is None or self.verdict not in {"accepted", "rejected"}:
+            return ""
+        if self.verdict == "accepted":
+            fits_at_most, fits_at_least = high is not None and high <= limit, low >= limit
+        else:
+            fits_at_most, fits_at_least = low > limit, high is not None and high < limit
+        if fits_at_most == fits_at_least:
+            return ""
+        return "at_most" if fits_at_most else "at_least"
+
+    @property
+    def strain(self) -> tuple[int, float]:
+        """A key that sorts the worst claim last.
+
+        The verdict decides first, and then the value's share of its objective, or its shortfall if the objective is a
+        minimum. A missing value is worst.
+        """
+        rank = {"accepted": 0, "rejected": 2}.get(self.verdict, 1)
+        low, high, limit = self.low, self.high, self.objective
+        if low is None or (high is None and self.verdict != "accepted"):
+            return rank, float("inf")
+        if self._direction == "at_least":
+            return rank, (limit or 0.0) - low
+        worst_value = low if high is None else high
+        return rank, worst_value / limit if limit else worst_value
+
+    def _figure(self, *, exact: bool = False) -> str:
+        """Return the measured value: ``2 min 37 s``, ``more than 10 min``, ``0 to 2``, or ``unknown``."""
+        value, low, high, unit, limit = self.value, self.low, self.high, self.unit, self.objective
+        if not exact and low is not None and high is not None and self._is_wide:
+            return durations.between(low, high)
+        if value is not None:
+            # a value that missed its objective must not be rounded to it
+            would_look_equal = (
+                self.verdict != "accepted" and limit is not None and quantity(value, unit) == quantity(limit, unit)
+            )
+            return quantity(value, unit, exact=exact or would_look_equal)
+        if low is None:
+            return "unknown"
+        if high is None:
+            return f"{'more than' if self.censored else 'at least'} {quantity(low, unit, exact=exact)}"
+        return span(low, high, unit, exact=exact)
+
+    @property
+    def _is_wide(self) -> bool:
+        """Whether the value is only a point between distant bounds. A value of 0 means that no outage was seen."""
+        if self.unit != "s" or not self.value or self.low is None or self.high is None:
+            return False
+        return durations.is_wide(self.low, self.high)
+
+    @property
+    def error(self) -> str:
+        """The error bounds: ``± 0.3 s``, ``0.0 s to 1.0 s``; empty if the value is exact, unknown or a range."""
+        if self._is_wide:
+            return ""
+        return error_bounds(self.value, self.low, self.high, self.unit)
+
+    def _objective(self, *, exact: bool = False) -> str:
+        """Return the objective: ``at most 5 min``, ``none``, ``not set``."""
+        limit, unit = self.objective, self.unit
+        if self.op == "none":
+            return "none"
+        if limit is None:
+            return "not set"
+        text = durations.limit(limit) if unit == "s" and not exact else f"{limit:g} {unit}".removesuffix(" count")
+        return f"{_OPERATORS[self._direction]}{text}"
+
+    def statement(self, *, exact: bool = False) -> str:
+        """Return value, error bounds and objective: ``2 min 17 s (± 1.1 s), objective at most 4 min``.
+
+        With ``exact``, durations stay in seconds, which programs read in JUnit.
+        """
+        limit = "none allowed" if self.op == "none" else f"objective {self._objective(exact=exact)}"
+        bounds = error_bounds(self.value, self.low, self.high, self.unit, exact=True) if exact else self.error
+        return f"{self._figure(exact=exact)}{f' ({bounds})' if bounds else ''}, {limit}"
 
 
 @model

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from pytest_pveha.judge import scene
-from pytest_pveha.judge.coverage import CoveringTest
 from pytest_pveha.judge.records import RunFacts, TestFacts, mapping
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.terms.fault_kinds import fault_kind
 from pytest_pveha.terms.verdicts import UNCOUNTED, worst
 
@@ -17,7 +17,7 @@ NO_TURN: Final = "node passed over"
 """The id under which a verdict lists why a node wasn't chosen for tests."""
 
 
-def node_verdicts(tests: Sequence[CoveringTest], facts: RunFacts) -> dict[str, str]:
+def node_verdicts(tests: Sequence[JudgedTest], facts: RunFacts) -> dict[str, str]:
     """Return for each node of the site the worst verdict of the tests that were to take it down.
 
     An accepted test counts only if the node really went down, and not by a clean shutdown.
