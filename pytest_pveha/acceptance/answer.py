@@ -9,8 +9,9 @@ from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.causes import GuestNames
-from pytest_pveha.results.report.values import Outcome, read_test
+from pytest_pveha.results.report.values import read_test
 from pytest_pveha.terms.completeness import Kind
+from pytest_pveha.terms.verdicts import Outcome
 
 
 def owners_answer(status: Status) -> Answer | None:

@@ -11,8 +11,8 @@ from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.results.history.software import PROXMOX
-from pytest_pveha.results.report import words
 from pytest_pveha.results.report.answer import unseen_services
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.watched_packages import Proofs

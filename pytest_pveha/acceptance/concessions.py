@@ -15,11 +15,12 @@ from pytest_pveha.inventory.objectives import as_json, tier_of_test_guest
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.stored_verdict import ChangedLevel
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.results.report import results
+from pytest_pveha.terms import words
 from pytest_pveha.terms.found_guests import WITHOUT_HA, found_from_json
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.replaced_guests import is_replaced
+from pytest_pveha.terms.verdicts import Outcome
 
 _FLOORS: Final = ("fence_margin", "migrate_before_reboot")
 """The objectives that ask less when their value falls."""
@@ -235,7 +236,9 @@ def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[Relaxed]:
         claims = _claims_with_limits(run)
         for key, claim in claims.items():
             if key in previous and _is_relaxed(previous[key], claim):
-                name = f"{words.measure(claim.measure)} of {claim.subject} in the test “{words.scenario(key.test)}”"
+                name = (
+                    f"{results.measure_name(claim.measure)} of {claim.subject} in the test “{words.scenario(key.test)}”"
+                )
                 yield Relaxed(name, previous[key].objective, claim.objective, claim.unit, **stamp(run))
         previous |= claims
 

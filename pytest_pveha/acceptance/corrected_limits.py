@@ -20,8 +20,8 @@ from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.logbook.kinds import ClaimLine, OutlookLine
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history.entry import entry
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.pytest_ids import function_of
+from pytest_pveha.terms.verdicts import Outcome
 
 _OF_A_TIER: Final = {
     **dict.fromkeys(("recovery_time", "recovery_in_turn", "downtime", "takeover_time"), "rto"),

@@ -24,18 +24,19 @@ from pytest_pveha.acceptance.rows import (
 )
 from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.acceptance.warnings import by_code
+from pytest_pveha.judge import naming
 from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.evidence.manifest import ALLOWED_SIGNERS, MANIFEST, RECORD, SIGNATURE, SOURCES
 from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
-from pytest_pveha.results.report import badges, come_back, results, stalls, words
+from pytest_pveha.results.report import badges, come_back, results, stalls
 from pytest_pveha.results.report.summary import Summary
-from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms import words
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.lists import abridged, listed
 from pytest_pveha.terms.pytest_ids import target_of, without_target
-from pytest_pveha.terms.verdicts import is_test
+from pytest_pveha.terms.verdicts import Outcome, is_test
 
 RESULT: Final = "Result"
 """The heading of columns with the word for a result."""
@@ -323,7 +324,7 @@ def _without_promise(row: ResultRow) -> str:
     """Return what replaces the title of a passed test, if that may say more than was shown; otherwise nothing."""
     if not row.reservations or not is_test(row.id):
         return ""
-    name = words.scenario(row.id) if words.is_readiness_check(row.id) else results.name(row.id)
+    name = words.scenario(row.id) if words.is_readiness_check(row.id) else naming.name(row.id)
     return f"The test “{name}” found no failure."
 
 
@@ -332,7 +333,7 @@ def _steps(passed: Sequence[ResultRow]) -> Iterator[list[str]]:
     nodes_by_step: dict[str, list[str]] = {}
     for row in passed:
         nodes_by_step.setdefault(without_target(row.id), []).append(target_of(row.id))
-    names = [results.name(f"{step}[{listed(nodes)}]") for step, nodes in nodes_by_step.items()]
+    names = [naming.name(f"{step}[{listed(nodes)}]") for step, nodes in nodes_by_step.items()]
     if names:
         newest_first = sorted(passed, key=lambda row: row.at or "", reverse=True)
         yield [f"The steps around the tests passed: {'; '.join(names)}.", results.PROVEN, _when(*newest_first)]
@@ -343,7 +344,7 @@ def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     stopped = [test for test in record.never_tested if test.id in record.unfinished_tests]
     by_reason: dict[str, list[str]] = {}
     for test in stopped:
-        by_reason.setdefault(test.reason.partition("; ")[0], []).append(results.with_target(test.id))
+        by_reason.setdefault(test.reason.partition("; ")[0], []).append(naming.with_target(test.id))
     cells = [[_some(names, 8 if grouped else len(names)), reason] for reason, names in by_reason.items()]
     yield RecordTable("Selected tests that didn't run", {"Tests": 50, "Why": 50}, cells, background=True)
     have_all_passed = all(row.verdict is Outcome.ACCEPTED for row in record.results)
@@ -360,7 +361,7 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
     claim, objective, measured = row.claim, "", ""
     if claim:
         objective = claim.objective_text
-        about = words.measure(claim.measure) + ("" if claim.subject == "cluster" else f" of {claim.subject}")
+        about = results.measure_name(claim.measure) + ("" if claim.subject == "cluster" else f" of {claim.subject}")
         measured = _lines(f"{claim.figure} ({claim.error})" if claim.error else claim.figure, about)
     if claim and claim.measure == "time_after_return" and row.felt:
         measured = _lines(f"down for {row.felt.figure}", f"back {claim.figure} after its node")
@@ -446,7 +447,7 @@ def _groups(rows: Sequence[ResultRow], grouped: bool, alike: Callable[[ResultRow
     """Return the rows in groups, each newest first. If ``grouped``, a test's rows with equal ``alike`` share one."""
     groups: dict[object, list[ResultRow]] = {}
     for number, row in enumerate(rows):
-        test = without_target(row.id) if "::" in row.id else results.name(row.id)
+        test = without_target(row.id) if "::" in row.id else naming.name(row.id)
         groups.setdefault((test, alike(row)) if grouped else number, []).append(row)
     return [sorted(group, key=lambda row: row.at or "", reverse=True) for group in groups.values()]
 
@@ -457,13 +458,13 @@ def _tests(record: Record, rows: Sequence[ResultRow], title: str = "") -> str:
 
 def _test(record: Record, test: str, targets: Sequence[str] = (), title: str = "") -> str:
     """Return the title, which by default is what the test promises, and its targets."""
-    title = title or record.titles.get(test) or record.titles.get(without_target(same_id(test))) or results.name(test)
+    title = title or record.titles.get(test) or record.titles.get(without_target(same_id(test))) or naming.name(test)
     named = _some(filter(None, targets or [_role(test)]))
     return _lines(title, f"For {named}." if named else "")
 
 
 def _role(test: str) -> str:
-    return results.target(test) if is_test(test) else ""
+    return naming.target(test) if is_test(test) else ""
 
 
 def _remark(row: ResultRow) -> str:

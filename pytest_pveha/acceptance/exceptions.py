@@ -16,7 +16,7 @@ from pytest_pveha.acceptance.proving.gaps import Lack
 from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.results.report import words
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 
 _OF_THE_REASON: Final = ("cause", "failure", "gap", "caveats", "needs", "missing")

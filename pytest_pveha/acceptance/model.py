@@ -12,7 +12,7 @@ from pytest_pveha.acceptance.rows import AcceptedGap
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.stored_tests import Claim
-from pytest_pveha.results.report import words
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 

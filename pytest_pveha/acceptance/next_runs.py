@@ -32,15 +32,14 @@ from pytest_pveha.acceptance.whose_turn import due_tests
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.inventory.people import Consent
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.preset import RESTORE_ALL
-from pytest_pveha.terms import purposes
+from pytest_pveha.terms import purposes, words
 from pytest_pveha.terms.completeness import Kind, NextStep, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import exceeds, never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, function_of, without_file, without_target
+from pytest_pveha.terms.verdicts import Outcome
 
 _FAMILIES: Final = {"reboot": "maintenance", "network-loss": "network", "osd-failure": "storage", "restore": "restore"}
 """The kind of fault that a consent must grant for a classic test. The others may cut the power or the network."""

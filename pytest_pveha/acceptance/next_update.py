@@ -15,9 +15,9 @@ from pytest_pveha.acceptance.proving_runs import AdvisedStatus, with_proving_run
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.acceptance.whose_turn import due_tests
 from pytest_pveha.inventory.power import controls, means_of
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.updates import RecordNeeds
+from pytest_pveha.terms.verdicts import Outcome
 
 UNTIL_NEXT_UPDATE: Final = timedelta(days=35)
 """The longest time between two monthly windows, such as each first Tuesday."""

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.proving_runs import TRIES, AdvisedStatus, needed_runs, tries_in_vain
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.verdicts import Outcome
 
 
 class _Turn(NamedTuple):

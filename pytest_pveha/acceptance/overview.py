@@ -17,15 +17,16 @@ from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge import naming
 from pytest_pveha.results.overview.index import INDEX, known_sites, write_index
 from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, DueFaults, OpenRun, RunSummary, SiteStatus
-from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.key_figures import figures
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import still_open, summarise
 from pytest_pveha.run.selection.waivers import in_force
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, State
 
 MOST_RUNS: Final = 6
@@ -123,7 +124,7 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
         names.setdefault(key, []).append(words.clean(requirement.name))
     for waiver in in_force(site.inventory, site.today):
         end = _end_of(waiver.expires)
-        names.setdefault((end, "Its waiver expires."), []).append(words.clean(results.name(waiver.test)))
+        names.setdefault((end, "Its waiver expires."), []).append(words.clean(naming.name(waiver.test)))
     by_date = sorted(names, key=lambda date_and_reason: date_and_reason[0])
     return tuple(DueFaults(tuple(names[at, why]), at.isoformat(), words.clean(why)) for at, why in by_date)
 

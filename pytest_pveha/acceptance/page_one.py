@@ -11,18 +11,18 @@ from pytest_pveha.acceptance.attestation import who_stood_for_whom
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.rows import ClassicRow, ConsentRow, Incident, Record, ResultRow
 from pytest_pveha.acceptance.warnings import by_code
+from pytest_pveha.judge import naming
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall
-from pytest_pveha.results.report import come_back, results, scope, summary, words
+from pytest_pveha.results.report import come_back, results, scope, summary
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import day
-from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.verdicts import QUALIFIERS, is_test
+from pytest_pveha.terms.verdicts import QUALIFIERS, Outcome, is_test
 
 _DAY: Final = 86400
 
@@ -255,14 +255,14 @@ def _named_history(record: Record) -> Iterator[str]:
     """Yield a line for each kind of past event that a signer should know, such as waivers. Each names two of them."""
     outages = [row for row in record.incidents if row.is_unplanned]
     named = {
-        "Earlier rejections": [results.name(row.id) for row in record.earlier_rejections],
+        "Earlier rejections": [naming.name(row.id) for row in record.earlier_rejections],
         "Relaxed objectives": [
             f"{row.objective} from {limit(row.old, row.unit)} to {limit(row.new, row.unit)}" for row in record.relaxed
         ],
-        "Waived tests": [results.name(row.test) for row in record.waivers],
+        "Waived tests": [naming.name(row.test) for row in record.waivers],
         "Unplanned outages": [_outage(row) for row in outages],
         "Changes since a test": [row.change for row in record.reconfigured],
-        "Own tests that were removed without a clear result": [results.name(row.id) for row in record.removed_tests],
+        "Own tests that were removed without a clear result": [naming.name(row.id) for row in record.removed_tests],
     }
     for title, items in named.items():
         if items:

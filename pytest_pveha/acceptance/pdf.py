@@ -20,8 +20,9 @@ from reportlab.lib.styles import ParagraphStyle
 from reportlab.pdfbase import pdfmetrics, ttfonts
 
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS, RESULT, SIMULATED, AcceptanceDocument, RecordTable
-from pytest_pveha.results.report import picture, results, words
+from pytest_pveha.results.report import picture, results
 from pytest_pveha.results.report.summary import COVERS, NEXT, OPTIONAL, Summary
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import NextStep
 
 MOST_PAGES: Final = 4

@@ -18,11 +18,10 @@ from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, TOO_COSTLY
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge import classic
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.terms import verdicts
+from pytest_pveha.terms import verdicts, words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import target_of, without_file
+from pytest_pveha.terms.verdicts import Outcome
 
 BACKUP_TRIAL: Final = "backup_trial[all]"
 TRIES: Final = 2

@@ -23,9 +23,10 @@ from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report.results import caveat, reservations
-from pytest_pveha.results.report.values import ClassicTest, Outcome
-from pytest_pveha.results.report.words import clean
+from pytest_pveha.results.report.values import ClassicTest
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.verdicts import Outcome
+from pytest_pveha.terms.words import clean
 
 
 def combine(status: Status) -> Record:

@@ -30,12 +30,11 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.logbook.kinds import RecoveryTimes
-from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.results.report.words import joined, scenario
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.refusals import TOO_LATE
-from pytest_pveha.terms.verdicts import is_test
+from pytest_pveha.terms.verdicts import Outcome, is_test
+from pytest_pveha.terms.words import joined, scenario
 
 _ANY_RESTORE: Final = without_target(restore_test(""))
 

@@ -25,11 +25,10 @@ from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.errors import UsageError
 from pytest_pveha.results.history.present_site import PresentSite
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.terms import verdicts
+from pytest_pveha.terms import verdicts, words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.verdicts import Outcome
 
 ACCEPT: Final = "--accept"
 WITHDRAW: Final = "--withdraw"

@@ -13,11 +13,12 @@ from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.evidence import timestamp
 from pytest_pveha.results.report.answer import Answer
-from pytest_pveha.results.report.values import ClassicTest, Forecast, Outcome
+from pytest_pveha.results.report.values import ClassicTest, Forecast
 from pytest_pveha.terms.completeness import Completeness, Kind
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.verdicts import Outcome
 
 FORMAT: Final = 1
 

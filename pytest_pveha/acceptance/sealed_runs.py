@@ -26,14 +26,14 @@ from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.logbook.kinds import RecoveryTimes, RunOpen, TakeoverTurn
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.present_site import CheckAnswer
-from pytest_pveha.results.report.values import Forecast, Outcome, forecasts_of
+from pytest_pveha.results.report.values import Forecast, forecasts_of
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.left_out import NOT_DUE, OTHER_NODE, OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, target_of, without_target
 from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
 from pytest_pveha.terms.updates import FINISHED
-from pytest_pveha.terms.verdicts import END
+from pytest_pveha.terms.verdicts import END, Outcome
 
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
 

@@ -25,9 +25,8 @@ from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.history.store import HistoryStore
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.files import environment_of
-from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.results.report.words import word
-from pytest_pveha.terms.verdicts import GATE
+from pytest_pveha.terms.verdicts import GATE, Outcome
+from pytest_pveha.terms.words import word
 
 
 def read_run(site: Path, entry: HistoryEntry) -> SourceRun:

@@ -13,7 +13,8 @@ from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.kinds import TakeoverTurn
-from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report import results
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.counts import counted
 

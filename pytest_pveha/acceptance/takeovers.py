@@ -11,8 +11,8 @@ from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.clock import SECOND
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.kinds import TakeoverTurn
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.verdicts import Outcome
 
 _HARMLESS: Final = frozenset(
     {"standby-backups-stopped", "standby-backup-damaged", "standby-image-left-out", "standby-order"}

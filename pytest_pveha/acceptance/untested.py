@@ -9,12 +9,12 @@ from pytest_pveha.acceptance.proving_runs import BACKUP_TRIAL
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.fault_kinds import fault_kind
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.verdicts import Outcome
 
 _COMBINED: Final = {
     "combined/test_during_recovery.py": "a second failure during a recovery",

@@ -22,8 +22,8 @@ from pytest_pveha.acceptance.counting.objections import Objections
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.judge import classic
 from pytest_pveha.judge.caveats import Caveat
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.verdicts import Outcome
 
 _SHOWN_ONCE: Final = (Caveat.NO_POWER_CUT, Caveat.NO_CONTENT, Caveat.NO_FAILBACK)
 """What a classic test needs to show for only one of its targets."""

@@ -19,11 +19,11 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import function_of, target_of
 from pytest_pveha.terms.replaced_guests import is_replaced
+from pytest_pveha.terms.verdicts import Outcome
 
 _RESETS: Final = frozenset({DaemonKilled.kind, DaemonsFrozen.kind})
 

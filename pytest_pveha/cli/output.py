@@ -6,8 +6,8 @@ import shutil
 import sys
 from collections.abc import Iterable
 
-from pytest_pveha.results.report.words import clean
 from pytest_pveha.results.report.wrapping import wrapped
+from pytest_pveha.terms.words import clean
 
 COLUMN = 12
 

@@ -7,8 +7,8 @@ import shutil
 import sys
 
 from pytest_pveha.errors import UsageError
-from pytest_pveha.results.report.words import clean
 from pytest_pveha.results.report.wrapping import wrapped
+from pytest_pveha.terms.words import clean
 
 
 def ask(text: str, default: str = "") -> str:

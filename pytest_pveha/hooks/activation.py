@@ -28,7 +28,6 @@ from pytest_pveha.hooks.update import UpdateSession
 from pytest_pveha.hooks.verdict_entries import VerdictEntries
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.results.history import history
-from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.crash_notice import crash_notice
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.found_guests import as_last_seen, with_found_guests
@@ -43,6 +42,7 @@ from pytest_pveha.run.selection.suite_test import INVENTORY
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.terms.purposes import ACCEPTANCE
 from pytest_pveha.terms.updates import STEPS
+from pytest_pveha.terms.words import clean
 
 
 def use_defaults(config: pytest.Config) -> None:

@@ -23,7 +23,7 @@ from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.journal import of_kind, read
 from pytest_pveha.logbook.kinds import FaultInject, NodeUpdate, RunClose
 from pytest_pveha.logbook.open_runs import open_changes, open_faults
-from pytest_pveha.results.report import last_screen, terminal, words
+from pytest_pveha.results.report import last_screen, terminal
 from pytest_pveha.results.report.last_screen import Need, Part
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
@@ -34,6 +34,7 @@ from pytest_pveha.run.result_files import ResultFiles
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import rest
 from pytest_pveha.staging.moves import rebalancing
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, NextStep
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range

@@ -16,8 +16,9 @@ from pytest_pveha.hooks.conclusion import SUMMARY
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import EventLine
-from pytest_pveha.results.report import junit, words
+from pytest_pveha.results.report import junit
 from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.terms import words
 
 
 class HtmlPage:

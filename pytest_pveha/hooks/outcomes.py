@@ -14,11 +14,12 @@ from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
+from pytest_pveha.judge.naming import target
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import PlanLine
 from pytest_pveha.passes import one_pass
 from pytest_pveha.results.report.junit import message, properties
-from pytest_pveha.results.report.results import of_test, target, word
+from pytest_pveha.results.report.results import of_test, word
 from pytest_pveha.results.report.values import read_test
 from pytest_pveha.run.announced_targets import target_nodes
 from pytest_pveha.run.current import OPEN_RUN

@@ -29,7 +29,6 @@ from pytest_pveha.results.report import results
 from pytest_pveha.results.report.junit import PROPERTY, RESULT
 from pytest_pveha.results.report.plan import rejection_lines
 from pytest_pveha.results.report.terminal import Styled, colour
-from pytest_pveha.results.report.words import first_sentences, short
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.terms.durations import length
@@ -37,6 +36,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.refusals import RUN_ENDED
 from pytest_pveha.terms.updates import STEPS
 from pytest_pveha.terms.verdicts import GATE, UNCOUNTED, WORST_FIRST
+from pytest_pveha.terms.words import first_sentences, short
 
 REPEAT: Final = 60.0
 """With ``-v``: seconds of the site's time after which an unchanged line is printed again."""

@@ -40,7 +40,6 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.values import read_verdict
-from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.crash_notice import running_notice, type_heal, unhealed_notice
 from pytest_pveha.run.current import OPEN_RUN
@@ -68,6 +67,7 @@ from pytest_pveha.run.selection.targets import left_out
 from pytest_pveha.run.selection.waivers import expired
 from pytest_pveha.terms.purposes import ACCEPTANCE, PURPOSES, QUICK
 from pytest_pveha.terms.run_plan import Price, RunPlan
+from pytest_pveha.terms.words import clean
 
 KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR)
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""

@@ -17,7 +17,6 @@ from pytest_pveha.errors import PvehaError
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.history import History, history
-from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.folder import given_key, reports
 from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.new_kernels import with_certain_new_kernel
@@ -31,6 +30,7 @@ from pytest_pveha.run.selection.result import Reasons
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms.estimates import longest
+from pytest_pveha.terms.words import clean
 
 
 class SiteLook:

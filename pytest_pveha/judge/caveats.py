@@ -10,10 +10,10 @@ from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.terms.come_back import NOTHING_UNDER_HA
 from pytest_pveha.terms.pytest_ids import function_of
-from pytest_pveha.terms.verdicts import COME_BACK
+from pytest_pveha.terms.verdicts import COME_BACK, Outcome
 
-IN_PART: Final = "shown in part"
-NOT_SHOWN: Final = "not shown"
+IN_PART: Final = Outcome.IN_PART.value
+NOT_SHOWN: Final = Outcome.NOT_SHOWN.value
 """These two are stored in verdicts and records. ``results/report/results.py`` has the words that people read."""
 
 

@@ -9,6 +9,7 @@ from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.sizes import gib
 
 QUESTION: Final = "Would it come back?"
+ONLY_AGENT: Final = "Its boot was timed only until its guest agent or its address responded. It may need longer."
 
 _FASTER: Final = "Shorten the boot of {subject} and measure that again, or agree on a longer RTO"
 SHORTER_WAITS: Final = (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from enum import StrEnum
 from typing import Final
 
 WORST_FIRST: Final = ("dirty", "rejected", "invalid", "inconclusive", "not proven", "accepted")
@@ -26,6 +27,40 @@ INTERLOCK: Final = "interlock"
 """The id of the readiness check that asks the safety checks."""
 ONLY_REBALANCES: Final = "only_rebalances"
 """The field of a readiness check's finding which says that Ceph lacks no copy."""
+
+
+class Outcome(StrEnum):
+    """The verdict about a run, a test, a claim or a guest's forecast."""
+
+    DIRTY = "dirty"
+    REJECTED = "rejected"
+    INVALID = "invalid"
+    INCONCLUSIVE = "inconclusive"
+    NOT_PROVEN = "not proven"
+    ACCEPTED = "accepted"
+    NOT_APPLICABLE = "not applicable"
+    WAIVED = "waived"
+    WARNING = "warning"
+    IN_PART = "shown in part"
+    NOT_SHOWN = "not shown"
+    NOT_TESTED = "not tested"
+    STALE = "stale"
+
+    @classmethod
+    def of(cls, stored: str) -> Outcome:
+        """Parse a verdict without the words in its parentheses. An unknown one is inconclusive."""
+        try:
+            return cls(stored.partition(" (")[0])
+        except ValueError:
+            return cls.INCONCLUSIVE
+
+    @property
+    def is_failure(self) -> bool:
+        return self in (Outcome.DIRTY, Outcome.REJECTED)
+
+    @property
+    def is_left_out(self) -> bool:
+        return self in (Outcome.NOT_APPLICABLE, Outcome.WAIVED)
 
 
 def worst(verdicts: Iterable[str], default: str = "accepted") -> str:

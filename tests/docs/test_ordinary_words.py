@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.judge.rules import RULES
-from pytest_pveha.results.report import words
+from pytest_pveha.results.report import results
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "pytest_pveha"
@@ -68,7 +68,7 @@ def test_no_message_or_template_has_an_internal_word() -> None:
 
 def test_no_rule_is_shown_with_an_internal_word() -> None:
     assert "harm_to_bystanders" in RULES
-    assert [name for name in RULES if internal_words(words.measure(name))] == []
+    assert [name for name in RULES if internal_words(results.measure_name(name))] == []
 
 
 @pytest.mark.parametrize(

@@ -253,6 +253,22 @@ def test_what_is_proven_does_not_depend_on_advice() -> None:
     assert advice & {file.name for file in core_files() if top(file, PACKAGE) == "acceptance"} == set()
 
 
+RULES = ("requirements.py", "what_counts.py", "sealed_runs.py", "exceptions.py", "counting/*.py", "proving/*.py")
+"""The files of ``acceptance`` that decide what counts, and what it proves."""
+WITH_FORECAST = {"sealed_runs.py", "forecasts.py", "guests.py"}
+"""The rules that import ``Forecast`` from ``results/report/values.py``. None may be added."""
+
+
+def test_rules_import_nothing_from_the_reports() -> None:
+    """Reports read what the rules have decided. A change of a page must not change what is proven."""
+    found = set()
+    for pattern in RULES:
+        for rule in (PACKAGE / "acceptance").glob(pattern):
+            imported = [file for _, file in imported_files(rule, PACKAGE) if part(file, PACKAGE) == "report"]
+            found |= {(rule.name, file.name) for file in imported}
+    assert found == {(rule, "values.py") for rule in WITH_FORECAST}
+
+
 def test_suites_import_only_the_api() -> None:
     """Users copy the suites, so these use nothing but the documented interface."""
     imported = set()

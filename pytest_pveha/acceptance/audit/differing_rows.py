@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import Any, Final
 
-from pytest_pveha.results.report.words import short
+from pytest_pveha.terms.words import short
 
 _NAMING_KEYS: Final = (
     *("id", "requirement", "sid", "guest", "node", "folder", "code", "test"),

@@ -23,8 +23,8 @@ from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history.runs import run_folders
 from pytest_pveha.results.report.files import environment_of
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.verdicts import Outcome
 
 
 @dataclass(frozen=True, slots=True)

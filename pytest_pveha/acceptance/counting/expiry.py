@@ -15,13 +15,13 @@ from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.results.comparison.changes import digests_differ
 from pytest_pveha.results.overview.site import DeclaredSite
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.configuration import Topic
 from pytest_pveha.terms.fault_kinds import KINDS, fault_kind
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import in_order, listed
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.requests import GUESTS
+from pytest_pveha.terms.verdicts import Outcome
 from pytest_pveha.terms.watched_packages import Proofs
 
 EARLY: Final = 0.9

@@ -14,12 +14,13 @@ from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.judge import shown_on_nodes
 from pytest_pveha.logbook.kinds import GuestOutlook
-from pytest_pveha.results.report.values import Forecast, Outcome
+from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import in_order
 from pytest_pveha.terms.replaced_guests import is_replaced
+from pytest_pveha.terms.verdicts import Outcome
 
 _MEMORY_DRIFT: Final = 2**30
 """The bytes by which a node's free memory may shrink without anybody changing anything."""

@@ -14,11 +14,10 @@ from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.inventory.waivers import waives
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_come_back import InTime
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import in_order
 from pytest_pveha.terms.pytest_ids import target_of, without_target
-from pytest_pveha.terms.verdicts import COME_BACK, GATE
+from pytest_pveha.terms.verdicts import COME_BACK, GATE, Outcome
 
 
 @dataclass(slots=True)

@@ -13,10 +13,9 @@ from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, is_caused_b
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.judge import classic
 from pytest_pveha.results.history.present_site import CheckAnswer
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import refusals
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.verdicts import INTERLOCK
+from pytest_pveha.terms.verdicts import INTERLOCK, Outcome
 
 
 @dataclass(frozen=True, slots=True)

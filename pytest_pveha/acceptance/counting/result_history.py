@@ -10,11 +10,10 @@ from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import ListedTest
 from pytest_pveha.judge import classic
 from pytest_pveha.judge.stored_come_back import InTime
-from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.results.report.words import is_readiness_check
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
-from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, Outcome
+from pytest_pveha.terms.words import is_readiness_check
 
 
 class ResultHistory:

@@ -12,12 +12,12 @@ from string import Formatter
 from typing import Any, Final
 
 from pytest_pveha.acceptance.sealed_runs import Result
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.words import as_sentence
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.words import as_sentence
 
 
 class Lack(Enum):

@@ -18,11 +18,11 @@ from pytest_pveha.acceptance.proving.guests import Guest
 from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.proving.restores import NO_BACKUP, obstacle_of_restore, restore_test, why_copy_is_mute
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.verdicts import Outcome
 
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
 _OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."

@@ -23,18 +23,18 @@ from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.come_back import least_recovery, mostly_waits
+from pytest_pveha.judge.naming import stayed_down
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
-from pytest_pveha.results.report.answer import stayed_down
-from pytest_pveha.results.report.come_back import ONLY_AGENT
-from pytest_pveha.results.report.values import Forecast, Outcome
-from pytest_pveha.results.report.words import as_sentence
-from pytest_pveha.terms.come_back import SHORTER_WAITS, WOULD_MISS_RTO
+from pytest_pveha.results.report.values import Forecast
+from pytest_pveha.terms.come_back import ONLY_AGENT, SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.fault_kinds import OF_A_FAILOVER
 from pytest_pveha.terms.found_guests import WITHOUT_HA
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.verdicts import Outcome
+from pytest_pveha.terms.words import as_sentence
 
 
 @dataclass(frozen=True)

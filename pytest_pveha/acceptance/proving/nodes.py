@@ -19,10 +19,10 @@ from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.refusal_codes import rules_out_a_node
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.verdicts import Outcome
 
 _MEASURES: Final = ("recovery_time",)
 

@@ -15,8 +15,8 @@ from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.verdicts import Outcome
 
 
 class Loss(NamedTuple):

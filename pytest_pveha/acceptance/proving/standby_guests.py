@@ -12,9 +12,9 @@ from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill, present_limit, why_time_is_stale
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
-from pytest_pveha.results.report.words import as_sentence
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.words import as_sentence
 
 DRILL: Final = f"suites/backup/test_standby.py::test_{SCENARIO}[{ALL_TIERS}]"
 

@@ -10,13 +10,12 @@ from pytest_pveha.acceptance.model import READY, Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.results import with_target
-from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.terms import left_out, verdicts
+from pytest_pveha.judge.naming import with_target
+from pytest_pveha.terms import left_out, verdicts, words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.pytest_ids import target_of, without_file
+from pytest_pveha.terms.verdicts import Outcome
 
 
 class _Key(NamedTuple):

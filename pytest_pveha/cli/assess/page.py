@@ -8,7 +8,7 @@ from pytest_pveha import __version__
 from pytest_pveha.cli.assess import drawing, text
 from pytest_pveha.cli.assess.assessment import Assessment
 from pytest_pveha.results.report.html import templates
-from pytest_pveha.results.report.words import clean
+from pytest_pveha.terms.words import clean
 
 
 def page(result: Assessment) -> str:

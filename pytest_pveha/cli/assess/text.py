@@ -9,9 +9,9 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.runbook.ways_out import WayOut
-from pytest_pveha.results.report.words import moment, short
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import abridged
+from pytest_pveha.terms.words import moment, short
 
 if TYPE_CHECKING:
     from pytest_pveha.cli.assess.assessment import Assessment

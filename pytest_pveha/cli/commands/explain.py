@@ -40,9 +40,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Print the explanation of a finding's code or of a test. UsageError if the name is neither."""
     from pytest_pveha import extensions
-    from pytest_pveha.results.report.words import scenario
     from pytest_pveha.run.planning import catalogue
     from pytest_pveha.run.planning.codes import closest, every_code
+    from pytest_pveha.terms.words import scenario
 
     extensions.load()
     name = options.code.strip().removeprefix("[").removesuffix("]") if options.code.startswith("[") else options.code
@@ -63,7 +63,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _of_code(code: Code) -> Iterator[str]:
     """Yield the lines that explain a code: meaning, level and remedy, and the YAML that accepts it."""
-    from pytest_pveha.results.report.words import capital, sentence
+    from pytest_pveha.terms.words import capital, sentence
 
     yield f"{code.name}: {sentence(code.meaning)}"
     yield f"level:  {code.level}: {_EFFECTS[code.level]}"

@@ -36,9 +36,9 @@ def run(options: argparse.Namespace) -> int:
 def _tests(*, verbose: bool) -> None:
     from itertools import groupby
 
-    from pytest_pveha.results.report.words import scenario
     from pytest_pveha.run.planning import catalogue
     from pytest_pveha.scenario.footprint import Risk
+    from pytest_pveha.terms.words import scenario
 
     harmless = {Risk.NOTHING: "tests that only read:", Risk.RESTORE: "tests that restore backups as copies:"}
     for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):

@@ -134,7 +134,7 @@ class _Pool:
             return ReadinessResult(site.name, process.returncode, "", _trouble(printed), None)
         from pytest_pveha.results.report.stored_run import StoredRun
         from pytest_pveha.results.report.summary import summarise
-        from pytest_pveha.results.report.words import short
+        from pytest_pveha.terms.words import short
 
         verdict = json.loads((new_folders[-1] / "verdict.json").read_bytes())
         why = short(summarise(StoredRun.read(verdict)).sentence)

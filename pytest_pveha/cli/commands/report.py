@@ -101,7 +101,7 @@ def run(options: argparse.Namespace) -> int:
 def _rendered(folder: Path, verdict: Verdict, now: str, *, sealed: bool) -> str:
     """Return when and from what the reports were created again, and what differs from the sealed ones."""
     from pytest_pveha.logbook.rules import other_rules, rules_of
-    from pytest_pveha.results.report import words
+    from pytest_pveha.terms import words
 
     text = f"{words.moment(now)}, from the journal, by pytest-pveha {__version__}"
     if not sealed:

@@ -183,7 +183,7 @@ class _Progress:
 
         A wait is shown only from its second report on, so that short waits stay silent.
         """
-        from pytest_pveha.results.report.words import short
+        from pytest_pveha.terms.words import short
 
         line = short(": ".join(filter(None, (waiting_for, saw))), 200)
         if waiting_for in ("", self._waiting_for) and line != self._printed:

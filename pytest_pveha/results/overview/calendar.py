@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 
 from pytest_pveha.results.overview.site import SiteStatus
-from pytest_pveha.results.report.words import clean
+from pytest_pveha.terms.words import clean
 
 _MOST = 75
 """The greatest number of bytes in a line (RFC 5545, section 3.1)."""

@@ -9,8 +9,8 @@ from pathlib import Path
 from prometheus_client import CollectorRegistry, Gauge, write_to_textfile
 
 from pytest_pveha.results.overview.site import SiteStatus
-from pytest_pveha.results.report.words import clean, word
 from pytest_pveha.terms.verdicts import WORST_FIRST
+from pytest_pveha.terms.words import clean, word
 
 
 def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) -> None:

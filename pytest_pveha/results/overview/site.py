@@ -9,8 +9,8 @@ from typing import Any, ClassVar
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import QUARTER
-from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import Badge, of_run
+from pytest_pveha.terms import words
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from pytest_pveha.judge.stored_verdict import AlertedFault, Alerts
-from pytest_pveha.results.report import badges, words
-from pytest_pveha.terms import durations
+from pytest_pveha.results.report import badges
+from pytest_pveha.terms import durations, words
 
 _ORDER: Final = ("rejected", "inconclusive", "warning", "not proven", "accepted", "not applicable")
 _MOST_ROWS: Final = 100

@@ -8,12 +8,13 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge import slow_phase
+from pytest_pveha.judge.naming import stayed_down
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
 from pytest_pveha.results.report.values import Forecast
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
@@ -278,12 +279,6 @@ def _late_guests(tests: Sequence[JudgedTest]) -> list[_Late]:
         late += [_Late(test, claim) for claim in test.claims_of("recovery_time") if claim.verdict == "rejected"]
     late.sort(key=lambda recovery: classic_first(recovery.test.id))  # several tests may judge one recovery
     return sorted(late, key=lambda recovery: (recovery.claim.test_guest, -recovery.claim.at_worst))
-
-
-def stayed_down(guest: str, claim: Claim, test: str) -> str:
-    """Return the sentences about a recovery that missed its RTO in the test with that id."""
-    allowed = "" if claim.objective is None else f"You allow {limit(claim.objective)}."
-    return words.joined(f"{guest} stayed down for {claim.figure} in the test “{results.name(test)}”.", allowed)
 
 
 def _after_late_recovery(late: Sequence[_Late], names: GuestNames) -> Answer:

@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.judge.stored_tests import JudgedTest
-from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report import results
+from pytest_pveha.terms import words
 
 
 @dataclass(frozen=True, slots=True)

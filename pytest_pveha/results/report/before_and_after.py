@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from pytest_pveha.results.report import compared, words
+from pytest_pveha.results.report import compared, results
 from pytest_pveha.results.report.key_figures import KeyFigure, key_figures
 from pytest_pveha.results.report.stored_run import ComparedFigure, StoredComparison, StoredRun
+from pytest_pveha.terms import words
 
 _MOST_ROWS: Final = 5
 _RESULTS: Final = {"watch": "worse once", "unclear": "may be chance"}
@@ -75,7 +76,7 @@ def _row(row: ComparedFigure) -> ChangedFigure:
     """Return one compared figure in page one's words. It is marked as worse even if only one event was worse."""
     word = compared.word(row)
     return ChangedFigure(
-        name=words.capital(words.measure(row.of)),
+        name=words.capital(results.measure_name(row.of)),
         before=compared.value(row.before, row.unit),
         now=compared.value(row.now, row.unit),
         result=_RESULTS.get(word, word),

@@ -7,9 +7,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
+from pytest_pveha.judge import naming
 from pytest_pveha.judge.classic import CLASSICS, named_like
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
-from pytest_pveha.results.report import results, words
+from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import GATE, WORST_FIRST
@@ -30,7 +31,7 @@ class GuestNames:
     def sentence(self, text: str) -> str:
         """Return the text as a sentence with names instead of ids."""
         named = {**self.guests, **dict.fromkeys(self.test_guests, _TEST_GUEST)}
-        text = _TEST_ID.sub(lambda found: f"“{results.name(found[0])}”", text)
+        text = _TEST_ID.sub(lambda found: f"“{naming.name(found[0])}”", text)
         text = words.named(words.capital(text), named, with_ids=False)
         return text and words.sentence(words.capital(text) if text.startswith(_TEST_GUEST) else text)
 
@@ -59,7 +60,7 @@ class VerdictReason:
         """What comes before the sentence: ``Power cut (and 2 more): ``. Empty if it concerns the whole run."""
         if not self.entries:
             return ""
-        first = words.capital(results.name(self.entries[0]))
+        first = words.capital(naming.name(self.entries[0]))
         return f"{first} (and {len(self.entries) - 1} more): " if len(self.entries) > 1 else f"{first}: "
 
 

@@ -9,14 +9,16 @@ from typing import Any, Final, NamedTuple
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed
-from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report import results
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.values import Forecast, Outcome
-from pytest_pveha.terms.come_back import may_lack_memory
+from pytest_pveha.results.report.values import Forecast
+from pytest_pveha.terms import words
+from pytest_pveha.terms.come_back import ONLY_AGENT, may_lack_memory
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit, span
 from pytest_pveha.terms.lists import listed, named_ports
+from pytest_pveha.terms.verdicts import Outcome
 
 COLUMNS: Final = {"Guest": 20, "Result": 19, "RTO": 7, "Expected time": 19, "Recovery node": 9, "What was seen": 26}
 """Heading → percent of the width."""
@@ -39,7 +41,6 @@ _BOOTS: Final = {
 _UNFINISHED: Final = "Its boot hadn't ended after {high} (run {run})."
 _INCOMPLETE: Final = "Not all its services started (run {run})."
 _BOOTED_COPY: Final = "Its restored copy booted within {high} (run {run})."
-ONLY_AGENT: Final = "Its boot was timed only until its guest agent or its address responded. It may need longer."
 _FAILOVERS: Final = {
     RecoveryTimes.OTHER: "A failover took {time} (run {run}).",
     RecoveryTimes.MASTER: "A failover of the CRM master took {time} (run {run}).",

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from pytest_pveha.results.report import words
+from pytest_pveha.results.report import results
 from pytest_pveha.results.report.stored_run import ComparedFigure, StoredComparison
+from pytest_pveha.terms import words
 from pytest_pveha.terms.figures import quantity
 from pytest_pveha.terms.lists import abridged
 
@@ -40,7 +41,7 @@ def since(comparison: StoredComparison | None, verdict: str) -> RunComparison | 
     rows, state = comparison.rows, _state(comparison.rows)
     baseline = f"run {comparison.baseline.run} of {day(comparison.baseline.finished)}"
     changed_figures = abridged([row_in_words(row) for row in rows if row.state == state], _ROWS, clauses=True)
-    compared = [words.measure(row.of) for row in rows if row.state not in ("new", "missing")]
+    compared = [results.measure_name(row.of) for row in rows if row.state not in ("new", "missing")]
     figures = f"{len(compared)} of {len(rows)} figures ({abridged(compared, _ROWS, clauses=True)})"
     accepted = words.word(verdict) == "accepted"
     if not compared:
@@ -84,7 +85,7 @@ def table(comparison: StoredComparison | None) -> dict[str, Any] | None:
     rows = []
     for row in comparison.rows:
         before, now = value(row.before, row.unit), value(row.now, row.unit)
-        rows.append({"name": words.measure(row.of), "state": word(row), "before": before, "now": now})
+        rows.append({"name": results.measure_name(row.of), "state": word(row), "before": before, "now": now})
     return {
         "run": comparison.baseline.run,
         "day": day(comparison.baseline.finished),
@@ -107,7 +108,7 @@ def word(row: ComparedFigure) -> str:
 
 def row_in_words(row: ComparedFigure) -> str:
     """Return a phase or measure with its values: ``guest start 26.0 s instead of 20.0 s (+30 %)``."""
-    name, before, now = words.measure(row.of), value(row.before, row.unit), value(row.now, row.unit)
+    name, before, now = results.measure_name(row.of), value(row.before, row.unit), value(row.now, row.unit)
     if row.now is None:
         return f"{name} {before}"
     if row.before is None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from pytest_pveha.judge import naming
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall, StopCounts, Verdict
-from pytest_pveha.results.report import results, words
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 
 _NAMED: Final = 5
 """How many guests the terminal names."""
@@ -139,7 +139,7 @@ def _outage_row(outage: Outage, names: Mapping[str, str]) -> dict[str, str]:
         "began": words.moment(outage.began),
         "lasted": lasted(outage),
         "cause": outage.cause,
-        "test": results.with_target(outage.test),
+        "test": naming.with_target(outage.test),
         "seen": _SEEN_BY.get(outage.observed, outage.observed),
     }
 

@@ -11,10 +11,11 @@ from typing import Final
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
-from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report import results
 from pytest_pveha.results.report.badges import WARNING, Badge, badge
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.warnings import warnings
+from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding, some
 from pytest_pveha.terms.left_out import WAIVED
 from pytest_pveha.terms.lists import abridged

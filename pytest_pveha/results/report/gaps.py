@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.tested_nodes import NO_TURN
-from pytest_pveha.results.report import words
-from pytest_pveha.terms import left_out
+from pytest_pveha.results.report import results
+from pytest_pveha.terms import left_out, words
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.verdicts import RUN
 
@@ -75,6 +75,6 @@ def _not_measured(measures: Sequence[str], verdict: Verdict) -> str:
         measured.update(claim.measure for claim in test.claims if claim.verdict != "not proven")
     kinds = []
     for measure in measures:
-        kind = words.GUEST.sub("a guest", words.measure(measure))
+        kind = words.GUEST.sub("a guest", results.measure_name(measure))
         kinds.append(f"{kind} (in some tests)" if measure in measured else kind)
     return words.short(f"Not measured: {'; '.join(dict.fromkeys(kinds))}")

@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
+from pytest_pveha.judge import naming
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import CoverageMap, SiteAtEnd, Verdict
@@ -38,7 +39,6 @@ from pytest_pveha.results.report import (
     scenarios,
     scope,
     stalls,
-    words,
 )
 from pytest_pveha.results.report.badges import WARNING, answer, badge, of_test
 from pytest_pveha.results.report.findings import findings
@@ -52,7 +52,7 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, OPTIONAL, summarise
 from pytest_pveha.results.report.trend_chart import trend_chart
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.left_out import UNASKED
 from pytest_pveha.terms.lists import abridged
@@ -214,7 +214,9 @@ class _Page:
         for item in self._verdict.not_proven:
             if item.id not in listed_ids and item.code not in UNASKED:
                 kind = "test" if "::" in item.id else "result"
-                by_reason.setdefault(_Untested("not proven", item.reason, kind), []).append(words.measure(item.id))
+                by_reason.setdefault(_Untested("not proven", item.reason, kind), []).append(
+                    results.measure_name(item.id)
+                )
         rows = []
         for why in sorted(by_reason, key=lambda why: why.verdict != "not proven"):
             rows.append(
@@ -327,7 +329,7 @@ def _left(left: SiteAtEnd) -> dict[str, Any]:
 
 def _listed(test: JudgedTest, anchors: Mapping[str, str]) -> dict[str, Any]:
     """Return a test for a list that links to its details."""
-    role, anchor = results.target(test.id), anchors.get(test.id, "")
+    role, anchor = naming.target(test.id), anchors.get(test.id, "")
     return {"badge": of_test(test), "title": test.heading, "role": role, "anchor": anchor}
 
 

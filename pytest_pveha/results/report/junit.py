@@ -8,8 +8,9 @@ from xml.etree import ElementTree
 
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Unproven, Verdict
-from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report import results
 from pytest_pveha.results.report.values import read_test
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, State
 from pytest_pveha.terms.updates import HARMFUL, PROVEN, STATES, UNPROVEN
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, is_test, worst

@@ -8,12 +8,13 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge.records import strings
-from pytest_pveha.results.report import results, terminal, words
+from pytest_pveha.results.report import results, terminal
 from pytest_pveha.results.report.one_screen import COLUMNS, height
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.results.report.warnings import warnings
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from pytest_pveha.results.report import words
 from pytest_pveha.results.report.before_and_after import BeforeAndAfter
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, Summary
+from pytest_pveha.terms import words
 
 
 def page(summary: Summary, more: Sequence[str] = ()) -> str:

@@ -6,8 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from pytest_pveha.logbook.kinds import PathLine
-from pytest_pveha.results.report import words
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 
 _WORST = ("no", "cant_tell", "yes")
 _LOOKS = {"no": ("✗", "rejected"), "cant_tell": ("?", "inconclusive"), "yes": ("✓", "accepted")}

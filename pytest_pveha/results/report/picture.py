@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple
 
-from pytest_pveha.results.report import words
+from pytest_pveha.terms import words
 from pytest_pveha.terms.durations import length, limit
 
 WIDTH: Final = 720.0

@@ -12,7 +12,6 @@ from typing import Protocol
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.results.report.one_screen import COLUMNS, DIALOGUE, Cut, fitted
 from pytest_pveha.results.report.price import production_lines, staging_lines
-from pytest_pveha.results.report.words import first_sentences
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
@@ -23,6 +22,7 @@ from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.purposes import SCOPE_MEANINGS
 from pytest_pveha.terms.pytest_ids import without_file
 from pytest_pveha.terms.run_plan import Gap, HitGuest, LeftOutTest, PlanEntry, RunPlan
+from pytest_pveha.terms.words import first_sentences
 
 UNSAID = "does not say what it breaks"
 NAMED = 5

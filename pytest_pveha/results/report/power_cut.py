@@ -12,8 +12,9 @@ from pytest_pveha.results.report import picture
 from pytest_pveha.results.report.answer import Answer
 from pytest_pveha.results.report.causes import GuestNames
 from pytest_pveha.results.report.picture import Bar, Lane, Mark, Picture
-from pytest_pveha.results.report.values import ClassicTest, Outcome
+from pytest_pveha.results.report.values import ClassicTest
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.verdicts import Outcome
 
 _MOST_GUESTS: Final = 4
 _MISSED, _FENCED, _PLACED, _RUNNING = "membership lost", "acknowledged", "start", "running"

@@ -11,8 +11,8 @@ from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import LoadLine
-from pytest_pveha.results.report import svg, words
-from pytest_pveha.terms import durations, figures
+from pytest_pveha.results.report import results, svg
+from pytest_pveha.terms import durations, figures, words
 
 _PHASES: Final = {BEFORE: "Before the fault", DEGRADED: "OSD down, not yet out", REBUILDING: "During the rebuild"}
 
@@ -48,7 +48,7 @@ def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str
         if claim is None:
             continue
         if claim.unit == "s":  # these are the rebuild's times; the other claims are about the load
-            name = f"{words.measure(measure).capitalize()} of {subject}"
+            name = f"{results.measure_name(measure).capitalize()} of {subject}"
             times.append({"name": name, "figure": claim.figure, "remark": words.clean(remark)})
         elif claim.low is None:
             unmeasured.append(remark)

@@ -7,9 +7,8 @@ from typing import Any
 
 from pytest_pveha.judge.measures.restores import MIB
 from pytest_pveha.judge.stored_verdict import GuestRestore, Restores, TierRestore
-from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import badge
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 
 
 def table(restores: Restores | None, names: Mapping[str, str]) -> dict[str, Any] | None:

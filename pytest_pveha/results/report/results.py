@@ -5,22 +5,20 @@ Files keep the judge's verdicts. Every place that people read gets its word from
 
 from __future__ import annotations
 
-import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from pytest_pveha.judge import classic, stand_ins
 from pytest_pveha.judge.caveats import Caveat, caveats_of, in_words
+from pytest_pveha.judge.naming import with_target
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
-from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import ClassicTest, Outcome, worst_claims
-from pytest_pveha.terms import figures
+from pytest_pveha.results.report.values import ClassicTest, worst_claims
+from pytest_pveha.terms import figures, words
 from pytest_pveha.terms.completeness import Completeness, State
-from pytest_pveha.terms.pytest_ids import target_of, without_target
-from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
+from pytest_pveha.terms.verdicts import Outcome
 
 PROVEN: Final = "proven"
 OPEN: Final = "not proven yet"
@@ -47,15 +45,8 @@ _FIGURES: Final = {
     "restore_time": "restored in {}",
     "time_after_return": "back {} after its node",
 }
-_STEPS: Final = {
-    GATE: "readiness checks before the first fault",
-    END: "checks at the end",
-    ALERTS: "alerts for each fault",
-    COME_BACK: "forecast for production",
-    "evacuation": "moving production off {node}",
-    "return": "moving production back to {node}",
-}
-_ROLES: Final = {"crm-master": "CRM master", r"others?-1\b": "", r"others?-\d+": "another node", r"^all(-\d+)?$": ""}
+_PLAIN_NAMES: Final = {"harm_to_bystanders": "harm to other guests"}
+"""What users read instead of released ids that aren't plain English."""
 _MAIN_MEASURES: Final = frozenset[str]().union(*(test.measures for test in classic.CLASSICS))
 
 _LONGEST_WHY: Final = 240
@@ -88,6 +79,19 @@ class ResultRow:
 def word(stored: str) -> str:
     """Return the word for a stored verdict. Anything without a proof, such as a stale result, is not proven yet."""
     return _WORDS.get(words.word(stored), OPEN)
+
+
+def measure_name(name: str) -> str:
+    """Return a measure's name in words: ``recovery time``. It may be unknown, such as one of another version."""
+    known = MEASURES.get(name)
+    return (known and known.title) or _PLAIN_NAMES.get(name) or name.replace("_", " ")
+
+
+def subject_name(claim: Claim, names: Mapping[str, str]) -> str:
+    """Return the name of what the claim measured."""
+    if claim.test_guest:
+        return f"test guest {claim.subject}"
+    return names.get(claim.subject, claim.subject)
 
 
 def caveat(test: JudgedTest) -> str:
@@ -123,9 +127,9 @@ def reservations(test: JudgedTest) -> list[str]:
     for measure in dict.fromkeys(claim.measure for claim in test.claims):
         claims = test.claims_of(measure)
         if any(claim.low is not None and claim.objective is None for claim in claims):
-            found.append(f"{words.measure(measure)} had no limit")
+            found.append(f"{measure_name(measure)} had no limit")
         elif all(claim.low is None and claim.unit == "s" for claim in claims):
-            found.append(f"{words.measure(measure)} wasn't measured")
+            found.append(f"{measure_name(measure)} wasn't measured")
     return [*found, *_notes(test)] if found else []
 
 
@@ -155,32 +159,6 @@ def counted(results: Iterable[str]) -> str:
     """Return how many results have each word: ``7 proven, 1 failed``."""
     counts = Counter(results)
     return ", ".join(f"{counts[said]} {said}" for said in (*reversed(WORST_FIRST), EXCEPTED) if counts[said])
-
-
-def name(entry: str) -> str:
-    """Return what page one calls a test or a step."""
-    if shown := classic.named_like(entry):
-        return shown.name
-    if is_test(entry):
-        return "a readiness check" if words.is_readiness_check(entry) else words.scenario(entry)
-    kind = without_target(entry)
-    return _STEPS.get(kind, kind.replace("_", " ")).replace("{node}", target_of(entry))
-
-
-def target(test: str) -> str:
-    """Return what tells the runs of one test apart, in words; empty for the usual node."""
-    text = target_of(test)
-    for role, said in _ROLES.items():
-        text = re.sub(role, said, text)
-    return text.strip("-")
-
-
-def with_target(entry: str) -> str:
-    """Return the name of a test or event with its target, or that of a step."""
-    if without_target(entry) in _STEPS:
-        return name(entry)
-    which = target(entry)
-    return f"{words.scenario(entry)} ({which})" if which else words.scenario(entry)
 
 
 def of_test(test: JudgedTest) -> ResultRow:
@@ -267,7 +245,7 @@ def _measurement(claim: Claim) -> str:
         return f"not back after {figures.quantity(claim.low, 's')}"
     if claim.measure in _FIGURES and claim.low is not None:
         return _FIGURES[claim.measure].format(claim.figure)
-    return f"{words.measure(claim.measure)} {claim.figure}"
+    return f"{measure_name(claim.measure)} {claim.figure}"
 
 
 def main_claim(test: JudgedTest) -> Claim | None:

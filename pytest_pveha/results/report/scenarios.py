@@ -14,11 +14,13 @@ from typing import Final
 
 from markupsafe import Markup
 
+from pytest_pveha.judge import naming
 from pytest_pveha.judge.slow_phase import only_late
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
-from pytest_pveha.results.report import margins, results, svg, words
+from pytest_pveha.results.report import margins, results, svg
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_test, worst
+from pytest_pveha.terms import words
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import without_target
 
@@ -179,7 +181,7 @@ def _run(
         anchor=anchors.get(test.id, ""),
         what=_some(dict.fromkeys(each.fault.replace("-", " ") for each in broken)) or "nothing",
         where=_where(broken, names),
-        role=results.target(test.id),
+        role=naming.target(test.id),
         verdict=verdict,
         margin=_margin(_shown_claim(test), names),
         css=" ".join(css),
@@ -213,9 +215,9 @@ def _margin(claim: Claim | None, names: Mapping[str, str]) -> Margin | None:
     if margins.used(claim) is not None and claim.low is not None and claim.objective is not None:
         origin = margins.origin(claim)
         drawing = svg.margin(claim.value, claim.low, claim.high, claim.objective, claim.verdict, origin=origin)
-    about = words.measure(claim.measure)
+    about = results.measure_name(claim.measure)
     if claim.subject != "cluster":
-        about += f" of {words.subject(claim, names)}"
+        about += f" of {results.subject_name(claim, names)}"
     return Margin(drawing, claim.figure, claim.objective_text, about)
 
 

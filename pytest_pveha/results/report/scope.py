@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall, Verdict
-from pytest_pveha.results.report import come_back, downtime, results, stalls, words
+from pytest_pveha.results.report import come_back, downtime, results, stalls
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.values import Forecast
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length

@@ -10,12 +10,13 @@ from typing import Any, Final, NamedTuple
 
 from markupsafe import Markup
 
+from pytest_pveha.judge import naming
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
-from pytest_pveha.results.report import badges, forecasts, margins, means, rebuild, results, svg, words
+from pytest_pveha.results.report import badges, forecasts, margins, means, rebuild, results, svg
 from pytest_pveha.results.report.paths import matrix
 from pytest_pveha.results.report.timeline import AnswerGap, gaps, worst_probes
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 
 _ANSWERING: Final = "application"
 """The phase at whose begin everything that was watched answers again."""
@@ -81,7 +82,7 @@ class _Test:
             "anchor": self._anchor,
             "id": test.id,
             "title": test.heading,
-            "role": results.target(test.id),
+            "role": naming.target(test.id),
             "verdict": badges.of_test(test),
             "reason": f"All {len(test.claims)} claims hold. {results.caveat(test)}".strip() if accepted else reason,
             "roles": words.clean(timeline.roles) if timeline else [],
@@ -117,8 +118,8 @@ class _Test:
     def _claim(self, claim: Claim) -> dict[str, Any]:
         """Return the cells of one claim. A value without an objective gets a badge that says it is only reported."""
         return {
-            "measure": words.measure(claim.measure),
-            "subject": words.subject(claim, self._names),
+            "measure": results.measure_name(claim.measure),
+            "subject": results.subject_name(claim, self._names),
             "observed": claim.observed,
             "figure": claim.figure,
             "error": claim.error,
@@ -138,13 +139,13 @@ class _Test:
         """Return the chart of one measure's claims, only the worst of many. ``number`` makes its id unique."""
         bars, described = [], []
         for claim in margins.worst(claims, _MOST_DRAWN):
-            name, result = words.subject(claim, self._names), badges.answer(claim.verdict).text
+            name, result = results.subject_name(claim, self._names), badges.answer(claim.verdict).text
             low = claim.low or 0.0
             bars.append(
                 svg.ValueBar(name, claim.value, low, claim.high, claim.objective, claim.verdict, claim.is_minimum)
             )
             described.append(f"{name}: {claim.figure}, objective {claim.objective_text}, {result}")
-        title = f"{words.measure(claims[0].measure).capitalize()} against its objective"
+        title = f"{results.measure_name(claims[0].measure).capitalize()} against its objective"
         drawing = svg.bars(f"{self._anchor}-claims-{number}", title, f"{'; '.join(described)}.", bars)
         return {"name": title, "drawing": drawing, "more": len(claims) - len(bars)}
 

@@ -10,7 +10,8 @@ from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, REQUIREMENTS, WARNING, Core, is_named
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import JudgedStatement, Verdict
-from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report import results
+from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.left_out import RULED_OUT, UNASKED
 from pytest_pveha.terms.lists import listed

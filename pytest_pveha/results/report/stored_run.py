@@ -9,8 +9,8 @@ from typing import Any
 from pytest_pveha.judge import classic
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.shape import Shape, model
-from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import ClassicTest, Forecast, forecasts_of
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, NextStep
 
 Json = Mapping[str, Any]

@@ -10,20 +10,20 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.judge import endings
+from pytest_pveha.judge import endings, naming
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
-from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update, words
+from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.before_and_after import BeforeAndAfter, before_and_after
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.results import ResultRow
 from pytest_pveha.results.report.stored_run import Environment, StoredRun
-from pytest_pveha.results.report.values import ClassicTest, Outcome
+from pytest_pveha.results.report.values import ClassicTest
 from pytest_pveha.results.report.warnings import main_warnings, warnings
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import Completeness, NextStep, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
@@ -31,7 +31,7 @@ from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.refusals import CONTINUE
-from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, is_test
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, Outcome, is_test
 
 COVERS: Final = "What does that cover?"
 NEXT: Final = "What do I do next?"
@@ -268,8 +268,8 @@ def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
     """Return the subject for the tests with that verdict: the entry ``first`` by name, and the others by number."""
     verdicts = [test.verdict for test in entries if is_test(test.id)]
     if not is_test(first):
-        return f"the step “{results.name(first)}”"
-    which = results.name(first) if words.is_readiness_check(first) else f"the test “{results.name(first)}”"
+        return f"the step “{naming.name(first)}”"
+    which = naming.name(first) if words.is_readiness_check(first) else f"the test “{naming.name(first)}”"
     passed_functions = {without_target(test.id) for test in entries if test.is_accepted}
     if verdict == "not proven" and without_target(first) in passed_functions:  # its row says that it is proven
         which = f"a repetition of {which}"
@@ -437,7 +437,7 @@ def _notes_of_own_tests(verdict: Verdict) -> Iterator[str]:
     for test in verdict.tests:
         if test.is_accepted:
             for note in test.notes:
-                tests_by_note.setdefault(note, set()).add(f"“{results.name(test.id)}”")
+                tests_by_note.setdefault(note, set()).add(f"“{naming.name(test.id)}”")
     for note, tests in tests_by_note.items():
         yield f"{listed(sorted(tests), MOST_CAUSES)}: {note}"
 

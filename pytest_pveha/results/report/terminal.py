@@ -8,21 +8,14 @@ from typing import NamedTuple
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.open_runs import open_changes, open_faults
-from pytest_pveha.results.report import (
-    alerts,
-    downtime,
-    restores,
-    results,
-    watched_update,
-    words,
-)
+from pytest_pveha.results.report import alerts, downtime, restores, results, watched_update
 from pytest_pveha.results.report.causes import VerdictReason
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import OPTIONAL, Summary, summarise
 from pytest_pveha.results.report.warnings import main_warnings, warnings
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.pasting import shell_word

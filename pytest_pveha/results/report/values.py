@@ -4,53 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
 from typing import Any
 
-from pytest_pveha.judge import caveats, shown_on_nodes
+from pytest_pveha.judge import shown_on_nodes
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.classic import ClassicOutcome
 from pytest_pveha.judge.stored_come_back import GuestComeBack, InTime
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.results.report import words
+from pytest_pveha.terms import words
+from pytest_pveha.terms.verdicts import Outcome
 
 Json = Mapping[str, Any]
-
-
-class Outcome(StrEnum):
-    """The verdict about a run, a test, a claim or a guest's forecast."""
-
-    DIRTY = "dirty"
-    REJECTED = "rejected"
-    INVALID = "invalid"
-    INCONCLUSIVE = "inconclusive"
-    NOT_PROVEN = "not proven"
-    ACCEPTED = "accepted"
-    NOT_APPLICABLE = "not applicable"
-    WAIVED = "waived"
-    WARNING = "warning"
-    IN_PART = caveats.IN_PART
-    NOT_SHOWN = caveats.NOT_SHOWN
-    NOT_TESTED = "not tested"
-    STALE = "stale"
-
-    @classmethod
-    def of(cls, stored: str) -> Outcome:
-        """Parse a verdict without the words in its parentheses. An unknown one is inconclusive."""
-        try:
-            return cls(stored.partition(" (")[0])
-        except ValueError:
-            return cls.INCONCLUSIVE
-
-    @property
-    def is_failure(self) -> bool:
-        return self in (Outcome.DIRTY, Outcome.REJECTED)
-
-    @property
-    def is_left_out(self) -> bool:
-        return self in (Outcome.NOT_APPLICABLE, Outcome.WAIVED)
 
 
 def read_verdict(stored: Json) -> Verdict:

@@ -7,7 +7,7 @@ from typing import Final
 
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.stored_verdict import TimeSpent, Verdict
-from pytest_pveha.results.report import badges, coverage, means, results, words
+from pytest_pveha.results.report import badges, coverage, means, results
 from pytest_pveha.results.report.statements import further, statements
 from pytest_pveha.results.report.values import worst_claims
 from pytest_pveha.terms import durations
@@ -89,13 +89,13 @@ def _figures(test: JudgedTest) -> Iterator[str]:
         yield f"and {len(missed) - _SHOWN} more, see the report"
     for claim, count in worst_claims(claim for claim in test.claims if claim.verdict == "accepted"):
         if claim.op == "none":
-            yield f"{words.measure(claim.measure)}: none"
+            yield f"{results.measure_name(claim.measure)}: none"
         else:
             yield f"{_claim(claim)}; the worst of {count}" if count > 1 else _claim(claim)
 
 
 def _claim(claim: Claim) -> str:
-    return f"{words.measure(claim.measure)} of {words.subject(claim, {})} {claim.statement()}"
+    return f"{results.measure_name(claim.measure)} of {results.subject_name(claim, {})} {claim.statement()}"
 
 
 def _not_proven(verdict: Verdict) -> Iterator[str]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from pytest_pveha.judge.stored_verdict import Verdict
-from pytest_pveha.results.report import words
+from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.verdicts import GATE
 

@@ -9,8 +9,7 @@ from typing import Final
 
 from pytest_pveha.judge.stored_verdict import UpdateMove, UpdateReboot, Verdict, WatchedUpdate
 from pytest_pveha.logbook.kinds import NodeUpdate
-from pytest_pveha.results.report import words
-from pytest_pveha.terms import durations
+from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.updates import CLEAN, DONE, MAIN_PARTS, PROVEN, RESET, STATES
 

@@ -16,7 +16,6 @@ from pytest_pveha.errors import AuthRefused, InventoryError
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.consent import price_refusal
 from pytest_pveha.inventory.window import Window
-from pytest_pveha.results.report.words import named
 from pytest_pveha.run.found_guests import find_guests, unmatched
 from pytest_pveha.run.plan import PlacedGuest, PlanScene, permitted, plan
 from pytest_pveha.run.planning.consent_block import as_yaml
@@ -33,6 +32,7 @@ from pytest_pveha.terms.found_guests import (
     left_ha,
 )
 from pytest_pveha.terms.run_plan import EmptiedNode
+from pytest_pveha.terms.words import named
 from tests.support.plan_kit import downtime
 from tests.support.provision_kit import Played
 

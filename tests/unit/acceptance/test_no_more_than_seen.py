@@ -15,9 +15,9 @@ from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
 from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.judge.stored_tests import Phase
 from pytest_pveha.logbook.kinds import RecordedConsent, Timed
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.opening import recorded_consent
 from pytest_pveha.terms.finding import Code
+from pytest_pveha.terms.verdicts import Outcome
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
 from tests.unit.acceptance.test_completeness import CONSENT, answers
 from tests.unit.acceptance.test_files import pages

@@ -13,9 +13,9 @@ import pytest
 from pytest_pveha.acceptance.counting.newest_results import SiteResults
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.sealed_runs import Result
-from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
+from pytest_pveha.terms.verdicts import Outcome
 from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
 

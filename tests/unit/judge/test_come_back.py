@@ -29,8 +29,9 @@ from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.values import Outcome, forecasts_of
+from pytest_pveha.results.report.values import forecasts_of
 from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state, system_state
+from pytest_pveha.terms.verdicts import Outcome
 from tests.support.journal_builder import (
     TEST,
     Entry,

@@ -10,9 +10,9 @@ import pytest
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.results.history import History
 from pytest_pveha.results.report.one_screen import COLUMNS
-from pytest_pveha.results.report.words import short
 from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.terms.words import short
 from tests.unit.run.selection.stand_ins import stand_in
 
 PROVEN = History(proofs=(Proof(Cell("power-cut", "", "pve1"), "2026-03-01", "a"),))

@@ -23,12 +23,13 @@ from pytest_pveha.results.report.statements import statements
 from pytest_pveha.results.report.stored_run import StoredComparison, StoredRun
 from pytest_pveha.results.report.summary import Summary, classics_passed, summarise
 from pytest_pveha.results.report.terminal import summary_lines
-from pytest_pveha.results.report.values import ClassicTest, Outcome, read_test, read_verdict
+from pytest_pveha.results.report.values import ClassicTest, read_test, read_verdict
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, NextStep, State
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.levels import OF_UPDATE, Levels
 from pytest_pveha.terms.refusals import RUN_ENDED
+from pytest_pveha.terms.verdicts import Outcome
 from tests.support import report_samples as samples
 from tests.support.report_samples import report_html
 from tests.unit.results.report.test_html import Page

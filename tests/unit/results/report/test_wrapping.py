@@ -5,8 +5,8 @@ import sys
 import pytest
 
 from pytest_pveha.cli.output import complain, instructions
-from pytest_pveha.results.report.words import first_sentences
 from pytest_pveha.results.report.wrapping import wrapped
+from pytest_pveha.terms.words import first_sentences
 
 
 def test_a_row_of_a_table_continues_in_its_column():

@@ -1,19 +1,15 @@
-"""The words for verdicts, durations and moments in all reports: HTML, terminal and JUnit."""
+"""Sentences, and the words for verdicts, tests and moments, in all reports and records."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.errors import printable
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pytest_ids import file_of, without_target
-
-if TYPE_CHECKING:
-    from pytest_pveha.judge.registry import Definition
-    from pytest_pveha.judge.stored_tests import Claim
 
 GUEST = re.compile(r"\b(vm|ct):\d+\b")
 """A guest's id in a text."""
@@ -68,19 +64,6 @@ def joined(*sentences: str) -> str:
     return " ".join(filter(None, sentences))
 
 
-def measure(name: str) -> str:
-    """Return a measure's name in words: ``recovery time``."""
-    known = _definition(name)
-    return (known and known.title) or _PLAIN_NAMES.get(name) or name.replace("_", " ")
-
-
-def _definition(name: str) -> Definition | None:
-    """Return None for an unknown measure, such as one of another version."""
-    from pytest_pveha.judge.registry import MEASURES  # every command loads this file, and few need the judge
-
-    return MEASURES.get(name)
-
-
 def moment(text: str | None) -> str:
     """Return a UTC moment as ``2 January 2026, 08:41:07 UTC``; any other text unchanged."""
     try:
@@ -115,13 +98,6 @@ def named(text: str, names: Mapping[str, str] | None, *, with_ids: bool = True) 
 
     quoted = "`[^`]*`|“[^”]*”"  # it matches without a ``sid``, and so stays as it is
     return re.sub(f"{quoted}|([Tt]est guest )?(?P<sid>{GUEST.pattern})", name, text)
-
-
-def subject(claim: Claim, names: Mapping[str, str]) -> str:
-    """Return the name of what the claim measured."""
-    if claim.test_guest:
-        return f"test guest {claim.subject}"
-    return names.get(claim.subject, claim.subject)
 
 
 def topic(finding: Finding) -> tuple[str, str]:
@@ -159,7 +135,6 @@ def is_readiness_check(test_id: str) -> bool:
 
 
 _PLAIN_NAMES = {
-    "harm_to_bystanders": "harm to other guests",
     "test_interlock_allows_the_loss_of_each_node": "safety checks allow the loss of each node",
     "test_restored_beside_itself": "test restore",
     "test_live_restored_beside_itself": "live test restore",

@@ -1,0 +1,55 @@
+"""What people call a test or a step, in reports and in the reasons of a record."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from pytest_pveha.judge import classic
+from pytest_pveha.judge.stored_tests import Claim
+from pytest_pveha.terms import words
+from pytest_pveha.terms.durations import limit
+from pytest_pveha.terms.pytest_ids import target_of, without_target
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
+
+_STEPS: Final = {
+    GATE: "readiness checks before the first fault",
+    END: "checks at the end",
+    ALERTS: "alerts for each fault",
+    COME_BACK: "forecast for production",
+    "evacuation": "moving production off {node}",
+    "return": "moving production back to {node}",
+}
+_ROLES: Final = {"crm-master": "CRM master", r"others?-1\b": "", r"others?-\d+": "another node", r"^all(-\d+)?$": ""}
+
+
+def name(entry: str) -> str:
+    """Return what page one calls a test or a step."""
+    if shown := classic.named_like(entry):
+        return shown.name
+    if is_test(entry):
+        return "a readiness check" if words.is_readiness_check(entry) else words.scenario(entry)
+    kind = without_target(entry)
+    return _STEPS.get(kind, kind.replace("_", " ")).replace("{node}", target_of(entry))
+
+
+def target(test: str) -> str:
+    """Return what tells the runs of one test apart, in words; empty for the usual node."""
+    text = target_of(test)
+    for role, said in _ROLES.items():
+        text = re.sub(role, said, text)
+    return text.strip("-")
+
+
+def with_target(entry: str) -> str:
+    """Return the name of a test or event with its target, or that of a step."""
+    if without_target(entry) in _STEPS:
+        return name(entry)
+    which = target(entry)
+    return f"{words.scenario(entry)} ({which})" if which else words.scenario(entry)
+
+
+def stayed_down(guest: str, claim: Claim, test: str) -> str:
+    """Return the sentences about a recovery that missed its RTO in the test with that id."""
+    allowed = "" if claim.objective is None else f"You allow {limit(claim.objective)}."
+    return words.joined(f"{guest} stayed down for {claim.figure} in the test “{name(test)}”.", allowed)
