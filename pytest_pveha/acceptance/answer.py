@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from math import ceil
+
 from pytest_pveha.acceptance.completeness import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -10,7 +12,7 @@ from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.causes import GuestNames
 from pytest_pveha.results.report.values import read_test
-from pytest_pveha.terms.completeness import Kind
+from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.verdicts import Outcome
 
 
@@ -21,7 +23,9 @@ def owners_answer(status: Status) -> Answer | None:
         return None
     under_ha = {guest.id for guest in status.of(Kind.GUEST)}
     # a forecast no longer holds if its guest has joined or left HA since
-    forecasts = [known.forecast for sid, known in site.answers.items() if known.forecast.ha == (sid in under_ha)]
+    forecasts = [
+        known.forecast for sid, known in site.answers.items() if known.forecast.outlook.ha == (sid in under_ha)
+    ]
     names = {**come_back.names(forecasts), **site.inventory.model.names}
     test_guests = set[str]().union(*(run.test_guests for run in site.runs))
     return answer(
@@ -35,6 +39,15 @@ def owners_answer(status: Status) -> Answer | None:
             on_test_guests=any(result.on_test_guests for result in site.fresh),
         )
     )
+
+
+def signed_times(status: Status) -> dict[str, int]:
+    """Return each proven guest's name with the seconds within which the record says that it is back."""
+    seconds = {}
+    for guest in status.of(Kind.GUEST):
+        if guest.state is State.PROVEN and guest.id in status.evidence.answers:
+            seconds[guest.label] = ceil(status.evidence.answers[guest.id].forecast.latest)
+    return seconds
 
 
 def _slowest_failovers(site: Evidence) -> dict[str, Timed]:

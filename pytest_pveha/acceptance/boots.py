@@ -8,8 +8,8 @@ from typing import Final
 from pytest_pveha.acceptance.counting.expiry import EARLY
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
-from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.boot_settings import changed_settings
 
 _RECENT: Final = 0.25
@@ -53,11 +53,11 @@ def had_boot(site: Evidence, sid: str, run: SourceRun) -> bool:
     if timed.folder >= run.folder or run.began >= timed.began + site.interval * EARLY:
         return False
     had_a_setback = site.setback_since(sid, timed) and not site.setback_since(sid, run)
-    if had_a_setback or changed_settings(timed.entry.times.boots[sid].settings, forecast.settings):
+    if had_a_setback or changed_settings(timed.entry.times.boots[sid].settings, forecast.outlook.settings):
         return False
     return _is_fast_enough(forecast)
 
 
-def _is_fast_enough(forecast: Forecast) -> bool:
-    is_timed = forecast.boot is not None and not (forecast.boot.unfinished or forecast.boot.missing)
+def _is_fast_enough(forecast: GuestRecovery) -> bool:
+    is_timed = forecast.boot is not None and not (forecast.was_still_booting or forecast.boot.missing)
     return is_timed and forecast.in_time not in (InTime.NO, InTime.MAYBE)

@@ -52,7 +52,7 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
         return run
     limits, rtos = _met_limits(run, objectives), _raised_rtos(run, objectives)
     late = [forecast for forecast in run.forecasts.values() if forecast.in_time in (InTime.NO, InTime.MAYBE)]
-    now_in_time = [forecast for forecast in late if (forecast.latest or inf) <= rtos.get(forecast.sid, 0)]
+    now_in_time = [forecast for forecast in late if forecast.latest <= rtos.get(forecast.sid, 0)]
     if not limits and not now_in_time:  # no missed claim and no late forecast would meet its present limit
         return run
     extended = extended_by_heal(run.path)  # lines that a heal appended after the seal don't count
@@ -124,9 +124,9 @@ def _raised_rtos(run: SourceRun, objectives: Json) -> dict[str, float]:
     """Return guest → its present RTO, if that is longer than the one in the run's forecast."""
     rtos = {}
     for sid, forecast in run.forecasts.items():
-        if sid in objectives["guests"] and forecast.rto is not None:
+        if sid in objectives["guests"] and forecast.outlook.rto is not None:
             rto = _of_tier(objectives, objectives["guests"][sid], _FORECAST_SCENARIO, "rto")
-            if rto is not None and rto > forecast.rto:
+            if rto is not None and rto > forecast.outlook.rto:
                 rtos[sid] = rto
     return rtos
 

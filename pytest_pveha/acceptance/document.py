@@ -412,10 +412,10 @@ def _guests(record: Record) -> Iterator[RecordTable]:
     """Yield a row for each HA guest, and the names of the others. A standby has a table of its own."""
     if record.standby:
         return
-    under_ha = [forecast for forecast in record.forecasts if forecast.ha]
+    under_ha = [forecast for forecast in record.forecasts if forecast.outlook.ha]
     rows = come_back.rows(under_ha, record.completeness.requirements, record.rtos)
     yield RecordTable(QUESTION, come_back.COLUMNS, rows, background=True, whole=True)
-    others = [forecast.sid for forecast in record.forecasts if not forecast.ha]
+    others = [forecast.sid for forecast in record.forecasts if not forecast.outlook.ha]
     cells = []
     for first in range(0, len(others), _IN_A_ROW):
         cells.append([", ".join(others[first : first + _IN_A_ROW]), "They stay down with their node."])

@@ -50,7 +50,7 @@ def _has_shown_its_needs(site: Evidence, sid: str, guest: HaGuest) -> bool:
     if answer is None or guest.outlook is None or site.is_another_guest(sid, answer.run):
         return False
     forecast = answer.forecast
-    if forecast.unseen or site.untried(forecast) or site.changed_hardware(sid, forecast.settings):
+    if forecast.unseen or site.untried(forecast) or site.changed_hardware(sid, forecast.outlook.settings):
         return False
     is_fresh = not site.stale_runs[answer.since] and not site.expires_soon(answer.since)
-    return is_fresh and set(guest.outlook.nodes) <= set(forecast.nodes)
+    return is_fresh and set(guest.outlook.nodes) <= set(forecast.outlook.nodes)

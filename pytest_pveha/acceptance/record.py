@@ -20,7 +20,6 @@ from pytest_pveha.acceptance.warnings import warnings
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.judge.classic import CLASSICS, RESTORE, ClassicOutcome
 from pytest_pveha.judge.statements import is_named
-from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report.results import caveat, reservations
 from pytest_pveha.results.report.values import ClassicTest
@@ -252,13 +251,11 @@ def _come_back(status: Status) -> rows.Forecasts | None:
     guests = []
     for sid, answer in site.answers.items():
         forecast = answer.forecast
-        if forecast.ha != (sid in under_ha):  # it has joined or left HA since that run
+        if forecast.outlook.ha != (sid in under_ha):  # it has joined or left HA since that run
             continue
         if sid in unproven and forecast.outcome in (Outcome.ACCEPTED, Outcome.IN_PART):
-            withdrawn = replace(forecast, outcome=Outcome.NOT_SHOWN, in_time=InTime.UNKNOWN)
-            guests.append(replace(withdrawn, stale=unproven[sid].why))
-        else:
-            guests.append(replace(forecast, since=answer.since.id))
+            forecast = replace(forecast, stale=unproven[sid].why)
+        guests.append(rows.GuestRow(forecast, answer.since.id))
     return rows.Forecasts(run.stored["come_back"]["failovers"], guests, **stamp(run))
 
 

@@ -515,7 +515,9 @@ def _was_tried(site: Evidence, sid: str, node: str) -> bool:
     answer = site.answers.get(sid)
     if answer is not None and site.is_repaired_since(sid, answer.run):
         # the repair is worth a new try, unless the last runs kept finding a defect that today's checks don't see
-        in_vain = [run for run in node_tests[-TRIES:] if site.is_repaired_since(sid, run) and run.forecasts[sid].ha]
+        in_vain = [
+            run for run in node_tests[-TRIES:] if site.is_repaired_since(sid, run) and run.forecasts[sid].outlook.ha
+        ]
         return len(in_vain) >= TRIES
     return any(_saw_guest_as_now(site, run, sid) for run in node_tests)
 
@@ -529,10 +531,10 @@ def _saw_guest_as_now(site: Evidence, run: SourceRun, sid: str) -> bool:
     if forecast is None:
         return True
     # ``untried``: new networks, storages or nodes
-    if site.untried(forecast) or site.changed_hardware(sid, forecast.settings):
+    if site.untried(forecast) or site.changed_hardware(sid, forecast.outlook.settings):
         return False
     # a tag can change the RTO without an edit of the inventory
-    return not site.waits_too_long(forecast) and site.rtos.get(sid) in (None, forecast.rto)
+    return not site.waits_too_long(forecast) and site.rtos.get(sid) in (None, forecast.outlook.rto)
 
 
 def _attempted(run: SourceRun) -> Collection[str]:

@@ -199,7 +199,7 @@ def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | Non
 
 def _with_guest_names(site: Evidence, requirements: Sequence[Requirement]) -> list[Requirement]:
     """Return the requirements with guests' names in place of their ids. The requirements' own names win."""
-    names = {sid: answer.forecast.name for sid, answer in site.answers.items()}
+    names = {sid: answer.forecast.outlook.name for sid, answer in site.answers.items()}
     names |= {guest.id: guest.name for guest in site.inventory.model.guests if guest.name}
     names |= {guest.id: guest.name for guest in requirements if guest.kind is Kind.GUEST and guest.name != guest.id}
     named = partial(words.named, names=names, with_ids=False)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass
 from datetime import date, timedelta
@@ -10,10 +11,11 @@ from typing import Any, Final, TypedDict
 
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.evidence import timestamp
 from pytest_pveha.results.report.answer import Answer
-from pytest_pveha.results.report.values import ClassicTest, Forecast
+from pytest_pveha.results.report.values import ClassicTest
 from pytest_pveha.terms.completeness import Completeness, Kind
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
@@ -88,9 +90,22 @@ class ProofRow(OfRun):
 
 
 @dataclass(frozen=True)
+class GuestRow:
+    forecast: GuestRecovery
+    since: str
+    """The oldest run that it rests on."""
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the row with its keys in the order of a verdict, as released records have them."""
+        stale = self.forecast.stale
+        row: dict[str, Any] = json.loads(json.dumps(self.forecast.row().to_json(), sort_keys=True))
+        return row | ({"since": self.since} if stale is None else {"stale": stale})
+
+
+@dataclass(frozen=True)
 class Forecasts(OfRun):
     failovers: Json
-    guests: Sequence[Forecast]
+    guests: Sequence[GuestRow]
 
 
 @dataclass(frozen=True)
@@ -395,8 +410,8 @@ class Record:
         return Outcome.of(self.verdict)
 
     @property
-    def forecasts(self) -> Sequence[Forecast]:
-        return self.come_back.guests if self.come_back else ()
+    def forecasts(self) -> Sequence[GuestRecovery]:
+        return [guest.forecast for guest in self.come_back.guests] if self.come_back else ()
 
     def to_json(self) -> dict[str, Any]:
         content = _fields_as_json(self)
@@ -412,7 +427,7 @@ def _fields_as_json(row: Any) -> dict[str, Any]:
 
 
 def _as_json(value: object) -> object:
-    if isinstance(value, Claim | Forecast | Completeness):
+    if isinstance(value, Claim | GuestRow | Completeness):
         return value.to_json()
     if isinstance(value, list | tuple):
         return [_as_json(item) for item in value]

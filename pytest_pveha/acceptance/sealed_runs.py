@@ -19,6 +19,7 @@ from pytest_pveha.judge.coverage import Cell
 from pytest_pveha.judge.endings import DIRTY, ERROR
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
+from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
@@ -26,7 +27,6 @@ from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.logbook.kinds import RecoveryTimes, RunOpen, TakeoverTurn
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.present_site import CheckAnswer
-from pytest_pveha.results.report.values import Forecast, forecasts_of
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.left_out import NOT_DUE, OTHER_NODE, OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
@@ -209,8 +209,8 @@ class SourceRun:
         return [Result.of(self, test) for test in self.verdict.tests]
 
     @cached_property
-    def forecasts(self) -> dict[str, Forecast]:
-        return {forecast.sid: forecast for forecast in forecasts_of(self.stored)}
+    def forecasts(self) -> dict[str, GuestRecovery]:
+        return {forecast.sid: forecast for forecast in recoveries_of(self.verdict.come_back)}
 
     @cached_property
     def obstacles(self) -> dict[str, Finding]:

@@ -61,7 +61,7 @@ def _has_tried_backups_on_one_node(record: Record) -> bool:
 
 def _how_boots_were_timed(record: Record) -> str:
     """Return how the guests booted when they were timed; empty if they may have booted together after a crash."""
-    methods = {guest.boot.by for guest in record.forecasts if guest.ha and guest.boot}
+    methods = {guest.boot.by for guest in record.forecasts if guest.outlook.ha and guest.boot}
     of_copies = "Restored copies were timed one at a time." if methods - {Timed.RESTART} else ""
     were_moved = Timed.RESTART in methods and record.test_guests
     return words.joined(

@@ -25,7 +25,7 @@ from pytest_pveha.observe.logs.news import search_options
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 from pytest_pveha.run.forecast import timing
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
+from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.ha_timers import RESET, ROUND
 
@@ -159,7 +159,7 @@ def _forecast(outage: PastOutage, state: ClusterState, measured: timing.Measured
         if any(line.kind == "recovered" for line in guest.lines):
             task = timing.start_task(GuestId.of(guest.sid).number, state.start_tasks)
             if hardware := state.hardware(guest.sid):
-                task += hardware.late_mounts * LONGEST_MOUNT
+                task += mount_wait(hardware.late_mounts)
             queued_before = queues.setdefault(guest.target, [])
             tasks = task + timing.queued(queued_before, state.workers)
             guest.forecast = Bounds(*timing.started(fence, idle=True, tasks=tasks, measured=measured))

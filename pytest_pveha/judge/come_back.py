@@ -5,168 +5,23 @@ Method: contributing/judging.md.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from math import ceil
-from typing import Final
+from collections.abc import Collection, Iterator, Sequence
 
 from pytest_pveha.judge import recovery_times
-from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.measures.durations import recovery_time
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.records import RunFacts
-from pytest_pveha.judge.shown_on_nodes import FAILED, UNSEEN, ShownOnNodes
-from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime
+from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.judge.shown_on_nodes import ShownOnNodes
+from pytest_pveha.judge.stored_come_back import ComeBack
 from pytest_pveha.judge.stored_tests import JudgedTest
-from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
-from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.boot_settings import changed_settings
-from pytest_pveha.terms.come_back import MAY_MISS_RTO, NOTHING_UNDER_HA, QUESTION, SHORTER_WAITS, WOULD_MISS_RTO
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
+from pytest_pveha.terms.come_back import NOTHING_UNDER_HA, QUESTION
 from pytest_pveha.terms.fault_kinds import Takes, fault_kind
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.updates import UNPROVEN
 from pytest_pveha.terms.verdicts import COME_BACK
-
-_ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
-"""Seconds that the loss of the CRM master adds."""
-LONGEST_FAILOVER: Final = ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]
-"""Seconds that HA's timers allow for the loss of the CRM master. No guest is proven within a shorter RTO."""
-
-
-def least_recovery(failovers: Mapping[str, Timed], boot: Timed | None) -> float:
-    """Return the sum of the measured lower bounds. Any node may be CRM master, so the slower failover counts."""
-    return (boot.low if boot else 0.0) + max((timed.low for timed in failovers.values()), default=0.0)
-
-
-def mostly_waits(waits: float | None, boot: Timed | None) -> bool:
-    """Return whether a guest waits longer for a free worker and for its mounts than its measured boot takes."""
-    return waits is not None and boot is not None and not boot.unfinished and waits > boot.high
-
-
-@dataclass(frozen=True, slots=True)
-class GuestRecovery:
-    """The answer for one guest. Times are seconds since the loss of its node."""
-
-    sid: str
-    guest: GuestOutlook
-    failovers: Mapping[str, Timed]
-    boot: Timed | None
-    shown: Mapping[str, str]
-    """What it needs on its recovery nodes → whether that was seen to work."""
-    doubt: str
-    """A failure of this run that concerns the guest, so that no sum can show its RTO."""
-    came_back: bool = False
-    """Whether it responded on each of its recovery nodes after a failover of this run."""
-
-    @property
-    def _least_boot(self) -> float:
-        return self.boot.low if self.boot else 0.0
-
-    @property
-    def _was_still_booting(self) -> bool:
-        return self.boot is not None and self.boot.unfinished
-
-    @property
-    def _waits(self) -> float:
-        """The seconds that start tasks and mounts add: by the nodes' lists, or by its copy if that was slower."""
-        as_its_copy = self.boot.slow_start if self.boot else 0.0
-        return max(self.guest.waits, as_its_copy + self.guest.late_mounts * LONGEST_MOUNT)
-
-    @property
-    def _at_least(self) -> float:
-        return least_recovery(self.failovers, self.boot)
-
-    @property
-    def earliest(self) -> float:
-        """The shortest expected recovery: the lost node isn't CRM master, and the boot is the fastest measured."""
-        other = self.failovers.get(RecoveryTimes.OTHER)
-        return self._least_boot + (other.low if other else ha_timers.FENCED[0])
-
-    @property
-    def latest(self) -> float:
-        """The longest expected recovery: the lost node is CRM master. A boot that was never measured adds nothing."""
-        failovers = [LONGEST_FAILOVER]
-        for role, timed in self.failovers.items():
-            failovers.append(timed.high if role == RecoveryTimes.MASTER else timed.high + _ELECTION)
-        return max(failovers) + self._waits + (self.boot.high if self.boot else 0.0)
-
-    @property
-    def in_time(self) -> InTime:
-        """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no"."""
-        rto = self.guest.rto
-        if rto is None or not self.guest.restarts:
-            return InTime.UNKNOWN
-        if self._at_least > rto:
-            return InTime.NO
-        if self.latest > rto or self._was_still_booting:
-            return InTime.MAYBE
-        if self.boot is None or self.boot.missing or self.boot.lacked_alone or not self.failovers or self.doubt:
-            return InTime.UNKNOWN
-        return InTime.YES if self.boot.ended else InTime.ONLY_AGENT
-
-    @property
-    def result(self) -> str:
-        """The verdict on the guest, by its times and by what was seen to work on its recovery nodes.
-
-        ``shown`` has the outcome for each of its needs there: hardware, network and storage. ``IN_PART`` means that
-        it would be in time, but something else is unproven.
-        """
-        if not self.guest.ha:
-            return "not applicable"
-        if self.in_time is InTime.NO or FAILED in self.shown.values():
-            return "rejected"
-        # ``guest.why`` says why it may not restart
-        if self.in_time is InTime.MAYBE or self.guest.why or not self.guest.restarts:
-            return "warning"
-        if self.in_time is InTime.UNKNOWN:
-            return NOT_SHOWN
-        if self.guest.lacks_memory and not self.came_back:  # no failover showed that it fits all the same
-            return IN_PART
-        # its boot's end, or one of its needs, wasn't seen
-        if self.in_time is InTime.ONLY_AGENT or UNSEEN in self.shown.values():
-            return IN_PART
-        return "accepted"
-
-    def findings(self) -> Iterator[Finding]:
-        """Yield a failure if the guest would surely miss its RTO, and a warning if it may."""
-        if self.in_time is InTime.NO:
-            yield WOULD_MISS_RTO(self.sid, rto=self.guest.rto, least=round(self._at_least, 1))
-        elif self.in_time is InTime.MAYBE:
-            late = MAY_MISS_RTO(self.sid, rto=self.guest.rto, latest=ceil(round(self.latest, 1)))  # as from its row
-            if mostly_waits(self._waits, self.boot):
-                late = late.advising(SHORTER_WAITS)
-            if self._was_still_booting:
-                yield late.noting("or longer, because it was still booting when we stopped waiting")
-            else:
-                yield late if self.boot else late.noting("plus its boot")
-
-    def row(self) -> GuestComeBack:
-        """Return the guest's row in verdict.json."""
-        guest = self.guest
-        return GuestComeBack(
-            guest=self.sid,
-            name=guest.name,
-            ha=guest.ha,
-            result=self.result,
-            in_time=self.in_time.value,
-            nodes=guest.nodes,
-            why=guest.why,
-            doubt=self.doubt,
-            shown=dict(self.shown),
-            boot=self.boot,
-            expected=(round(self.earliest, 1), round(self.latest, 1)) if guest.restarts else None,
-            rto=guest.rto,
-            uses=guest.uses,
-            hosts=guest.hosts,
-            settings=guest.settings or None,
-            waits=self._waits if guest.settings else None,
-            late_mounts=guest.late_mounts,
-            start_unseen=guest.start_unseen,
-            lacks_memory=0 if self.came_back else guest.lacks_memory,
-            came_back_lacking=guest.lacks_memory if self.came_back else 0,
-        )
 
 
 def _doubts(facts: RunFacts, tests: Sequence[JudgedTest], guests: Collection[str]) -> dict[str, str]:
@@ -239,7 +94,7 @@ class ComingBack:
 
     def _findings(self) -> Iterator[Finding]:
         """Yield a finding for each guest that may be late by what this run measured, and one if HA has no guest."""
-        if self._answers and not any(answer.guest.ha for answer in self._answers):
+        if self._answers and not any(answer.outlook.ha for answer in self._answers):
             yield NOTHING_UNDER_HA()
         for test in self._tests:
             for claim in test.claims:

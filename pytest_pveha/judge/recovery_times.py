@@ -22,7 +22,7 @@ from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
 from pytest_pveha.logbook.kinds import NEVER, BootLine, GuestOutlook, RecoveryTimes, Services, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT, without_mounts
+from pytest_pveha.terms.crashed_disks import mount_wait, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from pytest_pveha.terms.fault_kinds import Takes, fault_kind
 from pytest_pveha.terms.guest_id import GuestId
@@ -298,7 +298,7 @@ def _without_mounts(boot: Timed, disks: int) -> Timed:
 
     Its process begins before it mounts them.
     """
-    low = max(0.0, boot.low - disks * LONGEST_MOUNT)
+    low = max(0.0, boot.low - mount_wait(disks))
     return replace(boot, low=round(low, 3), high=round(without_mounts(boot.high, disks), 3))
 
 

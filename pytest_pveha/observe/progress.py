@@ -16,7 +16,7 @@ from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms import ha_timers
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
+from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import LONGEST_TRIM, MIGRATIONS, task_type
 
@@ -80,7 +80,7 @@ def _marks(observer: Observer, task: RecentTask) -> Iterator[Hashable]:
     longest = ha_timers.start_or_stop(memory)
     if task.type == "vzstart":
         with suppress(SiteError):
-            longest += observer.site.cluster.hardware(f"ct:{task.id}", task.node).late_mounts * LONGEST_MOUNT
+            longest += mount_wait(observer.site.cluster.hardware(f"ct:{task.id}", task.node).late_mounts)
     age = observer.site.clock.now().utc / SECOND - task.began
     yield max(0, min(age, longest)) // 60
 

@@ -22,6 +22,7 @@ from pytest_pveha.faults.shell_fault import commands_of
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
 from pytest_pveha.inventory.people import Consent
+from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.observe.failover.model import running_guests
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
@@ -93,8 +94,8 @@ class PlanScene:
     """The HA guests whose rules leave them no other node."""
     start_seconds: Mapping[str, int] = field(default_factory=dict)
     """VMID → the seconds of its slowest recent start task."""
-    late_mounts: Mapping[str, int] = field(default_factory=dict)
-    """Container → how many of its disks wait after a crash before they mount."""
+    outlooks: Mapping[str, GuestOutlook] = field(default_factory=dict)
+    """Guest → what delays its start after a crash."""
 
     def guests_on(self, node: str) -> Sequence[PlacedGuest]:
         return self._by_node.get(node, ())

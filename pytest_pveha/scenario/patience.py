@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.judge.recovery import longest_failover
 from pytest_pveha.observe.answer import Answer, cant_tell, no
 from pytest_pveha.observe.condition import Condition, Work
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED, migrations
 from pytest_pveha.scenario.objectives import Objective
-from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.durations import limit
 from pytest_pveha.terms.placement import Placement
 
@@ -23,7 +23,7 @@ MARGIN = 90.0
 EVERY = 15.0
 """Seconds between two looks for that progress."""
 
-FAILOVER = ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]
+FAILOVER = longest_failover()
 """Seconds that HA gets even if the RTO is shorter, so that the report can say what the site does achieve."""
 
 

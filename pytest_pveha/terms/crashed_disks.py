@@ -13,6 +13,11 @@ SHORTEST_MOUNT: Final = 42.0
 LONGEST_MOUNT: Final = 46.0
 
 
+def mount_wait(disks: int) -> float:
+    """Return the most seconds for which a crashed container waits for so many disks."""
+    return disks * LONGEST_MOUNT
+
+
 def without_mounts(seconds: float, disks: int) -> float:
     """Return a time that was measured after a crash, less what a forecast adds for these disks.
 
@@ -20,4 +25,4 @@ def without_mounts(seconds: float, disks: int) -> float:
     """
     if seconds < disks * SHORTEST_MOUNT:
         return seconds
-    return max(0.0, seconds - disks * LONGEST_MOUNT)
+    return max(0.0, seconds - mount_wait(disks))

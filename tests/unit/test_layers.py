@@ -255,8 +255,6 @@ def test_what_is_proven_does_not_depend_on_advice() -> None:
 
 RULES = ("requirements.py", "what_counts.py", "sealed_runs.py", "exceptions.py", "counting/*.py", "proving/*.py")
 """The files of ``acceptance`` that decide what counts, and what it proves."""
-WITH_FORECAST = {"sealed_runs.py", "forecasts.py", "guests.py"}
-"""The rules that import ``Forecast`` from ``results/report/values.py``. None may be added."""
 
 
 def test_rules_import_nothing_from_the_reports() -> None:
@@ -266,7 +264,7 @@ def test_rules_import_nothing_from_the_reports() -> None:
         for rule in (PACKAGE / "acceptance").glob(pattern):
             imported = [file for _, file in imported_files(rule, PACKAGE) if part(file, PACKAGE) == "report"]
             found |= {(rule.name, file.name) for file in imported}
-    assert found == {(rule, "values.py") for rule in WITH_FORECAST}
+    assert found == set()
 
 
 def test_suites_import_only_the_api() -> None:

@@ -12,9 +12,9 @@ from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.expiry import FreshResults
 from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.judge import shown_on_nodes
+from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
 from pytest_pveha.logbook.kinds import GuestOutlook
-from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.finding import Finding
@@ -28,33 +28,35 @@ _MEMORY_DRIFT: Final = 2**30
 
 @dataclass(frozen=True, slots=True)
 class GuestAnswer:
-    """A guest's newest forecast, with what earlier runs saw work on the same recovery nodes."""
+    """A guest, judged by the facts that still count, with the runs that they come from."""
 
-    forecast: Forecast
+    forecast: GuestRecovery
     run: SourceRun
     since: SourceRun
     """The oldest of those runs."""
 
-    def completed_by(self, earlier: Forecast, run: SourceRun) -> GuestAnswer:
-        """Return a copy in which the guest's unseen needs, such as a network, count if an earlier run saw them work.
 
-        ``earlier`` is the forecast of that ``run``, which must have seen them on all of the guest's recovery nodes, and
-        with the same hardware. The answer then also expires with that run (``since``).
-        """
-        forecast, main_run, since = self.forecast, self.run, self.since
-        if not self.run.entry.targets and earlier.ha and earlier.latest is not None:
-            # the newest run injected no fault, so the answer rests on the earlier run and its recovery nodes
-            main_run = run
-            forecast = replace(forecast, nodes=earlier.nodes)
-        passed_needs = [need for need in forecast.unseen if earlier.shown.get(need) == shown_on_nodes.PASSED]
-        if "hardware" in passed_needs and changed_settings(earlier.settings, forecast.settings):
-            passed_needs.remove("hardware")
-        if passed_needs and set(forecast.nodes) <= set(earlier.nodes):  # it has no new recovery node
-            forecast = replace(forecast, shown={**forecast.shown, **dict.fromkeys(passed_needs, shown_on_nodes.PASSED)})
-            since = run
-        if forecast.outcome is Outcome.IN_PART and forecast.lacks_nothing:
-            forecast = replace(forecast, outcome=Outcome.ACCEPTED)
-        return GuestAnswer(forecast, main_run, since)
+@dataclass(slots=True)
+class _Trials:
+    """What runs saw work on a guest's recovery nodes."""
+
+    nodes: Sequence[str]
+    shown: dict[str, str]
+    run: SourceRun
+    """The run that chose those nodes."""
+    since: SourceRun
+
+    def add(self, earlier: GuestRecovery, run: SourceRun, hardware: Mapping[str, str] | None) -> None:
+        """Add the needs that an earlier run saw work on all these nodes, with that hardware."""
+        if not self.run.entry.targets and earlier.outlook.ha and earlier.outlook.restarts:
+            # the newer run injected no fault, so the answer rests on this one and its recovery nodes
+            self.run, self.nodes = run, earlier.outlook.nodes
+        passed = [need for need, seen in self.shown.items() if seen != PASSED and earlier.shown.get(need) == PASSED]
+        if "hardware" in passed and changed_settings(earlier.outlook.settings, hardware):
+            passed.remove("hardware")
+        if passed and set(self.nodes) <= set(earlier.outlook.nodes):
+            self.shown |= dict.fromkeys(passed, PASSED)
+            self.since = run
 
 
 class GuestForecasts(FreshResults):
@@ -64,66 +66,65 @@ class GuestForecasts(FreshResults):
     def answers(self) -> dict[str, GuestAnswer]:
         """The answer for each guest of the newest run that has forecasts."""
         runs = [run for run in reversed(self.runs) if run.forecasts]
-        answers = {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
-        return {sid: self._with_present_memory(self._with_present_starts(answer)) for sid, answer in answers.items()}
+        return {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
 
     def _answer(self, sid: str, runs: Sequence[SourceRun]) -> GuestAnswer:
-        """Return the guest's newest forecast, with the needs that earlier runs saw work. ``runs`` are newest first."""
+        """Collect the guest's facts from its newest run, earlier trials and today's look. ``runs`` are newest first."""
         newest, *earlier = runs
         is_outdated = not newest.entry.targets and self.is_repaired_since(sid, newest)
         if is_outdated and earlier and sid in earlier[0].forecasts:  # it only saw a defect, and tested nothing
             return self._answer(sid, earlier)
-        answer = GuestAnswer(newest.forecasts[sid], run=newest, since=newest)
-        for run in _of_the_same_guest(sid, runs)[1:]:
-            completed, earlier_forecast = answer.forecast, run.forecasts.get(sid)
-            if completed.outcome is Outcome.REJECTED or completed.why or not completed.unseen:  # nothing to add
+        then = newest.forecasts[sid]
+        trials = self._trials(then, _of_the_same_guest(sid, runs))
+        outlook = replace(then.outlook, nodes=trials.nodes)
+        now = self._outlook_today(sid) or outlook
+        outlook = replace(
+            outlook, start_unseen=outlook.start_unseen and now.start_unseen, lacks_memory=now.lacks_memory
+        )
+        # if today's wait makes it late, the old one stays, and ``waits_too_long`` asks for a new run
+        rto = self.rtos.get(sid)
+        if now.waits > then.waits and rto is not None and _latest_with(then, now) <= rto:
+            outlook = replace(outlook, waits=now.waits, rto=outlook.rto and max(outlook.rto, rto))
+        came_back = self._came_back_despite_lack(sid, now)
+        recovery = GuestRecovery(sid, outlook, then.failovers, then.boot, trials.shown, then.doubt, came_back)
+        return GuestAnswer(recovery, trials.run, trials.since)
+
+    def _trials(self, then: GuestRecovery, runs: Sequence[SourceRun]) -> _Trials:
+        """Return what these runs saw work for the guest. The first is the newest, and has the forecast ``then``."""
+        newest, *older = runs
+        trials = _Trials(then.outlook.nodes, dict(then.shown), run=newest, since=newest)
+        if then.outcome is Outcome.REJECTED or then.outlook.why:
+            return trials
+        for run in older:
+            if all(seen == PASSED for seen in trials.shown.values()):
                 break
-            if earlier_forecast is None or self.stale_runs[run]:
+            earlier = run.forecasts.get(then.sid)
+            if earlier is None or self.stale_runs[run]:
                 continue
-            if shown_on_nodes.FAILED in earlier_forecast.shown.values():  # passes before a failure don't count
+            if FAILED in earlier.shown.values():  # passes before a failure don't count
                 break
-            # the earlier run counts only if the guest has got no new network, storage or possible node since
-            if not _gained(earlier_forecast, completed):
-                answer = answer.completed_by(earlier_forecast, run)
-        return answer
-
-    def _with_present_starts(self, answer: GuestAnswer) -> GuestAnswer:
-        """Return the forecast with today's wait for start tasks, if the guest is still in time with that.
-
-        Otherwise it keeps its old wait, so that ``waits_too_long`` notices the difference and asks for a new run.
-        """
-        forecast, guest = answer.forecast, (self.present.guests or {}).get(answer.forecast.sid)
-        if guest is None or guest.outlook is None:
-            return answer
-        forecast = replace(forecast, start_unseen=forecast.start_unseen and guest.outlook.start_unseen)
-        slower, rto = forecast.waiting(guest.outlook.waits), self.rtos.get(forecast.sid)
-        is_in_time = rto is not None and slower.latest is not None and slower.latest <= rto
-        return replace(answer, forecast=slower if is_in_time else forecast)
-
-    def _with_present_memory(self, answer: GuestAnswer) -> GuestAnswer:
-        """Return the answer with the memory that its recovery node lacks today."""
-        forecast, guest = answer.forecast, (self.present.guests or {}).get(answer.forecast.sid)
-        now = guest.outlook if guest is not None and guest.outlook is not None else forecast
-        return replace(answer, forecast=forecast.lacking(self._missing_bytes(forecast.sid, now)))
+            if not _gained(earlier.outlook, then.outlook):
+                trials.add(earlier, run, then.outlook.settings)
+        return trials
 
     # --- what has happened to a guest since
 
-    def untried(self, forecast: Forecast) -> list[str]:
+    def untried(self, forecast: GuestRecovery) -> list[str]:
         """Return the networks, storages and possible nodes that a guest has got since that forecast."""
         now = self._guest_now(forecast.sid)
-        return _gained(forecast, now) if now else []
+        return _gained(forecast.outlook, now) if now else []
 
     def changed_hardware(self, sid: str, then: Mapping[str, str] | None) -> list[str]:
         """Return which settings of the guest's virtual hardware are no longer those of a boot or a forecast."""
         now = self._guest_now(sid)
         return changed_settings(then, now.settings) if now else []
 
-    def waits_too_long(self, forecast: Forecast) -> bool:
+    def waits_too_long(self, forecast: GuestRecovery) -> bool:
         """Return whether the forecast was in time, but today's longer wait for start tasks exceeds the RTO."""
         now, rto = self._guest_now(forecast.sid), self.rtos.get(forecast.sid)
-        if now is None or now.waits is None or forecast.waits is None or forecast.latest is None or rto is None:
+        if now is None or rto is None or not forecast.outlook.restarts:
             return False
-        return forecast.latest <= rto < forecast.latest + (now.waits - forecast.waits)
+        return forecast.latest <= rto < _latest_with(forecast, now)
 
     def setback_since(self, sid: str, run: SourceRun) -> Finding | None:
         """Return how the guest has failed to come back after that run; None if it hasn't."""
@@ -152,44 +153,49 @@ class GuestForecasts(FreshResults):
             if not is_promised or guest.sid in outage.rto_missed:
                 continue
             forecast = self.answers[guest.sid].forecast
-            shortest_boot = forecast.boot.low if forecast.boot else 0.0  # the logs show only its start
-            if forecast.latest is not None and guest.at_least + shortest_boot > forecast.latest:
+            back_after = guest.at_least + forecast.shortest_boot  # the logs show only its start
+            if forecast.outlook.restarts and back_after > forecast.latest:
                 late.append(guest.sid)
         return late
 
     def is_repaired_since(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found that HA might not bring the guest back, and the cause is seen to be gone."""
-        then, guest = run.forecasts.get(sid), (self.present.guests or {}).get(sid)
-        if then is None or guest is None or guest.outlook is None or guest.outlook.why:
+        then, now = run.forecasts.get(sid), self._outlook_today(sid)
+        if then is None or now is None or now.why:
             return False
-        return bool(then.why) or not then.ha
+        return bool(then.outlook.why) or not then.outlook.ha
 
     def lack_of_memory(self, sid: str) -> Finding | None:
         """Return why the guest may not fit where HA would start it; None if it fits, or was seen to come back."""
         now = self._guest_now(sid)
-        if now is None or not (size := self._missing_bytes(sid, now)):
+        if now is None or not now.lacks_memory or self._came_back_despite_lack(sid, now):
             return None
-        return may_lack_memory(sid, now.nodes, size)
+        return may_lack_memory(sid, now.nodes, now.lacks_memory)
 
-    def _missing_bytes(self, sid: str, now: GuestOutlook | Forecast) -> int:
-        """Return the bytes of memory that the guest's recovery node lacks now.
-
-        Returns 0 if a failover has brought the guest back on these nodes despite about the same lack. That run has the
-        bytes that were lacking then in ``came_back_lacking``.
-        """
+    def _came_back_despite_lack(self, sid: str, now: GuestOutlook) -> bool:
+        """Return whether a failover has brought the guest back on these nodes, although they lacked as much memory."""
         for run in self.fresh_runs:
             then = run.forecasts.get(sid)
-            if then is None or not then.came_back_lacking or self.is_another_guest(sid, run):
+            if then is None or not then.came_back or self.is_another_guest(sid, run):
                 continue
-            if {*now.nodes} <= {*then.nodes} and now.lacks_memory <= then.came_back_lacking + _MEMORY_DRIFT:
-                return 0
-        return now.lacks_memory
+            is_same_lack = now.lacks_memory <= then.outlook.lacks_memory + _MEMORY_DRIFT
+            if is_same_lack and set(now.nodes) <= set(then.outlook.nodes):
+                return True
+        return False
 
-    def _guest_now(self, sid: str) -> GuestOutlook | Forecast | None:
+    def _outlook_today(self, sid: str) -> GuestOutlook | None:
         guest = (self.present.guests or {}).get(sid)
-        if guest is not None and guest.outlook is not None:
-            return guest.outlook
-        return self.answers[sid].forecast if sid in self.answers else None
+        return guest.outlook if guest else None
+
+    def _guest_now(self, sid: str) -> GuestOutlook | None:
+        """Return today's outlook, or else the newest."""
+        answer = self.answers.get(sid)
+        return self._outlook_today(sid) or (answer.forecast.outlook if answer else None)
+
+
+def _latest_with(then: GuestRecovery, now: GuestOutlook) -> float:
+    """Return the guest's longest recovery with today's wait for start tasks."""
+    return replace(then, outlook=replace(then.outlook, waits=now.waits)).latest
 
 
 def _of_the_same_guest(sid: str, runs: Sequence[SourceRun]) -> Sequence[SourceRun]:
@@ -203,7 +209,7 @@ def _of_the_same_guest(sid: str, runs: Sequence[SourceRun]) -> Sequence[SourceRu
     return runs
 
 
-def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:
+def _gained(then: GuestOutlook, now: GuestOutlook) -> list[str]:
     """Return the networks, storages and possible nodes that are new. What a run didn't record isn't compared."""
     gained = []
     if then.uses:

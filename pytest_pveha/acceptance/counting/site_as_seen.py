@@ -122,7 +122,7 @@ class SiteAsSeen:
 
     def was_different(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found this HA guest without HA, or another guest under its number."""
-        return self.is_another_guest(sid, run) or (sid in run.forecasts and not run.forecasts[sid].ha)
+        return self.is_another_guest(sid, run) or (sid in run.forecasts and not run.forecasts[sid].outlook.ha)
 
     def _was_looked_at_after(self, run: SourceRun) -> bool:
         return bool(self.present.checks) and self.present.is_newer_than(run.folder)

@@ -157,7 +157,7 @@ class BootTiming:
         """Whether its newest backup may have other hardware. The copy of such a backup passes, but times no boot."""
         if self.guest.boot_timed_in is not None:
             return bool(self.guest.changed_since_boot)
-        if self.guest.answer is None or not self.guest.answer.forecast.settings:
+        if self.guest.answer is None or not self.guest.answer.forecast.outlook.settings:
             return False
         return self._was_restored
 

@@ -22,12 +22,11 @@ from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.judge.come_back import least_recovery, mostly_waits
 from pytest_pveha.judge.naming import stayed_down
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
-from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.come_back import ONLY_AGENT, SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.fault_kinds import OF_A_FAILOVER
@@ -61,7 +60,11 @@ class Guest:
         assert failover is not None
         forecast = answer.forecast
         runs = dict.fromkeys([answer.run, answer.since, self.boot_timed_in or answer.run, failover])
-        settings = (*map(str, OF_A_FORECAST), *forecast.uses, *(f"its {name}" for name in forecast.settings))
+        settings = (
+            *map(str, OF_A_FORECAST),
+            *forecast.outlook.uses,
+            *(f"its {name}" for name in forecast.outlook.settings or ()),
+        )
         guest = replace(guest, proofs=tuple(Proof(run, settings=settings) for run in runs))
         return guest.proven(*runs, limits=ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
 
@@ -70,7 +73,7 @@ class Guest:
         if gap := self._cannot_keep_a_promise():
             return gap
         answer = self.answer
-        if answer is None or not answer.forecast.ha:
+        if answer is None or not answer.forecast.outlook.ha:
             return gaps.NO_FORECAST()
         return (
             self._forecast_does_not_count(answer)
@@ -119,22 +122,25 @@ class Guest:
             return gaps.FORECAST_STALE(stale.text)
         if doubt := forecast.doubt or self._earlier_doubt():
             return gaps.DOUBTED(doubt)
-        if forecast.why and self.present.outlook is not None:  # today's outlook has no such cause
+        if forecast.outlook.why and self.present.outlook is not None:  # today's outlook has no such cause
             return gaps.REPAIRED()
         return None
 
-    def _meets_new_rto(self, forecast: Forecast) -> bool:
+    def _meets_new_rto(self, forecast: GuestRecovery) -> bool:
         """Return whether the RTO has changed since the forecast, and the forecast meets the new one."""
         rto = self.site.rtos.get(self.sid)
-        if forecast.boot is not None and forecast.boot.unfinished:
-            return False
-        return rto is not None and forecast.latest is not None and rto != forecast.rto and forecast.latest <= rto
+        return (
+            rto is not None
+            and rto != forecast.outlook.rto
+            and forecast.latest <= rto
+            and not forecast.was_still_booting
+        )
 
-    def _rejection(self, forecast: Forecast) -> ProofGap:
+    def _rejection(self, forecast: GuestRecovery) -> ProofGap:
         """Return why the forecast was rejected. That fails the guest, unless the inventory only warns of it."""
-        if forecast.in_time is InTime.NO and forecast.rto is not None:
-            return self._at_level_of_site(gaps.MISSES_RTO(rto=forecast.rto))
-        gap = gaps.TRIAL_FAILED(nodes=list(forecast.nodes))
+        if forecast.in_time is InTime.NO and forecast.outlook.rto is not None:
+            return self._at_level_of_site(gaps.MISSES_RTO(rto=forecast.outlook.rto))
+        gap = gaps.TRIAL_FAILED(nodes=list(forecast.outlook.nodes))
         # a failed trial fails a result, unless the inventory has lowered its level
         return gap if any(result.outcome.is_failure for result in self.site.fresh) else _only_warned(gap)
 
@@ -153,8 +159,8 @@ class Guest:
 
     def _forecast_is_not_in_time(self, answer: GuestAnswer) -> ProofGap | None:
         forecast = answer.forecast
-        if forecast.why or forecast.latest is None:
-            return self._stays_down(forecast.why, is_certain=forecast.latest is None)
+        if forecast.outlook.why or not forecast.outlook.restarts:
+            return self._stays_down(forecast.outlook.why, is_certain=not forecast.outlook.restarts)
         if forecast.boot is not None and forecast.boot.unfinished:
             return gaps.BOOT_UNFINISHED(seconds=forecast.boot.high)
         if forecast.boot is not None and forecast.boot.missing:
@@ -162,30 +168,29 @@ class Guest:
             return code(missing=forecast.boot.missing)
         if missing := lacked_alone(self.site, self.sid) or (forecast.boot and forecast.boot.lacked_alone):
             return gaps.COPY_LACKS_SERVICES(missing=list(missing))
-        rto = self.site.rtos.get(self.sid, forecast.rto)
-        misses_new_rto = rto is not None and rto != forecast.rto and forecast.latest > rto
+        rto = self.site.rtos.get(self.sid, forecast.outlook.rto)
+        misses_new_rto = rto is not None and rto != forecast.outlook.rto and forecast.latest > rto
         # an outdated boot says nothing about a new RTO
         if rto is not None and (forecast.in_time is InTime.MAYBE or (misses_new_rto and not self.is_boot_outdated)):
             if self._is_surely_later_than(rto, answer):
                 return self._at_level_of_site(gaps.MISSES_NEW_RTO(rto=rto))
-            remedy = as_sentence(SHORTER_WAITS) if mostly_waits(forecast.waits, forecast.boot) else ""
+            remedy = as_sentence(SHORTER_WAITS) if forecast.mostly_waits else ""
             return gaps.MAY_MISS_RTO(remedy=remedy, latest=ceil(forecast.latest), rto=rto)
-        return gaps.RTO_ADDED() if forecast.rto is None else None
+        return gaps.RTO_ADDED() if forecast.outlook.rto is None else None
 
     def _is_surely_later_than(self, rto: float, answer: GuestAnswer) -> bool:
         """Return whether even the measured lower bounds exceed that RTO, as a run would judge."""
-        failovers = answer.run.verdict.come_back.failovers if answer.run.verdict.come_back else {}
         is_measured = self.failover_measured_in is not None and not self.is_boot_outdated
-        return is_measured and least_recovery(failovers, answer.forecast.boot) > rto
+        return is_measured and answer.forecast.at_least > rto
 
     # --- 4. it is still the guest that was measured
 
-    def _changed_since(self, forecast: Forecast) -> ProofGap | None:
+    def _changed_since(self, forecast: GuestRecovery) -> ProofGap | None:
         if self.changed_since_boot:
             return gaps.BOOT_CHANGED(settings=self.changed_since_boot)
         if untried := self.site.untried(forecast):
             return gaps.NEW_NEEDS(needs=untried)
-        if changed := self.site.changed_hardware(self.sid, forecast.settings):
+        if changed := self.site.changed_hardware(self.sid, forecast.outlook.settings):
             return gaps.NEW_HARDWARE(settings=changed)
         return gaps.LONGER_WAIT() if self.site.waits_too_long(forecast) else None
 
@@ -200,7 +205,7 @@ class Guest:
             return gaps.SETBACK_SINCE_BOOT(setback.text)
         return None
 
-    def _failover_does_not_count(self, forecast: Forecast) -> ProofGap | None:
+    def _failover_does_not_count(self, forecast: GuestRecovery) -> ProofGap | None:
         if forecast.in_time is InTime.UNKNOWN or self.failover_measured_in is None:
             return gaps.NO_FAILOVER()
         if setback := self.site.setback_since(self.sid, self.failover_measured_in):
@@ -211,7 +216,7 @@ class Guest:
 
     def _does_not_work_elsewhere(self, answer: GuestAnswer) -> ProofGap | None:
         if unseen := answer.forecast.unseen:
-            gap = gaps.NEEDS_UNSEEN(needs=unseen, nodes=list(answer.forecast.nodes))
+            gap = gaps.NEEDS_UNSEEN(needs=unseen, nodes=list(answer.forecast.outlook.nodes))
             # a run that took no node down hasn't tried to see them
             return gap if answer.run.tested_nodes else replace(gap, lacks=Lack.FAILOVER)
         # memory is checked last, so that runs measure everything else meanwhile
@@ -289,7 +294,7 @@ def _taken_out_of_ha(site: Evidence) -> dict[str, str]:
         if guest.state != WITHOUT_HA or inventory.model.guest(sid) is not None:
             continue
         forecasts = [run.forecasts[sid] for run in site.runs if sid in run.forecasts and not site.why_old(run)]
-        if any(forecast.rto is not None and forecast.name == guest.name for forecast in forecasts):
+        if any(forecast.outlook.rto is not None and forecast.outlook.name == guest.name for forecast in forecasts):
             names[sid] = guest.name
     return names
 
@@ -299,8 +304,8 @@ def _as_last_seen(site: Evidence) -> dict[str, HaGuest]:
     inventory = site.inventory
     names = {guest.id: guest.name or "" for guest in inventory.model.ha_guests if guest.id not in inventory.own_ids}
     for sid, answer in site.answers.items():
-        if answer.forecast.ha:
-            names[sid] = answer.forecast.name
+        if answer.forecast.outlook.ha:
+            names[sid] = answer.forecast.outlook.name
     without_agent = _seen_without_agent(site)
     guests = {}
     for sid, name in names.items():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import math
 import re
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from shlex import quote
@@ -37,8 +38,8 @@ class _Code(str):
     __slots__ = ()
 
 
-def draft(inventory: InventoryFile, site: Site, past: History) -> bytes:
-    """Read the site, and return its runbook as Markdown.
+def draft(inventory: InventoryFile, site: Site, past: History, signed: Mapping[str, int]) -> bytes:
+    """Read the site, and return its runbook as Markdown. ``signed`` has the record's seconds for each proven guest.
 
     Raises:
         SiteError: the cluster doesn't respond, or isn't whole.
@@ -74,6 +75,7 @@ def draft(inventory: InventoryFile, site: Site, past: History) -> bytes:
             reset=length(ha_timers.RESET),
             took=partial(took, past),
             samples=samples,
+            signed={guest: length(signed[guest]) for guest in sorted(signed, key=lambda guest: -signed[guest])},
         )
     return _with_checksum(text.encode())
 

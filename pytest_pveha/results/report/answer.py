@@ -9,11 +9,11 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.judge import slow_phase
 from pytest_pveha.judge.naming import stayed_down
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
-from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
@@ -68,7 +68,7 @@ class KnownSite:
     """What a run or a record knows about a site."""
 
     needs: Sequence[AcceptanceCriterion]
-    forecasts: Sequence[Forecast]
+    forecasts: Sequence[GuestRecovery]
     rtos: Mapping[str, float]
     failovers: Mapping[str, Timed]
     failed_tests: Sequence[JudgedTest]
@@ -137,7 +137,7 @@ def _proven_guests(site: KnownSite) -> list[_Proven]:
         forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
         if guest.state is not State.PROVEN or forecast is None or rto is None:
             continue
-        if forecast.boot is None or forecast.latest is None or forecast.latest > rto:
+        if forecast.boot is None or not forecast.outlook.restarts or forecast.latest > rto:
             continue
         only_agent = forecast.in_time is InTime.ONLY_AGENT
         proven.append(_Proven(guest.id, guest.name, math.ceil(forecast.latest), rto, forecast.boot, only_agent))
@@ -150,7 +150,7 @@ def _slowest_unproven(site: KnownSite, proven: Sequence[_Proven]) -> SlowGuest |
     names = {guest.id: guest.name for guest in site.of(Kind.GUEST)}
     slower = []
     for guest in site.forecasts:
-        if guest.sid in names and guest.boot and guest.latest is not None and guest.latest > promised:
+        if guest.sid in names and guest.boot and guest.outlook.restarts and guest.latest > promised:
             slower.append(SlowGuest(names[guest.sid], math.ceil(guest.latest), site.rtos.get(guest.sid)))
     return max(slower, key=lambda guest: guest.seconds, default=None)
 
@@ -169,7 +169,7 @@ def _who(site: KnownSite, proven: Sequence[_Proven]) -> str:
         return f"{proven[0].name} is"
     if len(proven) < under_ha:
         return f"{len(proven)} of your {under_ha} HA guests are"
-    if any(not forecast.ha for forecast in site.forecasts):
+    if any(not forecast.outlook.ha for forecast in site.forecasts):
         return f"your {under_ha} HA guests are"
     return "your guests are"
 
@@ -183,7 +183,7 @@ def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
 def _basis(site: KnownSite) -> str:
     """Return the sentences that say what was measured, and what is calculated from it."""
     waits = "HA's longest waits"
-    if any(forecast.late_mounts for forecast in site.forecasts):
+    if any(forecast.outlook.late_mounts for forecast in site.forecasts):
         waits += f", and {length(LONGEST_MOUNT)} to mount each disk of a crashed container"
     return (
         f"We measured {_failover(site)} and {_boots(site)}. "
@@ -258,11 +258,12 @@ def unseen_services(names: Sequence[str], proven: int, most: int) -> str:
 def _never_seen_starting(site: KnownSite, proven: Sequence[_Proven]) -> list[str]:
     """Return the names of the proven guests whose boot was timed on a copy, and whose own start was never seen."""
     timed_by_copy = {guest.sid: guest.name for guest in proven if guest.boot.by != Timed.RESTART}
-    return [timed_by_copy[guest.sid] for guest in site.forecasts if guest.start_unseen and guest.sid in timed_by_copy]
+    never_seen = [guest.sid for guest in site.forecasts if guest.outlook.start_unseen]
+    return [timed_by_copy[sid] for sid in never_seen if sid in timed_by_copy]
 
 
 def _without_ha(site: KnownSite) -> Iterator[str]:
-    names = [site.names.guests.get(guest.sid, guest.name) for guest in site.forecasts if not guest.ha]
+    names = [site.names.guests.get(guest.sid, guest.outlook.name) for guest in site.forecasts if not guest.outlook.ha]
     if len(names) == 1:
         yield f"{names[0]} isn't under HA, and stays down with its node."
     elif names:
@@ -307,12 +308,11 @@ def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer 
     earliest_return = {}
     for guest in failed:
         forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
-        if forecast is None or forecast.boot is None or forecast.expected is None:
+        if forecast is None or forecast.boot is None or not forecast.outlook.restarts:
             return None
-        earliest, _ = forecast.expected
-        if rto is None or earliest <= rto:
+        if rto is None or forecast.earliest <= rto:
             return None
-        earliest_return[guest.id] = math.floor(earliest)
+        earliest_return[guest.id] = math.floor(forecast.earliest)
     slowest = max(failed, key=lambda guest: earliest_return[guest.id])
     at_least, rto = earliest_return[slowest.id], site.rtos[slowest.id]
     others = [guest.name for guest in failed if guest is not slowest]

@@ -6,16 +6,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import ceil
 from typing import Any, Final, NamedTuple
 
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms import words
 from pytest_pveha.terms.come_back import ONLY_AGENT, may_lack_memory
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
+from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.durations import length, limit, span
 from pytest_pveha.terms.lists import listed, named_ports
 from pytest_pveha.terms.verdicts import Outcome
@@ -64,7 +64,7 @@ class ComeBackRow(NamedTuple):
 
 
 def rows(
-    forecasts: Sequence[Forecast], needs: Iterable[AcceptanceCriterion], limits: Mapping[str, float]
+    forecasts: Sequence[GuestRecovery], needs: Iterable[AcceptanceCriterion], limits: Mapping[str, float]
 ) -> list[ComeBackRow]:
     """Return a row for each guest, the worst first.
 
@@ -84,14 +84,14 @@ def rows(
     return sorted(table, key=lambda row: _RESULTS.index(row.result.partition("\n")[0]))
 
 
-def rtos(forecasts: Iterable[Forecast]) -> dict[str, float]:
+def rtos(forecasts: Iterable[GuestRecovery]) -> dict[str, float]:
     """Return the RTOs that a run knew."""
-    return {guest.sid: guest.rto for guest in forecasts if guest.rto is not None}
+    return {guest.sid: guest.outlook.rto for guest in forecasts if guest.outlook.rto is not None}
 
 
-def names(guests: Iterable[Forecast]) -> dict[str, str]:
+def names(guests: Iterable[GuestRecovery]) -> dict[str, str]:
     """Return the guests' names on the cluster. The inventory may not list them."""
-    return {guest.sid: guest.name for guest in guests if guest.name != guest.sid}
+    return {guest.sid: guest.outlook.name for guest in guests if guest.outlook.name != guest.sid}
 
 
 def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> dict[str, Any] | None:
@@ -108,41 +108,40 @@ def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[Acceptance
     }
 
 
-def word(guest: Forecast) -> str:
+def word(guest: GuestRecovery) -> str:
     """Return the guest's result. One that was timed only up to its agent is proven, and its row names that limit."""
     only_agent = guest.outcome is Outcome.IN_PART and UNSEEN not in guest.shown.values()
-    return results.PROVEN if only_agent and not guest.lacks_memory else results.word(guest.outcome)
+    return results.PROVEN if only_agent and not guest.missing_memory else results.word(guest.outcome)
 
 
-def _row(guest: Forecast, result_word: str) -> ComeBackRow:
+def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
     """Return a guest's row. ``result_word`` is its result, which may rest on earlier runs too."""
-    if not guest.ha:
+    if not guest.outlook.ha:
         why = "It isn't under HA, so it stays down with its node."
         return ComeBackRow(guest.sid, f"{results.NO_RESULT}\n{why}", nodes="none")
     needs_earlier_runs = result_word == results.PROVEN and word(guest) != results.PROVEN
     reasons = ["Earlier runs have proven the rest."] if needs_earlier_runs else _reasons(guest)
     result = "\n".join([result_word, *reasons])
-    nodes = " or ".join(guest.nodes) or "none"
-    if not guest.expected:
+    nodes = " or ".join(guest.outlook.nodes) or "none"
+    if not guest.outlook.restarts:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
-    earliest, latest = guest.expected
-    times = span(earliest, ceil(latest))
+    times = span(guest.earliest, ceil(guest.latest))
     expected = times if guest.boot else f"{times}, plus its boot"
     seen = "\n".join([*_shown(guest), *_boot(guest.boot)])
-    if guest.late_mounts:
-        seen += f"\nAfter a crash, mounting its disks adds {length(guest.late_mounts * LONGEST_MOUNT)}."
+    if guest.outlook.late_mounts:
+        seen += f"\nAfter a crash, mounting its disks adds {length(mount_wait(guest.outlook.late_mounts))}."
     return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen=seen)
 
 
-def _reasons(guest: Forecast) -> Iterator[str]:
+def _reasons(guest: GuestRecovery) -> Iterator[str]:
     """Yield the sentences that explain why the guest isn't proven, or what limits its proof."""
-    if not guest.expected:
-        yield f"It would stay down: {guest.why}."
+    if not guest.outlook.restarts:
+        yield f"It would stay down: {guest.outlook.why}."
         return
-    if guest.why:
-        yield f"It may stay down: {guest.why}."
-    if guest.lacks_memory:
-        yield f"{words.capital(may_lack_memory(guest.sid, guest.nodes, guest.lacks_memory).headline)}."
+    if guest.outlook.why:
+        yield f"It may stay down: {guest.outlook.why}."
+    if guest.missing_memory:
+        yield f"{words.capital(may_lack_memory(guest.sid, guest.outlook.nodes, guest.missing_memory).headline)}."
     # ``shown`` maps each thing that it needs on its recovery nodes to the outcome of its trial
     if FAILED in guest.shown.values():
         yield "A trial failed on its recovery node."
@@ -156,7 +155,7 @@ def _reasons(guest: Forecast) -> Iterator[str]:
         yield f"A test failed: {guest.doubt}."
     elif guest.stale is not None:
         yield guest.stale
-    elif guest.rto is None:
+    elif guest.outlook.rto is None:
         yield "The inventory gives it no RTO."
     elif guest.boot is None:
         yield "Its boot was never measured."
@@ -166,11 +165,11 @@ def _reasons(guest: Forecast) -> Iterator[str]:
         yield "Not all that it needs was tried on its recovery node."
 
 
-def _shown(guest: Forecast) -> Iterator[str]:
+def _shown(guest: GuestRecovery) -> Iterator[str]:
     """Yield what was seen to work on the guest's recovery nodes, and what wasn't."""
     outcome_by_need = dict(guest.shown)
     # the guest itself has booted on every node on which HA would start it
-    if guest.boot and {*guest.nodes} <= {*guest.boot.nodes}:
+    if guest.boot and {*guest.outlook.nodes} <= {*guest.boot.nodes}:
         outcome_by_need["its own boot"] = PASSED
 
     def having(outcome: str) -> str:

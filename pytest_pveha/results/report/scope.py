@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall, Verdict
 from pytest_pveha.results.report import come_back, downtime, results, stalls
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
@@ -63,7 +63,7 @@ def facts(
     tests: Sequence[str],
     classics: int,
     needs: Sequence[AcceptanceCriterion],
-    forecasts: Sequence[Forecast],
+    forecasts: Sequence[GuestRecovery],
     *,
     is_dirty: bool = False,
     nodes_of_run: Collection[str] | None = None,
@@ -84,7 +84,7 @@ def facts(
         note = words.joined(_EARLIER_RUNS if has_earlier else "", _not_proven(nodes))
         yield Fact(NODES, f"{len(tested)} of {len(nodes)}", note)
     guests = [need for need in needs if need.kind is Kind.GUEST]
-    without_ha = [guest.name for guest in forecasts if not guest.ha]
+    without_ha = [guest.outlook.name for guest in forecasts if not guest.outlook.ha]
     if is_dirty and forecasts and any(guest.state is State.PROVEN for guest in guests):
         yield Fact(_GUESTS, "can't tell", "The forecasts are for the cluster as this run found it. Repair it first.")
     elif guests or without_ha:
@@ -109,8 +109,8 @@ def requirements(run: StoredRun) -> Sequence[AcceptanceCriterion]:
     if set(nodes.values()) != {results.OPEN}:  # a run that tested no node lists none
         needs += [AcceptanceCriterion(Kind.NODE, node, node, _state(word)) for node, word in nodes.items()]
     for guest in run.forecasts:
-        if guest.ha:
-            needs.append(AcceptanceCriterion(Kind.GUEST, guest.sid, guest.name, _state(come_back.word(guest))))
+        if guest.outlook.ha:
+            needs.append(AcceptanceCriterion(Kind.GUEST, guest.sid, guest.outlook.name, _state(come_back.word(guest))))
     return needs
 
 

@@ -7,12 +7,13 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.observe.failover import model
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast import timing
 from pytest_pveha.run.forecast.timing import MeasuredTimes, Span
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
+from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.ha_timers import HUNG_START
 from pytest_pveha.terms.lists import listed
@@ -38,8 +39,6 @@ class TimedOutcome:
     starts: Span | None = None
     queued: float = 0.0
     """The part of ``starts`` for which it may wait for a worker."""
-    late_mounts: int = 0
-    """How many of its disks wait before they mount. ``starts`` allows for that."""
     responds: Span | None = None
     """None until a run has measured its boot."""
     overfills: str = ""
@@ -48,8 +47,8 @@ class TimedOutcome:
     """The most seconds of writes that its replica lacks; None if it isn't replicated."""
     replicated_every: float | None = None
     rto: float | None = None
-    lacks_memory: int = 0
-    """As in ``model.GuestOutcome``."""
+    outlook: GuestOutlook = field(default_factory=GuestOutlook)
+    """The facts for its signed time that only a failover has, such as late mounts. ``outlook.py`` adds the rest."""
 
     @property
     def misses_rto(self) -> bool | None:
@@ -137,10 +136,11 @@ class _Restarts:
         task = timing.start_task(GuestId.of(guest.sid).number, {**self._state.start_tasks, **self._measured.tasks})
         # a start that fails mounts nothing
         late_mounts = 0 if fate == "cannot-start" else self._late_mounts(guest.sid)
-        task += late_mounts * LONGEST_MOUNT
+        task += mount_wait(late_mounts)
         if fate in ("restarts", "may-stay-down"):
             overfills = " or ".join(guest.nodes) if guest.overcommits else ""
-            outcome = replace(outcome, overfills=overfills, lacks_memory=guest.lacks_memory, late_mounts=late_mounts)
+            outlook = GuestOutlook(late_mounts=late_mounts, lacks_memory=guest.lacks_memory)
+            outcome = replace(outcome, overfills=overfills, outlook=outlook)
             outcome = _behind_hung_starts(self._timed(outcome, task, queues.values()), queues)
         for node, queue in queues.items():
             if node in guest.hangs_on:

@@ -13,7 +13,7 @@ from pytest_pveha.observe.failover.model import hanging
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT, without_mounts
+from pytest_pveha.terms.crashed_disks import mount_wait, without_mounts
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.ha_timers import QUICK_START
 
@@ -48,14 +48,14 @@ def outlook(
             guest_storage_pairs.update((guest.sid, storage) for storage in _storages(hardware))
             # a restore of its backup can't show how long such a guest takes to start
             differs_from_copy = settings is not None and any(map(settings.get, _NOT_IN_A_COPY))
-            guests[guest.sid] = GuestOutlook(
-                guest.name,
+            guests[guest.sid] = replace(
+                guest.outlook,
+                name=guest.name,
                 ha=True,
                 restarts=guest.starts is not None,
                 why=guest.why,
                 nodes=guest.nodes,
                 waits=waits.get(guest.sid, 0.0),
-                late_mounts=guest.late_mounts,
                 has_nic=hardware is None or bool(hardware.networks),
                 serves=guest.sid in with_service_probe,
                 rto=rtos.get(guest.sid),
@@ -64,7 +64,6 @@ def outlook(
                 settings=settings,
                 hosts=_hosts(state, guest.sid, node),
                 start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in start_seconds_by_vmid,
-                lacks_memory=guest.lacks_memory,
             )
     for node in state.online:
         # HA doesn't help a guest that loses a disk with another node, so no time holds for it
@@ -111,7 +110,8 @@ def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, f
         if guest.starts:
             _, latest_starts[guest.sid] = guest.starts
             own_task = took.get(GuestId.of(guest.sid).number, 0)
-            for_tasks[guest.sid] = guest.queued + max(0.0, own_task - QUICK_START) + guest.late_mounts * LONGEST_MOUNT
+            mounts = mount_wait(guest.outlook.late_mounts)
+            for_tasks[guest.sid] = guest.queued + max(0.0, own_task - QUICK_START) + mounts
     first = min(latest_starts.values(), default=0.0)
     return {sid: max(start - first, for_tasks[sid]) for sid, start in latest_starts.items()}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.come_back import LONGEST_FAILOVER
+from pytest_pveha.judge.recovery import longest_failover
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import SuiteTest
@@ -41,9 +41,9 @@ def short_rtos(inventory: InventoryFile) -> dict[str, Finding]:
         return {}
     rtos = Objectives(inventory, "power_loss_of_one_node").rto.by_tier
     return {
-        guest.id: SHORT_RTO(guest.tier, seconds=LONGEST_FAILOVER, rto=rtos[guest.tier])
+        guest.id: SHORT_RTO(guest.tier, seconds=longest_failover(), rto=rtos[guest.tier])
         for guest in inventory.tested
-        if rtos[guest.tier] < LONGEST_FAILOVER
+        if rtos[guest.tier] < longest_failover()
     }
 
 

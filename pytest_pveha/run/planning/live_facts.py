@@ -13,6 +13,7 @@ from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes
 from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph, has_one_network
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
@@ -20,6 +21,7 @@ from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History
 from pytest_pveha.run.forecast.outlook import longest_starts
+from pytest_pveha.run.forecast.outlook import outlook as guests_outlook
 from pytest_pveha.run.gate import Gate, shared_checks, site_terms
 from pytest_pveha.run.plan import PlanScene, found_scene, live_scene, plan
 from pytest_pveha.run.planning.coming_guests import lacked, remaining, scene_with
@@ -47,9 +49,9 @@ def with_storage_facts(scene: PlanScene, observer: Observer, tests: Iterable[Sui
     homes = {guest.id: guest.node for guest in scene.guests if guest.node}
     with one_pass(site.clock), suppress(SiteError):  # the readiness checks say why Ceph doesn't respond
         containers = [sid for sid in homes if GuestId.of(sid).is_container]
-        scene = replace(scene, late_mounts=in_parallel(containers, lambda sid: _late_mounts(site, sid, homes[sid])))
+        scene = replace(scene, outlooks=in_parallel(containers, lambda sid: _after_crash(site, sid, homes[sid])))
         if homes and site.cluster.proxmox:
-            scene = replace(scene, start_seconds=longest_starts(ClusterState.of_pass(site)))
+            scene = _with_start_tasks(scene, ClusterState.of_pass(site), destructive)
         if not site.has_ceph:
             return scene
         scene = replace(scene, on_ceph=guests_on_ceph(site, homes))
@@ -61,11 +63,20 @@ def with_storage_facts(scene: PlanScene, observer: Observer, tests: Iterable[Sui
     return scene
 
 
-def _late_mounts(site: Site, container: str, node: str) -> int:
+def _with_start_tasks(scene: PlanScene, state: ClusterState, tests: Iterable[SuiteTest]) -> PlanScene:
+    """Return the scene with the guests' slowest starts, and their wait for a worker if a test may crash them."""
+    outlooks = dict(scene.outlooks)
+    if any(test.footprint.loses_a_node and not test.pin.emptied for test in tests):
+        forecast = guests_outlook(state, rtos={}, test_guests={}, earlier=RecoveryTimes())
+        outlooks |= {sid: guest for sid, guest in forecast.guests.items() if guest.restarts}
+    return replace(scene, start_seconds=longest_starts(state), outlooks=outlooks)
+
+
+def _after_crash(site: Site, container: str, node: str) -> GuestOutlook:
     try:
-        return site.cluster.hardware(container, node).late_mounts
+        return GuestOutlook(late_mounts=site.cluster.hardware(container, node).late_mounts)
     except SiteError:  # most containers have one such disk
-        return 1
+        return GuestOutlook(late_mounts=1)
 
 
 def live_facts(

@@ -9,13 +9,13 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass
 
 from pytest_pveha.faults.fault import Effect
-from pytest_pveha.judge.come_back import LONGEST_FAILOVER
+from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.site_facts.boots import USUAL
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.strikes import Strike
 from pytest_pveha.terms import ha_timers
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.run_plan import Cost, GuestPrice, Price, Stalls
 from pytest_pveha.terms.shutdown_policies import Handling, handlings
@@ -52,7 +52,7 @@ class Rates:
         else:
             cost += self._worst_shutdown(guest, effects)
         if Effect.CRASH in effects:
-            cost += Cost(crashes=1) + self._without_node(guest, LONGEST_FAILOVER + self._mounts(guest))
+            cost += Cost(crashes=1) + self._without_node(guest, has_crashed=True)
         return cost
 
     def of_guest_fault(self, guest: PlacedGuest, strike: Strike) -> Cost:
@@ -86,21 +86,28 @@ class Rates:
             return self._move(guest) + self._move(guest)
         if effect is Effect.REBOOT and waits_for_node:
             return Cost(restarts=1) + self._down(guest, self._node_boot(guest))
-        return Cost(restarts=1) + self._without_node(guest, LONGEST_FAILOVER, frozen=waits_for_node)
+        return Cost(restarts=1) + self._without_node(guest, has_crashed=False, frozen=waits_for_node)
 
-    def _without_node(self, guest: PlacedGuest, away: float, *, frozen: bool = False) -> Cost:
+    def _without_node(self, guest: PlacedGuest, *, has_crashed: bool, frozen: bool = False) -> Cost:
         """Return the cost if the guest's node is lost.
 
-        HA recovers the guest after ``away`` seconds, and later moves it home. Otherwise it also waits for the boot.
+        HA recovers the guest, and later moves it home. Otherwise it also waits for the node's boot.
         """
+        recovery = self._recovery(guest, has_crashed=has_crashed)
         if self._can_fail_over(guest) and not frozen:
-            return self._down(guest, away) + self._move(guest)
-        return self._down(guest, away + self._node_boot(guest))
+            return Cost(downtime=round(recovery)) + self._move(guest)
+        return Cost(downtime=round(recovery + self._node_boot(guest)))
 
     def of_site_reset(self, guest: PlacedGuest) -> Cost:
         """Return the cost if all nodes reset, so that HA can't act until they have booted."""
-        waits = self._down(guest, LONGEST_FAILOVER + self._node_boot(guest) + self._mounts(guest))
-        return Cost(crashes=1) + waits + (self._move(guest) if self._can_fail_over(guest) else Cost())
+        downtime = round(self._recovery(guest, has_crashed=True) + self._node_boot(guest))
+        return Cost(crashes=1, downtime=downtime) + (self._move(guest) if self._can_fail_over(guest) else Cost())
+
+    def _recovery(self, guest: PlacedGuest, *, has_crashed: bool) -> float:
+        """Return the most seconds of its recovery, by the sum that a record signs."""
+        outlook = self.scene.outlooks.get(guest.id) if has_crashed else None
+        boot = Timed(high=self.guest_boots.get(guest.id, GUEST_BOOT), slow_start=self._slow_start(guest))
+        return GuestRecovery(guest.id, outlook or GuestOutlook(), boot=boot).latest
 
     def of_evacuation(self, guest: PlacedGuest, evacuation: Evacuation, seconds: float) -> Cost:
         """Return the cost of keeping the guest off its node, or shut down, for tests that take so long."""
@@ -124,13 +131,12 @@ class Rates:
         return Cost(restarts=1) + self._down(guest, ha_timers.ROUND)
 
     def _down(self, guest: PlacedGuest, until_start: float, untimed_boot: float = GUEST_BOOT) -> Cost:
-        start_task = self.scene.start_seconds.get(GuestId.of(guest.id).number, 0)
-        slow_start = max(0.0, start_task - ha_timers.QUICK_START)
-        return Cost(downtime=round(until_start + slow_start + self.guest_boots.get(guest.id, untimed_boot)))
+        return Cost(
+            downtime=round(until_start + self._slow_start(guest) + self.guest_boots.get(guest.id, untimed_boot))
+        )
 
-    def _mounts(self, guest: PlacedGuest) -> float:
-        """Return the seconds for which the guest's disks wait after its node has crashed."""
-        return self.scene.late_mounts.get(guest.id, 0) * LONGEST_MOUNT
+    def _slow_start(self, guest: PlacedGuest) -> float:
+        return max(0.0, self.scene.start_seconds.get(GuestId.of(guest.id).number, 0) - ha_timers.QUICK_START)
 
     def _node_boot(self, guest: PlacedGuest) -> float:
         return self.node_boots.get(guest.node or "", USUAL)

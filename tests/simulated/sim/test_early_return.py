@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.judge.come_back import LONGEST_FAILOVER
+from pytest_pveha.judge.recovery import longest_failover
 from pytest_pveha.terms.ha_timers import LOCKS_ANEW
 from tests.support.servers_kit import small_site
 
@@ -26,4 +26,4 @@ def seconds_until_restart(boot: float) -> int:
 @pytest.mark.slow
 def test_the_locks_begin_anew_at_most_once() -> None:
     longest = max(seconds_until_restart(boot) for boot in range(20, 220, 10))
-    assert LONGEST_FAILOVER < longest <= LONGEST_FAILOVER + LOCKS_ANEW
+    assert longest_failover() < longest <= longest_failover() + LOCKS_ANEW

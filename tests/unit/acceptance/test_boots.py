@@ -19,7 +19,7 @@ from pytest_pveha.run.assignment import Staging
 from pytest_pveha.staging.trials.hardware import HardwareTrial
 from pytest_pveha.terms.completeness import Kind
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
-from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, SEEN, answers, spared, turn, turns
+from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, SEEN, answers, booted, spared, turn, turns
 from tests.unit.acceptance.test_updated_packages import software
 
 __all__ = ["spared"]
@@ -40,7 +40,7 @@ def restarted(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> Lab:
 def test_a_boot_is_reused_until_it_may_expire_before_the_next_turn_or_is_too_slow(restarted: Lab) -> None:
     assert agenda(restarted.status(days=-14)).timed_boots == {"vm:102"}
     assert not agenda(restarted.status()).timed_boots
-    turn(restarted, "pve2", judged=answers(web={"in_time": "maybe"}))
+    turn(restarted, "pve2", judged=answers(web=booted(20, 120)))
     assert not agenda(restarted.status(days=-14)).timed_boots
 
 

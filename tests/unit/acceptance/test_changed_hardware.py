@@ -114,6 +114,6 @@ def test_a_run_that_recorded_no_hardware_still_counts(lab: Lab) -> None:
 
 def test_a_longer_queue_reopens_only_a_guest_that_may_be_late(lab: Lab) -> None:
     turns(lab, **answers(web={"waits": 10}))
-    assert open_(lab, guests=web_now(waits=85)) == {}
-    assert open_(lab, guests=web_now(waits=86)) == {"vm:102": State.MISSING}
-    assert due(lab, "pve1", guests=web_now(waits=86)).reasons
+    assert open_(lab, guests=web_now(waits=75)) == {}
+    assert open_(lab, guests=web_now(waits=76)) == {"vm:102": State.MISSING}
+    assert due(lab, "pve1", guests=web_now(waits=76)).reasons

@@ -52,16 +52,20 @@ def spared(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     lab.blocks |= {"test_guests": {"ids": [9100, 9139]}, "production": "spare"}
 
 
+def booted(low: float, high: float, **more: Any) -> dict[str, Any]:
+    """Return the part of a verdict's row with a boot of that length. The failover adds 120 to 205 s."""
+    return {"boot": {"low": low, "high": high, "run": "r0", "by": "restart", "nodes": ["pve2"], "ended": True, **more}}
+
+
 def answers(db: dict[str, Any] | None = None, web: dict[str, Any] | None = None) -> dict[str, Any]:
     """Return a verdict's answers for the two guests. By default both would be back in time."""
-    boot = {"low": 20, "high": 20, "run": "r0", "by": "restart", "nodes": ["pve2"], "ended": True}
-    fine = {"ha": True, "nodes": ["pve2"], "why": "", "doubt": "", "shown": SEEN, "boot": boot, "rto": 300}
+    fine = {"ha": True, "nodes": ["pve2"], "why": "", "doubt": "", "shown": SEEN, "rto": 300, **booted(20, 20)}
     fine |= {"expected": [140, 225], "in_time": "yes", "result": "accepted"}
     guests = [
         {**fine, "guest": "vm:101", "name": "db", **(db or {})},
         {**fine, "guest": "vm:102", "name": "web", **(web or {})},
     ]
-    return {"come_back": {"failovers": {}, "guests": guests}}
+    return {"come_back": {"failovers": {"other": {"low": 120, "high": 121, "run": "r0"}}, "guests": guests}}
 
 
 def turn(lab: Lab, node: str, audit: str = "yes", judged: dict[str, Any] | None = None, **opened: Any) -> Path:
@@ -134,7 +138,7 @@ def test_it_is_complete_once_every_node_has_had_its_turn(lab: Lab) -> None:
 def test_the_signer_attests_scope_method_versions_and_end(lab: Lab) -> None:
     team = {"runbook": "r.md", "acknowledged_by": "a", "acknowledged_on": "2026-01-01", "on_call": "b"}
     lab.blocks["organisation"] = team
-    turns(lab, **answers(web={"in_time": "agent", "result": "shown in part"}))
+    turns(lab, **answers(web=booted(20, 20, ended=False)))
     sentence = finish(lab).attestation
     parts = (
         "simulated cluster lab",
@@ -164,11 +168,11 @@ def test_after_an_update_every_node_needs_another_turn(lab: Lab) -> None:
 @pytest.mark.parametrize(
     ("web", "state"),
     [
-        ({"result": "warning", "in_time": "maybe"}, State.UNPROVABLE),
+        (booted(20, 120), State.UNPROVABLE),
         ({"result": "warning", "why": "a rule pins it", "expected": None, "in_time": "unknown"}, State.FAILED),
-        ({"result": "rejected", "in_time": "no"}, State.FAILED),
+        (booted(190, 190), State.FAILED),
         ({"result": "shown in part", "shown": SEEN | {"network": "unknown"}}, State.UNPROVABLE),
-        ({"result": "not shown", "in_time": "unknown"}, State.UNPROVABLE),
+        (booted(20, 20, lacked_alone=["port 80"]), State.UNPROVABLE),
         ({"result": "not shown", "in_time": "unknown", "doubt": "it failed"}, State.MISSING),
         ({"result": "not shown", "in_time": "unknown", "rto": None}, State.MISSING),
         (UNTIMED, State.UNPROVABLE),
@@ -177,6 +181,11 @@ def test_after_an_update_every_node_needs_another_turn(lab: Lab) -> None:
 def test_only_a_positive_answer_proves_a_guest(lab: Lab, web: dict[str, Any], state: str) -> None:
     turns(lab, **answers(web=web))
     assert open_(lab) == {"vm:102": state}
+
+
+def test_no_guest_is_proven_by_a_sum_without_a_measured_failover(lab: Lab) -> None:
+    turns(lab, come_back=answers()["come_back"] | {"failovers": {}})
+    assert open_(lab) == {"vm:101": State.UNPROVABLE, "vm:102": State.UNPROVABLE}
 
 
 @pytest.mark.parametrize(("nodes", "expected"), [(["pve2"], {}), (["pve3"], {"vm:102": State.UNPROVABLE})])

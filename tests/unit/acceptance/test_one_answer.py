@@ -18,6 +18,7 @@ from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.folder import ComingRecord, link_from_run, write_record
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.pdf import pdf
+from pytest_pveha.acceptance.rows import GuestRow
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.cli.commands.status import table
 from pytest_pveha.clock import LiveClock
@@ -231,18 +232,19 @@ def test_the_last_screen_counts_only_the_moves_of_its_run(lab: Lab) -> None:
 def test_the_pdf_has_a_row_for_each_of_many_guests_and_only_embedded_fonts(lab: Lab) -> None:
     turns(lab)
     record = lab.combined()
-    guests = [replace(record.forecasts[0], sid=f"vm:{200 + n}", name=f"guest-{n}-x") for n in range(120)]
-    needs = tuple(AcceptanceCriterion(Kind.GUEST, guest.sid, guest.name, State.PROVEN) for guest in guests)
+    db = record.forecasts[0]
+    guests = [replace(db, sid=f"vm:{200 + n}", outlook=replace(db.outlook, name=f"guest-{n}-x")) for n in range(120)]
+    needs = tuple(AcceptanceCriterion(Kind.GUEST, guest.sid, guest.outlook.name, State.PROVEN) for guest in guests)
     many = replace(
         record,
-        come_back=replace(record.come_back, guests=guests),
+        come_back=replace(record.come_back, guests=[GuestRow(guest, "r1") for guest in guests]),
         completeness=replace(record.completeness, requirements=(*record.completeness.of(Kind.NODE), *needs)),
         rtos={guest.sid: 420 for guest in guests},
     )
     _, *others = every = PdfReader(io.BytesIO(pdf(document(many, grouped=True), ""))).pages
     text = " ".join(page.extract_text() for page in others)
     assert "guest-0-x" in others[0].extract_text()
-    assert ([guest.name for guest in guests if guest.name not in text], text.count("7 min")) == ([], len(guests))
+    assert ([need.name for need in needs if need.name not in text], text.count("7 min")) == ([], len(guests))
     for page in every:
         for font in page["/Resources"]["/Font"].values():
             assert "/FontFile2" in font.get_object()["/FontDescriptor"]

@@ -9,16 +9,18 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.answer import signed_times
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.run.forecast.outlook import _waits, longest_starts
 from pytest_pveha.terms.completeness import State
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_changing_site import web_now
-from tests.unit.acceptance.test_completeness import BACKUP, answers, due, open_, spared, turn, turns
+from tests.unit.acceptance.test_completeness import BACKUP, answers, booted, due, open_, spared, turn, turns
 
 __all__ = ["spared"]
 
@@ -33,7 +35,7 @@ def test_the_first_guest_of_a_node_waits_for_its_own_start_task() -> None:
 
 
 def test_each_disk_of_a_crashed_container_waits() -> None:
-    container = TimedOutcome("ct:1", "a", "restarts", starts=(120, 300), late_mounts=2)
+    container = TimedOutcome("ct:1", "a", "restarts", starts=(120, 300), outlook=GuestOutlook(late_mounts=2))
     assert _waits([container], {"1": 3}) == {"ct:1": 92}
 
 
@@ -83,8 +85,9 @@ def test_the_newest_good_starts_in_the_nodes_lists_count() -> None:
 
 @pytest.mark.parametrize(("waits", "within"), [(0, 225), (10, 225), (70, 285)])
 def test_the_signed_time_has_todays_start_tasks(lab: Lab, waits: int, within: int) -> None:
-    turns(lab, **answers(web={"waits": 10}))
+    turns(lab, **answers(web={"waits": 10, **booted(10, 10)}))
     assert lab.record(guests=web_now(waits=waits))["answer"]["within"] == within
+    assert max(signed_times(lab.status(guests=web_now(waits=waits))).values()) == within, "the runbook's times"
 
 
 @pytest.mark.parametrize("is_unseen", [True, False])

@@ -32,6 +32,7 @@ from tests.unit.acceptance.test_completeness import (
     UNTIMED,
     add_container,
     answers,
+    booted,
     commands,
     open_,
     passed,
@@ -244,7 +245,7 @@ def test_a_rejected_forecast_only_times_its_guest_again(lab: Lab) -> None:
     late = WOULD_MISS_RTO("vm:102", rto=300, least=310).to_json()
     tests = passed(restore_test("vm:102"), "restore_time")["tests"]
     tests.append({"id": COME_BACK, "title": "", "verdict": "rejected", "reason": "", "findings": [late], "claims": []})
-    slow = answers(web={"expected": [310, 395], "in_time": "no", "result": "rejected"})
+    slow = answers(web=booted(190, 190))
     restored(lab, "vm:102", verdict="rejected", tests=tests, **slow)
     assert {needed.proving_run for needed in lab.status().due} == {ProvingRun(restore="vm:102")}
 

@@ -10,6 +10,7 @@ import pytest
 from pytest_pveha.judge.come_back import _recovered_on
 from pytest_pveha.judge.forecasts import result_of_guest
 from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import FaultForecast, GuestForecast, JudgedTest
@@ -29,7 +30,6 @@ from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.values import forecasts_of
 from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from pytest_pveha.terms.verdicts import Outcome
 from tests.support.journal_builder import (
@@ -77,6 +77,10 @@ def restore_of(sid: str, **params: Any) -> list[Entry]:
 
 def verdict(entries: list[Entry]) -> dict[str, Any]:
     return judge(chained(entries)).to_json()
+
+
+def forecasts_of(stored: dict[str, Any]) -> list[GuestRecovery]:
+    return recoveries_of(Verdict.from_json(stored).come_back)
 
 
 def outcome(entries: list[Entry]) -> tuple[str, str, list[str]]:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.inventory import load
+from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.results.report.price import price_lines
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.price import Rates, price
@@ -179,7 +180,7 @@ def test_only_a_crash_makes_a_containers_disks_wait(priced: Any, fault: str, add
         return [guest.downtime for guest in priced(breaking(fault, node="pve1"), scene=scene).guests]
 
     shop, wiki, build = downtimes(SCENE)
-    assert downtimes(replace(SCENE, late_mounts={"ct:102": 2})) == [shop, wiki + added, build]
+    assert downtimes(replace(SCENE, outlooks={"ct:102": GuestOutlook(late_mounts=2)})) == [shop, wiki + added, build]
 
 
 def test_each_start_of_a_guest_costs_its_slow_start_task(priced: Any) -> None:

@@ -4,26 +4,27 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.judge.stored_come_back import GuestComeBack
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report.answer import KnownSite, SlowGuest, answer
 from pytest_pveha.results.report.causes import GuestNames
-from pytest_pveha.results.report.values import Forecast
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from tests.support import report_samples as samples
 
 POWER_CUT = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
 
-def forecast(name, latest=217.2, **changes):
-    boot = Timed(0, 13, "r1", Timed.RESTART, ended=True).to_json()
+def forecast(name, latest=218, *, boots=(0, 13), ended=True, **changes):
+    boot = Timed(*boots, "r1", Timed.RESTART, ended=ended).to_json()
     row = {"guest": name, "name": name, "ha": True, "result": "accepted", "in_time": "yes", "nodes": ["pve2"]}
     row |= {"why": "", "doubt": "", "shown": {}, "boot": boot, "expected": [120, latest], "rto": 300}
-    return Forecast.from_json(row | changes)
+    return GuestRecovery.of(GuestComeBack.from_json(row | changes), {"other": Timed(120, 121)})
 
 
 def site(*forecasts, states=None, rtos=None, failed=()):
-    states = {guest.sid: State.PROVEN for guest in forecasts if guest.ha} | (states or {})
+    states = {guest.sid: State.PROVEN for guest in forecasts if guest.outlook.ha} | (states or {})
     needs = []
     for name, state in states.items():
         needs.append(AcceptanceCriterion(Kind.NODE if name.startswith("pve") else Kind.GUEST, name, name, state))
@@ -75,14 +76,16 @@ def test_guests_without_ha_are_not_among_your_guests():
 
 
 def test_each_guest_is_held_to_its_present_rto():
-    told = answer(site(forecast("web", 150), forecast("db"), forecast("mail", 280), rtos={"web": 180, "mail": 240}))
+    told = answer(
+        site(forecast("web", 210, boots=(0, 5)), forecast("db"), forecast("mail", 280), rtos={"web": 210, "mail": 240})
+    )
     assert (told.within, told.rto) == (218, 300)
     assert "for the slowest" in told.lead
     assert "isn't proven for mail" in told.limits
 
 
 def test_the_limits_name_untested_nodes_and_guests_of_which_only_the_agent_was_seen():
-    told = answer(site(forecast("web", in_time="agent"), forecast("db"), states={"pve3": State.MISSING}))
+    told = answer(site(forecast("web", ended=False), forecast("db"), states={"pve3": State.MISSING}))
     assert "loss of pve3" in told.limits
     assert "For web, " in told.limits
 
@@ -94,7 +97,7 @@ def test_nothing_is_promised_without_a_proof_or_after_a_failure(states):
 
 
 def test_a_guest_that_is_calculated_to_be_late_comes_with_its_time():
-    guests = forecast("web", expected=[320.9, 400]), forecast("db", expected=[375.9, 460]), forecast("mail")
+    guests = forecast("web", boots=(200.9, 201)), forecast("db", boots=(255.9, 256)), forecast("mail")
     told = answer(site(*guests, states={"web": State.FAILED, "db": State.FAILED}))
     assert told.lead == "If a node fails, db would be down for at least 6 min 15 s. You allow 5 min."
     assert (told.within, told.late_guest, told.at_least, "web" in told.limits) == (None, "db", 375, True)

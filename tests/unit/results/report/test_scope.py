@@ -1,14 +1,15 @@
 """The lines that say what a result covers."""
 
-from types import SimpleNamespace
-
 import pytest
 
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage
+from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.results.report import scope
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 
 WEB = AcceptanceCriterion(Kind.GUEST, "vm:101", "web", State.PROVEN)
+FORECAST = GuestRecovery("vm:101", GuestOutlook("web", ha=True))
 PVE1 = AcceptanceCriterion(Kind.NODE, "pve1", "pve1", State.PROVEN)
 
 
@@ -16,7 +17,7 @@ PVE1 = AcceptanceCriterion(Kind.NODE, "pve1", "pve1", State.PROVEN)
     ("needs", "forecasts", "is_forecast"),
     [
         pytest.param([PVE1, WEB], [], True, id="cluster"),
-        pytest.param([WEB], [SimpleNamespace(name="web", ha=True)], True, id="no node was tested"),
+        pytest.param([WEB], [FORECAST], True, id="no node was tested"),
         pytest.param([WEB], [], False, id="standby"),
     ],
 )
@@ -54,5 +55,5 @@ def test_an_outage_that_was_timed_only_until_its_process_ran_says_that_a_boot_fo
 
 
 def test_no_guest_is_proven_to_return_on_a_site_that_the_run_has_left_dirty():
-    *_, guests = scope.facts([], 0, [PVE1, WEB], [SimpleNamespace(name="web", ha=True)], is_dirty=True)
+    *_, guests = scope.facts([], 0, [PVE1, WEB], [FORECAST], is_dirty=True)
     assert guests.value == "can't tell"

@@ -1,0 +1,199 @@
+"""How soon a guest is back after the loss of its node. Runs, records, plans and runbooks all use this one sum.
+
+Method: contributing/judging.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from math import ceil
+from typing import Final
+
+from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
+from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime
+from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
+from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.come_back import MAY_MISS_RTO, SHORTER_WAITS, WOULD_MISS_RTO
+from pytest_pveha.terms.crashed_disks import mount_wait
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.verdicts import Outcome
+
+_ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
+"""Seconds that the loss of the CRM master adds."""
+
+
+def longest_failover(measured: Mapping[str, Timed] | None = None) -> float:
+    """Return the most seconds from a node's loss until HA starts its first guest. Any node may be CRM master.
+
+    HA's timers give the least that this can be, so no guest is proven within a shorter RTO.
+    """
+    failovers = [ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]]
+    for role, timed in (measured or {}).items():
+        failovers.append(timed.high if role == RecoveryTimes.MASTER else timed.high + _ELECTION)
+    return max(failovers)
+
+
+@dataclass(frozen=True, slots=True)
+class GuestRecovery:
+    """The facts about one guest, and the answer that follows from them. Times count from the loss of its node."""
+
+    sid: str
+    outlook: GuestOutlook
+    failovers: Mapping[str, Timed] = field(default_factory=dict)
+    boot: Timed | None = None
+    shown: Mapping[str, str] = field(default_factory=dict)
+    """What it needs on its recovery nodes → whether that was seen to work."""
+    doubt: str = ""
+    """A failure of a run that concerns the guest, so that no sum can show its RTO."""
+    came_back: bool = False
+    """Whether it responded on each of its recovery nodes after a failover."""
+    stale: str | None = None
+    """In a record: why these facts no longer prove the guest."""
+
+    # --- the sum
+
+    @property
+    def waits(self) -> float:
+        """The seconds that start tasks and mounts add: by the nodes' lists, or by its copy if that was slower."""
+        as_its_copy = self.boot.slow_start if self.boot else 0.0
+        return max(self.outlook.waits, as_its_copy + mount_wait(self.outlook.late_mounts))
+
+    @property
+    def shortest_boot(self) -> float:
+        return self.boot.low if self.boot else 0.0
+
+    @property
+    def at_least(self) -> float:
+        """The sum of the measured lower bounds. Any node may be CRM master, so the slower failover counts."""
+        return self.shortest_boot + max((timed.low for timed in self.failovers.values()), default=0.0)
+
+    @property
+    def earliest(self) -> float:
+        """The shortest expected recovery: the lost node isn't CRM master, and the boot is the fastest measured."""
+        other = self.failovers.get(RecoveryTimes.OTHER)
+        return round(self.shortest_boot + (other.low if other else ha_timers.FENCED[0]), 1)
+
+    @property
+    def latest(self) -> float:
+        """The longest expected recovery, if HA restarts it. A boot that was never measured adds nothing."""
+        return round(longest_failover(self.failovers) + self.waits + (self.boot.high if self.boot else 0.0), 1)
+
+    @property
+    def mostly_waits(self) -> bool:
+        """Whether it waits longer for a free worker and for its mounts than its measured boot takes."""
+        return self.boot is not None and not self.was_still_booting and self.waits > self.boot.high
+
+    # --- the answer
+
+    @property
+    def was_still_booting(self) -> bool:
+        return self.boot is not None and self.boot.unfinished
+
+    @property
+    def unseen(self) -> list[str]:
+        """What it needs on its recovery nodes, and wasn't seen to work there."""
+        return [need for need, outcome in self.shown.items() if outcome != PASSED]
+
+    @property
+    def missing_memory(self) -> int:
+        """The bytes that its recovery node lacks, unless a failover has shown that it fits all the same."""
+        return 0 if self.came_back else self.outlook.lacks_memory
+
+    @property
+    def in_time(self) -> InTime:
+        """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no"."""
+        rto, boot = self.outlook.rto, self.boot
+        if rto is None or not self.outlook.restarts or self.stale is not None:
+            return InTime.UNKNOWN
+        if self.at_least > rto:
+            return InTime.NO
+        if self.latest > rto or self.was_still_booting:
+            return InTime.MAYBE
+        if boot is None or boot.missing or boot.lacked_alone or not self.failovers or self.doubt:
+            return InTime.UNKNOWN
+        return InTime.YES if boot.ended else InTime.ONLY_AGENT
+
+    @property
+    def outcome(self) -> Outcome:
+        """The verdict on the guest. ``IN_PART`` means that it would be in time, but something else is unproven."""
+        if not self.outlook.ha:
+            return Outcome.NOT_APPLICABLE
+        if self.in_time is InTime.NO or FAILED in self.shown.values():
+            return Outcome.REJECTED
+        if self.in_time is InTime.MAYBE or self.outlook.why or not self.outlook.restarts:
+            return Outcome.WARNING
+        if self.in_time is InTime.UNKNOWN:
+            return Outcome.NOT_SHOWN
+        if self.in_time is InTime.ONLY_AGENT or self.unseen or self.missing_memory:
+            return Outcome.IN_PART
+        return Outcome.ACCEPTED
+
+    def findings(self) -> Iterator[Finding]:
+        """Yield a failure if the guest would surely miss its RTO, and a warning if it may."""
+        if self.in_time is InTime.NO:
+            yield WOULD_MISS_RTO(self.sid, rto=self.outlook.rto, least=round(self.at_least, 1))
+        elif self.in_time is InTime.MAYBE:
+            late = MAY_MISS_RTO(self.sid, rto=self.outlook.rto, latest=ceil(self.latest))
+            if self.mostly_waits:
+                late = late.advising(SHORTER_WAITS)
+            if self.was_still_booting:
+                yield late.noting("or longer, because it was still booting when we stopped waiting")
+            else:
+                yield late if self.boot else late.noting("plus its boot")
+
+    # --- as verdicts and records store it
+
+    def row(self) -> GuestComeBack:
+        outlook = self.outlook
+        return GuestComeBack(
+            guest=self.sid,
+            name=outlook.name,
+            ha=outlook.ha,
+            result=self.outcome.value,
+            in_time=self.in_time.value,
+            nodes=outlook.nodes,
+            why=outlook.why,
+            doubt=self.doubt,
+            shown=dict(self.shown),
+            boot=self.boot,
+            expected=(self.earliest, self.latest) if outlook.restarts else None,
+            rto=outlook.rto,
+            uses=outlook.uses,
+            hosts=outlook.hosts,
+            settings=outlook.settings or None,
+            waits=self.waits if outlook.settings else None,
+            late_mounts=outlook.late_mounts,
+            start_unseen=outlook.start_unseen,
+            lacks_memory=self.missing_memory,
+            came_back_lacking=outlook.lacks_memory - self.missing_memory,
+        )
+
+    @classmethod
+    def of(cls, row: GuestComeBack, failovers: Mapping[str, Timed]) -> GuestRecovery:
+        """Return the facts of a stored row of any version."""
+        outlook = GuestOutlook(
+            name=row.name,
+            ha=row.ha,
+            restarts=bool(row.expected),
+            why=row.why,
+            nodes=row.nodes,
+            waits=row.waits or 0.0,
+            late_mounts=row.late_mounts,
+            rto=row.rto,
+            uses=row.uses,
+            settings=row.settings,
+            hosts=row.hosts,
+            start_unseen=row.start_unseen,
+            lacks_memory=row.lacks_memory or row.came_back_lacking,
+        )
+        recovery = cls(row.guest, outlook, failovers, row.boot, row.shown, row.doubt, bool(row.came_back_lacking))
+        if row.expected and row.expected[-1] > recovery.latest:  # older rows have their waits only in the total
+            waits = recovery.waits + row.expected[-1] - recovery.latest
+            return replace(recovery, outlook=replace(outlook, waits=waits))
+        return recovery
+
+
+def recoveries_of(come_back: ComeBack | None) -> list[GuestRecovery]:
+    """Return the guests of a verdict."""
+    return [GuestRecovery.of(row, come_back.failovers) for row in come_back.guests] if come_back else []
