@@ -155,10 +155,15 @@ def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage:
     for test in broken_tests(facts).values():
         for _, stay in stays_of(test, sid):
             # look for the first process that began after the outage did
-            earliest_start, _ = stay.begin
+            earliest_start, latest_start = stay.begin
+            response = _first_response(test, sid, stay)
+            if response is not None and earliest_start <= outage.began_by < latest_start:
+                # it came back while nobody looked, such as after Ctrl-C
+                _, responded_by = response
+                spell = ValuePeriod(begin, (outage.began_by, responded_by))
+                return Downtime(spell, outage.low, spell.longest, "move")
             if earliest_start <= outage.began_by:
                 continue
-            response = _first_response(test, sid, stay)
             is_in_vain = "Silent" in left_as or (bool(left_as) and stay.has_ended)
             if response is None and is_in_vain:  # that process never served, so the outage goes on
                 continue

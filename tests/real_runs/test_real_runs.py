@@ -198,3 +198,9 @@ def test_the_boot_of_a_container_ends_when_its_late_port_opens() -> None:
     (guest,) = (row for row in judge(journal("b04f4238")).to_json()["come_back"]["guests"] if row["guest"] == "ct:103")
     assert guest["boot"]["services"] == {"compared": True, "ports": [22, 80]}
     assert 20 < guest["boot"]["low"] <= guest["boot"]["high"] < 35
+
+
+def test_an_outage_that_ended_unwatched_does_not_last_until_the_next_restart() -> None:
+    """An independent probe of port 22 saw two outages of 17.8 s each."""
+    rows = [row for row in judged("891f9392").downtime if row["guest"] == "ct:103"]
+    assert [row["low"] <= 17.8 <= row["high"] for row in rows] == [True, True]
