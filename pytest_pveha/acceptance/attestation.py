@@ -11,7 +11,7 @@ from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.results.history.software import PROXMOX
-from pytest_pveha.results.report.answer import unseen_services
+from pytest_pveha.results.report.answer import unseen_needs, unseen_services
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.lists import listed
@@ -107,14 +107,19 @@ def _was_timed_before_an_update(site: Evidence, sid: str) -> bool:
 
 
 def _seen_less(status: Status, proven_guests: Sequence[Requirement]) -> Iterator[str]:
-    """Yield the caveat for the guests whose boot wasn't timed until all their services were back."""
-    labels = []
+    """Yield the caveats for the guests whose boot wasn't timed until all their services were back, or never alone."""
+    labels, never_alone = [], []
     for guest in proven_guests:
         answer = status.evidence.answers.get(guest.id)
-        if answer is None or answer.forecast.boot is None or not answer.forecast.boot.shows_services:
+        boot = answer.forecast.boot if answer else None
+        if boot is None or not boot.shows_services:
             labels.append(guest.label)
+        if boot is not None and boot.had_its_neighbours:
+            never_alone.append(guest.label)
     if labels:
         yield unseen_services(labels, len(proven_guests), 8)
+    if never_alone:
+        yield unseen_needs(never_alone, 8)
 
 
 def who_stood_for_whom(software_by: Mapping[str, Sequence[str]]) -> Iterator[str]:

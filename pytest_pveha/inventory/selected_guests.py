@@ -134,15 +134,15 @@ def _guests(written: Inventory, block: FindGuests, found: Found) -> Iterator[Gue
         if guest.in_use or entry.id in members:  # in use: neither off nor retired
             # what the entry says itself overrides the rules
             written_keys = {key: getattr(entry, key) for key in entry.model_fields_set}
-            yield _by_rules(entry.id, guest, block, ha=True).model_copy(update=written_keys)
+            yield by_rules(entry.id, guest, block, ha=True).model_copy(update=written_keys)
     unlisted = found.keys() - {entry.id for entry in entries}
     for sid in sorted(unlisted, key=lambda sid: GuestId.of(sid).vmid):
-        entry = _by_rules(sid, found[sid], block, ha=found[sid].state == UNDER_HA)
+        entry = by_rules(sid, found[sid], block, ha=found[sid].state == UNDER_HA)
         if found[sid].in_use and entry.ha:
             yield entry
 
 
-def _by_rules(sid: str, guest: FoundGuest, block: FindGuests, *, ha: bool) -> Guest:
+def by_rules(sid: str, guest: FoundGuest, block: FindGuests, *, ha: bool) -> Guest:
     """Return the guest's entry. For each key, the first matching rule that has it decides; ``ha`` is the default."""
     rules = [rule for rule in block.rules if _matches(rule, guest)]
     return Guest.model_construct(

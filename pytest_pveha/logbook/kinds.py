@@ -1196,6 +1196,11 @@ class Timed(Shape):
         return self.services.missing if self.services else []
 
     @property
+    def had_its_neighbours(self) -> bool:
+        """Whether we only saw the guest restart, so that we can't tell whether it needs another machine."""
+        return self.by == self.RESTART and self.lacked_alone is None
+
+    @property
     def shows_services(self) -> bool:
         """Whether the boot was timed until the guest offered all that it had offered before."""
         return self.ended and self.services is not None and self.services.is_complete

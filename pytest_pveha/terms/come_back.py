@@ -13,7 +13,8 @@ ONLY_AGENT: Final = "Its boot was timed only until its guest agent or its addres
 
 _FASTER: Final = "Shorten the boot of {subject} and measure that again, or agree on a longer RTO"
 SHORTER_WAITS: Final = (
-    "Raise `max_workers`, give that node's containers fewer disks to mount, or agree on a longer RTO in "
+    "Look for slow start tasks of that node's guests: the longest of each guest's last three counts, also that of a "
+    "live migration. Otherwise raise `max_workers`, give containers fewer disks to mount, or agree on a longer RTO in "
     "`objectives.tiers`"
 )
 """The remedy for a guest that waits longer for its start than it boots."""

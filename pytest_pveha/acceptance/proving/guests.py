@@ -22,6 +22,7 @@ from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.inventory.selected_guests import by_rules
 from pytest_pveha.judge.naming import stayed_down
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
@@ -105,10 +106,16 @@ class Guest:
     def _stays_down(self, cause: str, *, is_certain: bool) -> ProofGap:
         if not is_certain:
             return gaps.MAY_STAY_DOWN(cause=cause)
-        entry = self.site.inventory.model.guest(self.sid)
-        if entry is not None and not entry.ha:
-            return gaps.NOT_PROMISED(cause=cause)
-        return gaps.STAYS_DOWN(cause=cause)
+        return gaps.STAYS_DOWN(cause=cause) if self._is_promised else gaps.NOT_PROMISED(cause=cause)
+
+    @property
+    def _is_promised(self) -> bool:
+        """Whether the inventory wants it back: neither its entry nor a rule of ``find_guests`` says ``ha: false``."""
+        inventory = self.site.inventory
+        if entry := inventory.model.guest(self.sid):
+            return entry.ha
+        found, block = (inventory.found or {}).get(self.sid), inventory.written.find_guests
+        return found is None or block is None or by_rules(self.sid, found, block, ha=True).ha
 
     # --- 2. its newest forecast wasn't rejected, hasn't gone stale, and no failed test casts doubt on it
 

@@ -240,13 +240,17 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     yield f"If the node restarts before HA has fenced it, guests may need up to {length(longest)}."
     if any(guest.boot.by != Timed.RESTART for guest in proven):
         yield "Copies were timed one at a time."
-    never_alone = [guest for guest in proven if guest.boot.by == Timed.RESTART and guest.boot.lacked_alone is None]
-    if never_alone:
-        names = listed([guest.name for guest in never_alone], _MOST_NAMED)
-        yield f"We saw {names} boot only while the other guests ran. A guest that needs another may take longer."
+    if never_alone := [guest.name for guest in proven if guest.boot.had_its_neighbours]:
+        yield unseen_needs(never_alone, _MOST_NAMED)
     seen_less = [guest.name for guest in proven if not guest.boot.shows_services]
     if seen_less:
         yield unseen_services(seen_less, len(proven), _MOST_NAMED)
+
+
+def unseen_needs(names: Sequence[str], most: int) -> str:
+    """Return the caveat for guests that we only saw restart."""
+    seen = f"We saw {listed(names, most)} boot only beside running guests"
+    return f"{seen}, so the time doesn't hold for a service there that needs another guest."
 
 
 def unseen_services(names: Sequence[str], proven: int, most: int) -> str:

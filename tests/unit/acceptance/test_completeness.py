@@ -16,6 +16,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.consent import node_digest
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, write_manifest
+from pytest_pveha.results.report.answer import unseen_needs
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, STOPS_NOT_GRANTED
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.scenario.target_needs import ha_guests
@@ -181,6 +182,12 @@ def test_after_an_update_every_node_needs_another_turn(lab: Lab) -> None:
 def test_only_a_positive_answer_proves_a_guest(lab: Lab, web: dict[str, Any], state: str) -> None:
     turns(lab, **answers(web=web))
     assert open_(lab) == {"vm:102": state}
+
+
+def test_the_signer_names_the_guests_that_never_booted_alone(lab: Lab) -> None:
+    turns(lab, **answers(db=booted(20, 20, lacked_alone=[])))
+    caveat = unseen_needs(["web"], 8)
+    assert (caveat in lab.record()["answer"]["limits"], caveat in finish(lab).attestation) == (True, True)
 
 
 def test_no_guest_is_proven_by_a_sum_without_a_measured_failover(lab: Lab) -> None:

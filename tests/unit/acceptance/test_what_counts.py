@@ -397,3 +397,12 @@ def test_a_later_look_replaces_a_standbys_daily_checks(lab: Lab) -> None:
     lab.run(test=None, judged=judged)
     assert "test_standby_is_ready[gold]" in open_(lab)
     assert "test_standby_is_ready[gold]" not in open_(lab, **look())
+
+
+@pytest.mark.parametrize(("rules", "state"), [([], State.FAILED), ([{"tag": "old", "ha": False}], State.EXCEPTED)])
+def test_a_rule_with_ha_false_removes_a_promise_as_an_entry_does(lab: Lab, rules: list[Any], state: State) -> None:
+    lab.blocks |= {"guests": [], "find_guests": {"tier": "gold", "rules": rules}}
+    turn(lab, "pve1", judged=answers(web=STAYS_DOWN))
+    found = {"vm:101": FoundGuest(UNDER_HA, "db"), "vm:102": FoundGuest(UNDER_HA, "web", tags=("old",))}
+    status = lab.status(**look(guests=web_now(why=ISO, restarts=False), found=found))
+    assert [guest.state for guest in status.requirements if guest.id == "vm:102"] == [state]
