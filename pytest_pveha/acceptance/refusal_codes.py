@@ -26,9 +26,9 @@ PRECAUTIONS: Final = frozenset({
 })  # fmt: skip
 """The refusals that last until the site changes, but only protect a test. They show no defect."""
 OBSTACLES: Final = frozenset({
-    "ceph-rebuild-too-big", "lacks-redundancy", "not-applicable", "restore-denied", "restore-no-backup",
-    "restore-no-memory", "restore-no-response", "restore-no-space", "restore-not-isolated", "ruled-out",
-    "spares-production", "two-node-split",
+    "ceph-rebuild-too-big", "lacks-redundancy", "not-applicable", "restore-denied", "restore-lacks-settings",
+    "restore-no-backup", "restore-no-memory", "restore-no-response", "restore-no-space", "restore-not-isolated",
+    "ruled-out", "spares-production", "two-node-split",
 })  # fmt: skip
 """Why a test can't run until somebody changes the site. Neither can one that lacks a need of its target."""
 TOO_COSTLY: Final = frozenset({"clean-stops-not-granted", "downtime-not-granted", "moves-not-granted"})

@@ -440,10 +440,14 @@ def copy_of(
         return made[-1]
 
     offer = Offer()
+    cards: services.Cards = {}
     if run.site.standby is None and not is_planning():  # a standby can't ask the original
         offer = read_offer(run.observer, choice.guest.sid, choice.original.node)
+        if choice.has_agent:
+            with run.observer.tolerating(f"the copy may get other addresses than {choice.guest.sid}", SiteError):
+                cards = run.site.cluster.cards(choice.guest.sid, choice.original.node)
     with run.break_with(make, GuestRestored.kind, (choice.guest.sid,), at_most, dies=False):
-        copy = replace(choice.copy(made[-1]), offer=offer)
+        copy = replace(choice.copy(made[-1]), offer=offer, cards=cards)
         if made[-1].bridges:
             copy = _connected(run.observer, copy, made[-1].closed, _known_hosts(choice))
         yield copy
@@ -474,7 +478,7 @@ def _known_hosts(choice: Choice) -> set[str]:
     return hosts | services.configured(choice.contents.settings)
 
 
-def _connected(observer: Observer, copy: RestoredCopy, closed: ClosedNetwork, hosts: Iterable[str]) -> RestoredCopy:
+def _connected(observer: Observer, copy: RestoredCopy, closed: ClosedNetwork, hosts: set[str]) -> RestoredCopy:
     """Create the copy's closed network, and return the copy that will join it.
 
     Its links stay down if that network isn't seen to be closed, or if our program doesn't run in it.
@@ -483,13 +487,27 @@ def _connected(observer: Observer, copy: RestoredCopy, closed: ClosedNetwork, ho
     try:
         closed.inject(observer)
         if not (reasons := leaks(node, network)):
-            ports = [port_of(copy.sid, nic) for nic in connected_nics(copy.joins_with)]
-            neighbour.start(node, network, ports, hosts, observer.site.clock.deadline(READ))
+            nics = connected_nics(copy.joins_with)
+            leases = {port_of(copy.sid, nic): _address_of(copy.joins_with[nic], copy.cards, hosts) for nic in nics}
+            neighbour.start(node, network, leases, hosts, observer.site.clock.deadline(READ))
             return replace(copy, network=network, has_neighbour=True)
     except SiteError as error:
         reasons = [str(error)]
     _note_links_down(observer, copy.sid, reasons)
     return copy
+
+
+def _address_of(nic: str, cards: services.Cards, probed: Collection[str]) -> str:
+    """Return the IPv4 address that the original has on the NIC with this setting; empty if it hasn't told us.
+
+    A floating address often has a network of its own, and a probe often asks the guest's own address.
+    """
+    addresses = []
+    for (_, mac), own in cards.items():
+        if mac in nic.lower():
+            addresses += [address for address in own if address.version == 4 and not address.ip.is_link_local]
+    addresses.sort(key=lambda address: (address.network.prefixlen, str(address.ip) not in probed, str(address)))
+    return str(addresses[0].ip) if addresses else ""
 
 
 def _note_links_down(observer: Observer, sid: str, reasons: Iterable[str]) -> None:
@@ -529,9 +547,9 @@ class Choice:
             # if only the inventory says how small the copy is, it may fill its storage no further than this
             fills_at_most=(fault.storage, NEARFULL) if fault.stated else None,
             excluded_from=tuple(job for job, _ in fault.jobs),
-            # beside its original it keeps our name, so that no person or tool mistakes one for the other
             joins_with=self.original.saved or {nic: settings[nic] for nic in connected_nics(settings)},
             has_agent=self.has_agent,
+            saved=settings,
         )
 
 

@@ -63,11 +63,19 @@ Seconds = Annotated[
 class SimulatedService(Block):
     """A further service in a simulated guest. It runs when the site begins."""
 
-    port: Annotated[int, Field(ge=1, le=65535)]
-    """Its TCP port."""
+    port: Annotated[int, Field(ge=0, le=65535)]
+    """Its port; 0 for a worker."""
+    protocol: Literal["tcp", "udp"] = "tcp"
+    """The protocol of that port."""
+    held_by: Literal["docker", "systemd"] | None = None
+    """Who listens on that port for it, from the end of the boot."""
+    random_port: bool = False
+    """It gets another port at each boot."""
     late: Annotated[float, Field(ge=0, le=86400)] = 0.0
     """Seconds from the end of the guest's boot until that port opens."""
-    starts: Literal["yes", "fails", "by hand"] = "yes"
+    starts: Literal[
+        "yes", "fails", "by hand", "crashes", "on loopback", "on demand", "in a session", "not in the backup"
+    ] = "yes"
     """What becomes of it at a boot."""
     needs: GuestIdText | None = None
     """A guest without which it doesn't start."""
@@ -126,6 +134,8 @@ class SimulatedGuest(Block):
     """`false`: it has no ordinary programs, like Talos or a distroless container."""
     services: tuple[SimulatedService, ...] = ()
     """Its services besides those of its system."""
+    first_dynamic_port: Annotated[int, Field(ge=1024, le=60999)] | None = None
+    """From here on its system hands out ports. Default: 32768, and 49152 on Windows."""
     firewall: bool = False
     """Its own firewall hides every port from a stranger."""
     freeze_seconds: Annotated[float, Field(ge=0, le=600)] = 0.0
@@ -579,6 +589,7 @@ def _guest_behaviour(play: SimulatedGuest) -> dict[str, Any]:
         "guest_exec": play.guest_exec,
         "programs": play.programs,
         "services": [service.model_dump(exclude_none=True) for service in play.services],
+        "first_dynamic_port": play.first_dynamic_port or 0,
         "firewall": play.firewall,
         "freeze_seconds": play.freeze_seconds,
         "storage": play.storage or "",

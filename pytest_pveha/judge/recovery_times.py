@@ -79,8 +79,9 @@ def _offered_by_copies(facts: RunFacts) -> dict[str, Services]:
     """Return what each copy offered that we compared with its original. One that lacked a service outweighs others."""
     offered: dict[str, Services] = {}
     for test in facts.tests.values():
+        restored_live = {fault.restores for fault in test.faults if fault.params.get("live")}
         for line in test.boots:
-            if not line.of_copy or line.services is None:
+            if not line.of_copy or line.services is None or line.guest in restored_live:
                 continue
             if line.services.missing:
                 offered[line.guest] = line.services
@@ -183,15 +184,23 @@ def _after_a_loss(lacking: Timed, new: Timed) -> Timed:
 def _with_earlier_losses(seen: Services, lost: Services) -> Services:
     """Return what a boot has offered, and as missing also what an earlier one lost and this one lacks too.
 
-    Whoever changes the guest's probes after the loss says that it needs no lost port but theirs.
+    Whoever changes the guest's probes after the loss says that it needs nothing that was lost, except their ports.
     """
-    closed = set(lost.closed).difference(seen.ports)
+    still_local = set(lost.closed).intersection(lost.local, seen.local)
+    closed = set(lost.closed).difference(seen.ports) | still_local
+    stopped = set(lost.stopped).difference(seen.running)
     if seen.probed and set(seen.probed) != set(lost.probed):
         closed.intersection_update(seen.probed)
+        stopped.clear()
     failed = set(lost.failed_units).intersection(seen.failed_again)
-    if not closed and not failed:
+    if not (closed or failed or stopped):
         return seen
-    return replace(seen, closed=sorted(closed.union(seen.closed)), failed_units=sorted(failed.union(seen.failed_units)))
+    return replace(
+        seen,
+        closed=sorted(closed.union(seen.closed)),
+        failed_units=sorted(failed.union(seen.failed_units)),
+        stopped=sorted(stopped.union(seen.stopped)),
+    )
 
 
 def _with_later_copy(restart: Timed, copy: Timed) -> Timed:
@@ -424,7 +433,10 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
     for fault in test.faults:
         sid = fault.restores
         marks = _marks_reached(test, sid)  # when the copy began to run, and when it first responded
-        reports = _reports(test, sid, of_copy=True)
+        # a live restore has no link, and still copies the disks, so its services say little about the guest's
+        reports = [] if fault.params.get("live") else _reports(test, sid, of_copy=True)
+        if any(report.services and report.services.lost_settings for report in reports):
+            continue
         # a container's shell responds at once, so only its system's report times its boot
         has_only_a_shell = GuestId.of(sid).is_container and not reports
         if has_only_a_shell or COPY_RUNS not in marks or COPY_BOOTS not in marks:

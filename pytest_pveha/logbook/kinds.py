@@ -1104,16 +1104,34 @@ class Services(Shape):
     """The systemd units that have failed, and hadn't worked before either."""
     probed: Omitted[Sequence[int]] = ()
     """The ports of its probes in the inventory."""
+    local: Omitted[Sequence[int]] = ()
+    """Those of ``ports`` and ``closed`` that listened only on loopback."""
+    running: Omitted[Sequence[str]] = ()
+    """The expected services that ran steadily, and their other sockets, such as ``UDP port 161``."""
+    stopped: Omitted[Sequence[str]] = ()
+    """Those that didn't, without having failed."""
+    held: Omitted[Sequence[int]] = ()
+    """The ports that Docker or systemd holds for an application from which we got no response."""
+    newer: Omitted[Sequence[str]] = ()
+    """The services that a copy lacks, because they are newer than its backup."""
+    unseen: Omitted[Sequence[str]] = ()
+    """What else it had before and lacks now, which may be harmless."""
+    lost_settings: Omitted[Sequence[str]] = ()
+    """The settings of the backup that a copy didn't get. Such a copy times nothing."""
 
     @property
     def missing(self) -> list[str]:
         """What the guest no longer offers, such as ``port 5432``."""
-        return [*(f"port {port}" for port in self.closed), *self.failed_units]
+        ports = [
+            f"port {port} (open only on loopback)" if port in self.local else f"port {port}" for port in self.closed
+        ]
+        return [*ports, *self.failed_units, *self.stopped]
 
     @property
     def is_complete(self) -> bool:
         """Whether the guest was seen to offer all that it had offered before."""
-        return self.compared and not (self.missing or self.declared or self.moved)
+        saw_less = self.declared or self.moved or self.held or self.newer or self.unseen or self.lost_settings
+        return self.compared and not (self.missing or saw_less)
 
 
 @model

@@ -5,27 +5,35 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import cache
 from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import AuthRefused, CantTell, NotMet
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway, AgentForbids, CannotRun, Inside
+from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, linux_sockets, windows_sockets
+from pytest_pveha.handles.guests.guest_units import State, Unit, systemd_units, windows_services
 from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
+from pytest_pveha.observe.comparison import STEADY, Addresses, Comparison, Steadiness
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import GUEST_TIMEOUT, Offer
-from pytest_pveha.terms.lists import named_ports
+from pytest_pveha.terms.lists import listed, named_ports
 
 TryPorts = Callable[[Collection[int]], Collection[int]]
-"""Returns those of these TCP ports that accept a connection from outside. Given none, it tries all."""
+"""Returns those of these TCP ports that respond from outside. Given none, it tries all."""
 
 SYSTEMD_APPEARS: Final = 60.0
 """Seconds after which a guest in which systemd still doesn't respond has another init system."""
 QUIET: Final = 120.0
 """Seconds without a further port after which a boot is over, if we don't know which ports to expect."""
+GRACE: Final = 60.0
+"""Seconds without a further service after which we stop waiting for what a healthy guest may lack."""
+CALMLY: Final = 5.0
+"""Seconds between two looks that only show whether the services keep running."""
 
 _RESCUE: Final = "maintenance"
 _DEGRADED: Final = "degraded"
@@ -34,15 +42,27 @@ _HARMLESS_UNITS = re.compile(r"(?:.*-wait-online(?:@.*)?|cloud-(?:config|final))
 """They fail in healthy copies, which have no uplink, and in containers that may not mount the kernel's file systems."""
 
 
+@dataclass(frozen=True, slots=True)
+class CopyOf:
+    """What a copy's original has, besides its offer."""
+
+    addresses: Collection[str] = ()
+    disks_left_out: Collection[str] = ()
+    """The keys of the disks whose data the backup lacks."""
+
+
 class BootWatch:
     """Follows one boot of a guest, or of its restored copy.
 
-    The boot has ended when systemd says so, if there is one, and the ports of the offer are open again.
+    The boot has ended when systemd says so, if there is one, and the services of the offer run steadily and listen as
+    they did.
 
     Args:
-        try_ports: used only if the guest runs none of our programs. Its own list of ports is better, because its
-            firewall may hide them.
+        try_ports: used for the ports that Docker or systemd holds, and if the guest runs none of our programs.
+            Otherwise its own list is better, because its firewall may hide its ports.
+        copy: None if the guest itself boots. Its probes are then asked by others.
         quiet: see ``QUIET``.
+        steady: seconds for which its services must keep running.
     """
 
     def __init__(
@@ -53,35 +73,47 @@ class BootWatch:
         offer: Offer,
         try_ports: TryPorts | None = None,
         *,
+        copy: CopyOf | None = None,
         has_agent: bool = True,
         quiet: float = QUIET,
+        steady: float = STEADY,
     ) -> None:
         self._observer, self._clock = observer, observer.site.clock
-        self._sid, self._offer, self._try_ports, self._quiet = sid, offer, try_ports, quiet
+        self._sid, self._offer, self._try_ports, self._copy, self._quiet = sid, offer, try_ports, copy, quiet
         self._systemd_is_due = self._clock.deadline(SYSTEMD_APPEARS)
         self._why_mute = "" if has_agent else f"{sid} has no guest agent"
         """Why it runs none of our programs; empty as long as it may."""
         self._state = ""
         """What systemd said last."""
-        self._expected: frozenset[int] = frozenset()
-        self._open: frozenset[int] | None = None
-        """The ports that were open at the last look, of those expected if any are; None if we haven't looked."""
+        self._is_compared = False
+        """Whether we know what to expect."""
+        self._last = Comparison()
+        self._steadiness = Steadiness(steady)
+        self._responded: set[int] = set()
+        """The ports whose applications have responded from outside, or are asked by the guest's probes."""
+        if copy is None:  # systemd accepts a connection by itself, so only a page shows its service
+            self._responded = {*offer.with_pages, *(offer.probed - offer.held_by_systemd)}
         self._failed_again: frozenset[str] = frozenset()
         """Its failed units that were idle before."""
         self._closed_at = 0
         """When the last look began at which an expected port was closed (mono ns)."""
         self._looked_at = 0
+        self._next_look = self._clock.deadline(0)
+        self._advanced_at = self._clock.now().mono
         self.node = node
         self.answer = cant_tell("it wasn't asked")
         """The result of the last look. A final "no" means that waiting won't show more."""
-        self.at = self._clock.now().mono
-        """When its system had booted or its last port had opened, whichever was later (mono ns)."""
         self.failed_units: frozenset[str] = frozenset()
         """Its failed units, without those that were idle before."""
         self.is_forbidden = False
         """Whether its agent may run no programs."""
         self.lacks_floating_address = False
-        """Set this if the guest has given one up. Its closed ports then aren't missing."""
+        """Set this if the guest has given one up. Its closed ports and stopped services then aren't missing."""
+
+    @property
+    def at(self) -> int:
+        """When its system had booted or its last service had come back, whichever was later (mono ns)."""
+        return max(self._advanced_at, self._steadiness.last_start)
 
     @property
     def is_over(self) -> bool:
@@ -95,33 +127,42 @@ class BootWatch:
     @property
     def was_seen(self) -> bool:
         """Whether systemd or the guest's ports have shown how far it has come."""
-        return self._state in (*guest_system.BOOTED, *_UNFINISHED) or bool(self._open or self._expected)
+        return self._state in (*guest_system.BOOTED, *_UNFINISHED) or bool(self._last.open) or self._is_compared
 
     @property
     def has_ended(self) -> bool:
         """Whether its system was seen to finish the boot. Services may be missing all the same."""
         if not self.was_seen or self._state in _UNFINISHED or self.answer.verdict == "cant_tell":
             return False
-        return self.is_over or bool(self._expected)
+        return self.is_over or self._is_compared
 
     @property
     def services(self) -> Services | None:
         """What it offered at the last look; None if we saw nothing to compare or to list."""
+        last, crashing = self._last, self._steadiness.crashing
         failed = sorted(self.failed_units) if self._offer.idle_units is not None else []
-        if self.answer.verdict == "cant_tell" or not (self._open or self._expected or failed):
+        if self.answer.verdict == "cant_tell" or not (last.open or self._is_compared or failed):
             return None
-        ports, is_compared = self._open or frozenset(), bool(self._expected)
-        declared = is_compared and self._offer.declared
+        left_out = [f"the data of {key}" for key in self._copy.disks_left_out] if self._copy else []
         services = Services(
-            ports=sorted(ports),
-            compared=is_compared,
-            closed=sorted(self._expected - ports),
+            ports=sorted(last.open),
+            compared=self._is_compared,
+            closed=sorted(last.closed),
             failed_units=failed,
-            declared=declared,
+            declared=self._is_compared and self._offer.declared,
             failed_again=sorted(self._failed_again),
             probed=sorted(self._offer.probed),
+            local=sorted(last.local),
+            running=sorted(last.running - crashing),
+            stopped=sorted((last.stopped | crashing).difference(failed)),
+            held=sorted(self._held),
+            newer=sorted(last.newer),
+            unseen=sorted([*last.unseen, *left_out]),
         )
-        return replace(services, closed=(), moved=services.closed) if self.lacks_floating_address else services
+        if self.lacks_floating_address:
+            unseen = [*services.unseen, *services.stopped]
+            return replace(services, closed=(), moved=services.closed, stopped=(), unseen=unseen)
+        return services
 
     def wait(self, who: str, patience: float) -> None:
         """Look until the boot has ended, for ``patience`` seconds at most."""
@@ -129,9 +170,10 @@ class BootWatch:
             wait_until(Condition(f"{who} has booted", lambda _: self.look()), patience, self._observer)
 
     def look(self) -> Answer:
-        """Ask the guest once, and return the new ``answer``."""
-        self._looked_at = self._clock.now().mono
-        self.answer = ask(BootWatch._ask, self)
+        """Ask the guest once, unless nothing is due yet, and return the new ``answer``."""
+        if self._next_look.expired():
+            self._looked_at = self._clock.now().mono
+            self.answer = ask(BootWatch._ask, self)
         return self.answer
 
     def record(self, guest: str, *, of_copy: bool, afterwards: bool = False) -> None:
@@ -141,6 +183,8 @@ class BootWatch:
             closed_at = 0 if of_copy or self.lacks_floating_address else self._closed_at
             line = BootLine(guest, of_copy, at, self.has_ended, self.services, afterwards, closed_at)
             line.write_to(self._observer.write)
+
+    # --- reading
 
     def _ask(self) -> Answer:
         if not self._why_mute:
@@ -154,65 +198,127 @@ class BootWatch:
                 self._why_mute = str(error)
         if self._try_ports is None:
             return never(self._why_mute)
-        self._note_ports(self._try_ports(self._offer.ports), self._offer.ports)
-        return self._by_ports()
+        accepting = set(self._try_ports(self._offer.ports))
+        self._responded |= accepting
+        found = self._with_units(None)
+        found.add_ports(self._offer.ports or accepting, accepting)
+        self._note(found, is_compared=bool(self._offer.ports))
+        return self._by_services()
 
     def _ask_inside(self, inside: Inside) -> Answer:
+        offer, deadline, is_windows = self._offer, self._clock.deadline, inside.is_windows()
         # a probe may ask a port that is only forwarded, so that nothing in the guest listens on it
-        expected = self._offer.ports if self._offer.is_from_inside else frozenset()
-        is_windows = inside.is_windows()
-        if not is_windows:
-            self._ask_systemd(inside)
-        if expected or is_windows:
-            deadline = self._clock.deadline(GUEST_TIMEOUT)
-            self._note_ports(guest_system.listening_ports(inside, deadline, windows=is_windows), expected)
-        return self._by_ports() if is_windows else self._by_systemd()
+        is_compared = offer.is_from_inside and bool(offer.ports or offer.units)
+        if is_windows:
+            has_services = bool(offer.units or offer.unsure_units)
+            units, owners = windows_services(inside, deadline(GUEST_TIMEOUT)) if has_services else (None, {})
+            self._compare(units, windows_sockets(inside, deadline(GUEST_TIMEOUT), owners), is_compared=is_compared)
+            return self._by_services()
+        units = self._ask_systemd(inside)
+        if is_compared:
+            may_change = any(socket.protocol == TCP and socket.port not in offer.ports for socket in offer.sockets)
+            listening = linux_sockets(inside, deadline(GUEST_TIMEOUT), with_owners=may_change)
+            self._compare(units, listening, is_compared=True)
+        return self._by_systemd()
 
-    def _ask_systemd(self, inside: Inside) -> None:
-        """Store its state, and its failed units once it has booted."""
+    def _ask_systemd(self, inside: Inside) -> dict[str, Unit] | None:
+        """Store its state and its failed units. Return its units if it has booted, and they matter."""
         try:
             state = guest_system.system_state(inside, self._clock.deadline(GUEST_TIMEOUT))
         except CannotRun:
             if self._offer.is_from_inside and self._offer.idle_units is None:  # it had no systemd before either
-                return
+                return None
             raise
         if state in guest_system.BOOTED and self._state not in guest_system.BOOTED:
-            self.at = self._clock.now().mono
-        self._state, failed = state, frozenset[str]()
-        if state == _DEGRADED:
-            failed = guest_system.failed_units(inside, self._clock.deadline(GUEST_TIMEOUT))
+            self._advanced_at = self._clock.now().mono
+        self._state, units = state, None
+        if state == _DEGRADED or (state in guest_system.BOOTED and self._offer.idle_units is not None):
+            units = systemd_units(inside, self._clock.deadline(GUEST_TIMEOUT), self._offer.units)
+        failed = frozenset(name for name, unit in (units or {}).items() if unit.state is State.FAILED)
         self._failed_again = failed.intersection(self._offer.idle_units or ())
         new = failed - self._failed_again
         self.failed_units = frozenset(unit for unit in new if not _HARMLESS_UNITS.fullmatch(unit))
+        return units
 
-    def _note_ports(self, ports: Collection[int], expected: frozenset[int]) -> None:
-        open_now = expected.intersection(ports) if expected else frozenset(ports)
-        if not open_now.issubset(self._open or ()):
-            self.at = self._clock.now().mono
-        if expected - open_now:
+    def _compare(self, units: dict[str, Unit] | None, listening: Listening, *, is_compared: bool) -> None:
+        found = self._with_units(units)
+        if is_compared:
+            found.add_sockets(self._offer, listening, cache(self._read_addresses))
+        else:
+            found.open.update(listening.fixed_ports)
+        self._note(found, is_compared=is_compared)
+        if self._try_ports and (held := self._held_for_the_network):
+            responding = held.intersection(self._try_ports(held))
+            self._responded |= responding
+            if responding:
+                self._advanced_at = self._clock.now().mono
+
+    def _with_units(self, units: dict[str, Unit] | None) -> Comparison:
+        """Begin a look's comparison with the guest's units; None if it doesn't tell them, or not yet."""
+        found = Comparison()
+        if units is not None:
+            found.add_units(self._offer, units, of_copy=self._copy is not None)
+        elif self._offer.units:
+            found.unseen.add("its units")
+        self._steadiness.note([units[name] for name in found.running] if units else [], self._clock.now().mono)
+        return found
+
+    def _read_addresses(self) -> Addresses:
+        own: set[str] = set()
+        for addresses in self._observer.site.cluster.cards(self._sid, self.node).values():
+            own.update(str(address.ip) for address in addresses)
+        return Addresses(own, set(self._copy.addresses) - own if self._copy else ())
+
+    def _note(self, found: Comparison, *, is_compared: bool) -> None:
+        # ``Steadiness`` times the units, because one that crashes comes back again and again
+        if not found.back - self._offer.units <= self._last.back:
+            self._advanced_at = self._clock.now().mono
+        if found.closed:
             self._closed_at = self._looked_at
-        self._open, self._expected = open_now, expected
+        self._last, self._is_compared = found, is_compared
+
+    @property
+    def _held(self) -> set[int]:
+        """The ports that are open for an application that hasn't responded. A forwarded one has no socket."""
+        offer = self._offer
+        forwarded = offer.held_by_docker.intersection(offer.probed) - offer.ports
+        return {*(offer.held_by_docker | offer.held_by_systemd) & self._last.open, *forwarded} - self._responded
+
+    @property
+    def _held_for_the_network(self) -> set[int]:
+        return self._held - self._last.local
+
+    # --- deciding
 
     def _by_systemd(self) -> Answer:
-        """Return whether a Linux guest is back. After a unit has failed, we wait for no further port."""
+        """Return whether a Linux guest is back. After a unit has failed, we wait for no further service."""
         saw = f"its state is “{self._state}”"
         if self._state in _UNFINISHED:
             return never(saw) if self.is_in_rescue_mode else no(saw)
         if self._state not in guest_system.BOOTED:
-            if self._expected and (self._offer.idle_units is None or self._systemd_is_due.expired()):
-                return self._by_ports()
+            if self._is_compared and (self._offer.idle_units is None or self._systemd_is_due.expired()):
+                return self._by_services()
             return never(saw) if self._systemd_is_due.expired() else no(saw)
         if self.failed_units:
             return never(f"{', '.join(sorted(self.failed_units))} failed")
-        return self._by_ports() if self._expected else yes(saw)
+        return self._by_services() if self._is_compared else yes(saw)
 
-    def _by_ports(self) -> Answer:
-        """Return whether the expected ports are open, or without any, whether no more seem to open."""
-        ports = self._open or frozenset()
-        if closed := self._expected - ports:
-            return no(f"it doesn't listen on {named_ports(closed)}")
-        if not ports:
-            return no("no port is open")
-        saw = f"it listens on {named_ports(ports)}"
-        is_quiet = self._clock.now().mono - self.at >= self._quiet * SECOND
-        return yes(saw) if self._expected or is_quiet else no(f"{saw} so far")
+    def _by_services(self) -> Answer:
+        """Return whether the expected services are back, or without any, whether no more ports seem to open."""
+        last, waited = self._last, (self._clock.now().mono - self.at) / SECOND
+        if last.closed:
+            return no(f"it doesn't listen on {named_ports(last.closed)}")
+        if last.stopped:
+            return no(f"it lacks {listed(sorted(last.stopped))}")
+        if self._try_ports and self._held_for_the_network:
+            return no(f"no application responds on {named_ports(self._held_for_the_network)}")
+        if last.unseen and waited < GRACE:
+            return no(f"it lacks {listed(sorted(last.unseen))} so far")
+        if self._steadiness.awaited:
+            self._next_look = self._clock.deadline(CALMLY)
+            crashing = sorted(self._steadiness.crashing)
+            return no(f"{listed(crashing)} has restarted" if crashing else "we watch whether its services keep running")
+        if not last.open:
+            return yes("its services run") if self._is_compared else no("no port is open")
+        saw = f"it listens on {named_ports(last.open)}"
+        return yes(saw) if self._is_compared or waited >= self._quiet else no(f"{saw} so far")

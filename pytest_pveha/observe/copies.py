@@ -12,12 +12,21 @@ from pytest_pveha.errors import NotMet, PreflightRefused, SiteError
 from pytest_pveha.handles.backup import neighbour
 from pytest_pveha.handles.backup.backups import LOCKED, Backup
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, connected_nics, joined, leaks, unplugged
-from pytest_pveha.handles.backup.isolation import EMPTY_DRIVE, addresses, foreign_volumes, hazards, open_links
+from pytest_pveha.handles.backup.isolation import (
+    EMPTY_DRIVE,
+    addresses,
+    foreign_volumes,
+    hazards,
+    lost_settings,
+    open_links,
+    own_name,
+)
 from pytest_pveha.handles.backup.restored_guests import TaskState
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import has_agent
+from pytest_pveha.handles.network.services import Cards
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
@@ -29,6 +38,7 @@ from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.finding import carrying, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import (
+    COPY_ENDED,
     COPY_NOT_ISOLATED,
     COPY_SILENT,
     RESTORE_DENIED,
@@ -37,6 +47,7 @@ from pytest_pveha.terms.refusals import (
     refusal,
 )
 from pytest_pveha.terms.startup import start_delay
+from pytest_pveha.terms.tasks import STARTS
 
 _REFUSED = frozenset({"lxc"})
 
@@ -105,6 +116,10 @@ class RestoredCopy:
     """Whether it is alone in that network, with our program that tries its ports."""
     has_agent: bool = True
     """Whether an agent or a container's shell will respond in it, as far as we know."""
+    saved: Mapping[str, str] = field(default_factory=dict, kw_only=True)
+    """The configuration in its backup."""
+    cards: Cards = field(default_factory=dict, kw_only=True)
+    """The addresses that the original had before the restore."""
 
     @property
     def delay(self) -> int:
@@ -279,9 +294,27 @@ def runs(copy: RestoredCopy) -> Condition:
             return yes(f"{copy.sid} runs on {copy.node}")
         if copy.live:  # a live restore starts the copy, so its failure ends the wait
             _restore_task_or_raise(observer, copy)
+        _refuse_if_ended(observer, copy)
         return no(f"no process of {copy.sid} on {copy.node}")
 
     return Condition(f"the copy of {copy.of.sid} runs", ask, limit=2 * progress.STALLED, progress=progress.migrations)
+
+
+def _refuse_if_ended(observer: Observer, copy: RestoredCopy) -> None:
+    """Raise PreflightRefused if a container that has lost settings in its restore has ended, or failed to start."""
+    if not GuestId.of(copy.sid).is_container or not (lost := differences(observer, copy)):
+        return
+    site = observer.site
+    starts = [task for task in site.cluster.guest_tasks(copy.sid, copy.node, copy.since) if task.type in STARTS]
+    was_started = bool(starts) and all(task.took is not None for task in starts)
+    if was_started and copy.sid not in site.nodes[copy.node].processes().ages:
+        ended = COPY_ENDED(copy.of.sid, settings=lost)
+        raise carrying(PreflightRefused(ended.text), ended)
+
+
+def differences(observer: Observer, copy: RestoredCopy) -> list[str]:
+    """Return the settings of the backup that the copy lacks, although we didn't intend that."""
+    return lost_settings(copy.saved, settings_of(observer, copy)) if copy.saved else []
 
 
 def started(copy: RestoredCopy, upid: str) -> Condition:
@@ -316,6 +349,7 @@ def answers_inside(copy: RestoredCopy) -> Condition:
         except AgentAway as away:
             if copy.live:  # a live restore may still fail during the boot, which ends the wait
                 _restore_task_or_raise(observer, copy)
+            _refuse_if_ended(observer, copy)
             if not copy.has_agent:
                 return cant_tell(f"{copy.sid} has no guest agent, and its links are down")
             return cant_tell(str(away)) if NO_AGENT in str(away) else no(str(away))
@@ -350,8 +384,8 @@ def heard_from(observer: Observer, copy: RestoredCopy, wanted: Collection[int]) 
     """Return what a copy answers in its own closed network. If no port is ``wanted``, all are tried."""
     assert copy.has_neighbour
     assert copy.network is not None
-    site = observer.site
-    return neighbour.heard(site.nodes[copy.node], copy.network, wanted, site.clock.deadline(READ))
+    node, deadline = observer.site.nodes[copy.node], observer.site.clock.deadline(READ)
+    return neighbour.heard(node, copy.network, wanted, deadline, copy.offer.held_by_systemd)
 
 
 def can_respond(sid: str, settings: Mapping[str, str]) -> bool:
@@ -409,7 +443,7 @@ def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
             )
         site.copies.drop(copy.sid, site.nodes[copy.node], tuple(risky_keys), deadline(READ))
         settings = settings_of(observer, copy)
-    changes = dict.fromkeys(copy.ejected, EMPTY_DRIVE)
+    changes = dict.fromkeys(copy.ejected, EMPTY_DRIVE) | own_name(copy.saved)
     if copy.network is not None:
         changes |= joined(copy.joins_with, copy.network)
     if changes:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from typing import Any, Final
 
 from pytest_pveha.errors import AuthRefused, SiteError
-from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import AgentAway, CannotRun, Inside
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest_sockets import SESSION, TCP, Listening, Socket, linux_sockets, windows_sockets
+from pytest_pveha.handles.guests.guest_system import ProgramFailed
+from pytest_pveha.handles.guests.guest_units import Starts, State, Unit, systemd_units, windows_services
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.observe.freezes import despite_freeze
@@ -18,8 +22,14 @@ from pytest_pveha.observe.observer import Observer
 GUEST_TIMEOUT: Final = 30.0
 """Seconds allowed for one of our own programs in a guest."""
 
-_OF_SESSIONS: Final = range(6010, 6064)
+_OF_DISPLAYS: Final = range(6010, 6064)
 """The ports that sshd opens for its users' X11 displays (sshd_config(5), X11DisplayOffset)."""
+_OF_UDP_CLIENTS: Final = frozenset({68, 546, *range(600, 1024)})
+"""The UDP ports of DHCP clients, and those from which RPC programs take any (bindresvport(3))."""
+_DOCKER: Final = frozenset({"docker.service", "snap.docker.dockerd.service"})
+_CONTAINER = re.compile(r"(?:docker|libpod|cri-containerd|crio)-[0-9a-f]{64}\.scope")
+_PROMPT_SOCKETS: Final = frozenset({"ssh.socket", "sshd.socket", "rpcbind.socket"})
+"""Stock systems have these, and their services respond as soon as they are started."""
 
 
 @model
@@ -28,43 +38,78 @@ class _StoredOffer(Shape):
     idle_units: Sequence[str] | None = None
     declared: bool = False
     probed: Sequence[int] = ()
+    with_pages: Sequence[int] = ()
+    sockets: Sequence[tuple[str, str, int, str]] = ()
+    units: Sequence[str] = ()
+    not_enabled: Sequence[str] = ()
+    unsure_units: Sequence[str] = ()
+    held_by_docker: Sequence[int] = ()
+    held_by_systemd: Sequence[int] = ()
+    containers: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """A guest's ports and units. What we couldn't read is empty."""
+    """A guest's services and their sockets. What we couldn't read is empty."""
 
     ports: frozenset[int] = frozenset()
-    """The TCP ports on which it listens, or else those of its probes."""
+    """The TCP ports that must open again: the fixed ones of its services, or else those of its probes."""
     idle_units: frozenset[str] | None = None
     """Its systemd units that have failed or aren't active, such as a timer's job; None without systemd."""
     declared: bool = False
     """Whether the ports are those of its probes, because we can't look into it."""
     probed: frozenset[int] = frozenset()
     """The ports of its probes in the inventory."""
+    with_pages: frozenset[int] = frozenset()
+    """The ports from which the inventory's probes fetch a page."""
+    sockets: frozenset[Socket] = frozenset()
+    """Those of ``ports``, its UDP services, and the other TCP sockets that the network reaches."""
+    units: frozenset[str] = frozenset()
+    """The systemd units or Windows services that must run again."""
+    not_enabled: frozenset[str] = frozenset()
+    """Those of them that nothing starts at boot."""
+    unsure_units: frozenset[str] = frozenset()
+    """Further units that ran, and that a healthy guest may lack after a boot."""
+    held_by_docker: frozenset[int] = frozenset()
+    """The TCP ports that may be listed before a container's application accepts a connection."""
+    held_by_systemd: frozenset[int] = frozenset()
+    """The TCP ports on which systemd accepts connections for a service."""
+    containers: int = 0
+    """How many of Docker's or the like run in it. They may get new names at each start."""
 
     @property
     def is_from_inside(self) -> bool:
         """Whether the guest itself has told us."""
-        return not self.declared and (bool(self.ports) or self.idle_units is not None)
+        return not self.declared and (bool(self.ports or self.units) or self.idle_units is not None)
 
     def to_json(self) -> dict[str, Any]:
         """Return the offer as the journal has it. Only ``from_json`` looks into that."""
-        idle_units = None if self.idle_units is None else sorted(self.idle_units)
-        return _StoredOffer(sorted(self.ports), idle_units, self.declared, sorted(self.probed)).to_json()
+        values = {field.name: getattr(self, field.name) for field in fields(self)}
+        lists = {name: sorted(value) for name, value in values.items() if isinstance(value, frozenset)}
+        return _StoredOffer(**values | lists).to_json()
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Offer:
         """Return a stored offer, without the parts that can't be read."""
         stored = _StoredOffer.from_json(data)
-        idle_units = None if stored.idle_units is None else frozenset(stored.idle_units)
-        return cls(frozenset(stored.ports), idle_units, stored.declared, frozenset(stored.probed))
+        values: dict[str, Any] = {field.name: getattr(stored, field.name) for field in fields(cls)}
+        sets = {name: frozenset(value) for name, value in values.items() if isinstance(value, list | tuple)}
+        return replace(cls(**values | sets), sockets=frozenset(map(Socket._make, stored.sockets)))
 
     def lasting(self, later: Offer) -> Offer:
         """Return what two readings have in common, which leaves out the ports and units that come and go."""
         if not later.is_from_inside:
             return self
-        both = replace(later, ports=self.ports & later.ports)
+        places = {(socket.protocol, socket.address, socket.port) for socket in self.sockets}
+        both = replace(
+            later,
+            ports=self.ports & later.ports,
+            sockets=frozenset(one for one in later.sockets if (one.protocol, one.address, one.port) in places),
+            units=self.units & later.units,
+            not_enabled=self.units & later.not_enabled,
+            unsure_units=self.unsure_units & later.unsure_units,
+            containers=min(self.containers, later.containers),
+        )
         if self.idle_units is None or later.idle_units is None:
             return both
         return replace(both, idle_units=self.idle_units | later.idle_units)
@@ -73,28 +118,121 @@ class Offer:
 def read_offer(observer: Observer, sid: str, node: str) -> Offer:
     """Return what the guest offers now. If it runs none of our programs, that is the ports of its probes."""
     site, inside = observer.site, observer.site.inside(sid, node)
-    probed = _probed_ports(site, sid)
+    entries = [guest for guest in (*site.guests, *site.without_ha) if guest.sid == sid]
+    probed = _probed_ports(entries)
     with (
         observer.tolerating(f"we can't compare the services of {sid} with those after a boot", SiteError),
         suppress(AgentAway, CannotRun, AuthRefused),  # the guest's row says that we saw less of it
     ):
-        return replace(despite_freeze(site, sid, node, lambda: _told_by(site, inside)), probed=probed)
+        offer = despite_freeze(site, sid, node, lambda: _told_by(site, inside, probed))
+        return replace(offer, with_pages=_ports_with_pages(entries))
     return Offer(probed, declared=True, probed=probed)
 
 
-def _told_by(site: Site, inside: Inside) -> Offer:
-    is_windows = inside.is_windows()
-    ports = guest_system.listening_ports(inside, site.clock.deadline(GUEST_TIMEOUT), windows=is_windows)
-    offer = Offer(ports.difference(_OF_SESSIONS))
-    if not is_windows:
-        with suppress(CannotRun, guest_system.ProgramFailed):  # it has another init system
-            return replace(offer, idle_units=guest_system.idle_units(inside, site.clock.deadline(GUEST_TIMEOUT)))
-    return offer
+def read_not_enabled(observer: Observer, sid: str, node: str) -> frozenset[str]:
+    """Return the running units of a guest that nothing starts at boot; none if it can't tell us now."""
+    inside = observer.site.inside(sid, node)
+    with suppress(SiteError):  # this only warns, and the run asks again before the stop
+        units = {} if inside.is_windows() else systemd_units(inside, observer.site.clock.deadline(GUEST_TIMEOUT))
+        return offer_of(Listening(frozenset(), range(0)), units, frozenset()).not_enabled
+    return frozenset()
 
 
-def _probed_ports(site: Site, sid: str) -> frozenset[int]:
+def running_containers(units: Iterable[Unit]) -> int:
+    return sum(1 for unit in units if unit.state is State.RUNNING and _CONTAINER.fullmatch(unit.name))
+
+
+def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
+    deadline = site.clock.deadline
+    units: dict[str, Unit] = {}
+    if inside.is_windows():
+        owners: dict[str, str] = {}
+        with suppress(CannotRun, ProgramFailed):  # its ports will do
+            units, owners = windows_services(inside, deadline(GUEST_TIMEOUT))
+        listening = windows_sockets(inside, deadline(GUEST_TIMEOUT), owners)
+        # Windows itself opens and closes many UDP ports
+        automatic = {name for name, unit in units.items() if unit.is_enabled}
+        kept = frozenset(one for one in listening.sockets if one.protocol == TCP or one.owner in automatic)
+        return offer_of(Listening(kept, listening.dynamic), units, probed)
+
+    listening = linux_sockets(inside, deadline(GUEST_TIMEOUT), with_owners=True)
+    try:
+        units = systemd_units(inside, deadline(GUEST_TIMEOUT))
+    except (CannotRun, ProgramFailed):  # it has another init system
+        return offer_of(listening, {}, probed)
+    idle_units = frozenset(name for name, unit in units.items() if unit.state in (State.IDLE, State.FAILED))
+    return replace(offer_of(listening, units, probed), idle_units=idle_units)
+
+
+def offer_of(listening: Listening, units: Mapping[str, Unit], probed: frozenset[int]) -> Offer:
+    """Return which of a guest's sockets and units a boot should bring back."""
+    active = [unit for unit in units.values() if unit.state in (State.RUNNING, State.DONE)]
+
+    def named(*starts: Starts) -> frozenset[str]:
+        return frozenset(unit.name for unit in active if unit.starts in starts)
+
+    ports, sockets = set(), set()
+    jobs = {name for name in named(Starts.FOR_A_WHILE) if not name.endswith(".socket")}
+    for socket in _with_socket_units(listening.sockets, active):
+        # a user's own services outlast the login only if that user lingers
+        is_of_a_user = socket.owner == SESSION or socket.owner.startswith("user@") or socket.port in _OF_DISPLAYS
+        is_of_a_job = socket.owner in jobs and not is_of_a_user
+        is_fixed = not (socket.port in listening.dynamic or is_of_a_user or is_of_a_job)
+        if socket.protocol != TCP:
+            if is_fixed and socket.is_reachable and socket.port not in _OF_UDP_CLIENTS:
+                sockets.add(socket)
+        elif is_fixed or socket.port in probed:
+            ports.add(socket.port)
+            sockets.add(socket)
+        elif socket.is_reachable and not is_of_a_job:
+            sockets.add(socket)
+
+    held_by_systemd = set[int]().union(*(unit.ports for unit in active if unit.name not in _PROMPT_SOCKETS))
+    return Offer(
+        frozenset(ports),
+        probed=probed,
+        sockets=frozenset(sockets),
+        units=named(Starts.AT_BOOT, Starts.BY_HAND),
+        not_enabled=named(Starts.BY_HAND),
+        unsure_units=named(Starts.UNSURE),
+        held_by_docker=_held_by_docker(sockets, active, probed),
+        held_by_systemd=frozenset(held_by_systemd),
+        containers=running_containers(active),
+    )
+
+
+def _with_socket_units(sockets: Iterable[Socket], active: Iterable[Unit]) -> Iterator[Socket]:
+    """Yield the sockets, and give those that systemd holds their socket unit as the owner."""
+    holders: dict[int, str] = {}
+    for unit in active:
+        holders |= dict.fromkeys(unit.ports, unit.name)
+    for socket in sockets:
+        is_held = socket.protocol == TCP and not socket.owner and socket.port in holders
+        yield socket._replace(owner=holders[socket.port]) if is_held else socket
+
+
+def _held_by_docker(sockets: Iterable[Socket], active: Sequence[Unit], probed: frozenset[int]) -> frozenset[int]:
+    """Return the TCP ports of a guest with containers that no ordinary unit is known to own.
+
+    Docker listens from a container's start (moby/moby, issue 16976), and Kubernetes forwards ports without a socket.
+    """
+    names = {unit.name for unit in active}
+    if names.isdisjoint(_DOCKER) and not running_containers(active):
+        return frozenset()
+    tcp = [socket for socket in sockets if socket.protocol == TCP]
+    own = {socket.port for socket in tcp if socket.owner in names - _DOCKER}
+    return probed.union(socket.port for socket in tcp) - own
+
+
+def _probed_ports(entries: Iterable[Guest]) -> frozenset[int]:
     ports: set[int] = set()
-    for guest in (*site.guests, *site.without_ha):
-        if guest.sid == sid:
-            ports.update(probe.port for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded)
+    for guest in entries:
+        ports.update(probe.port for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded)
+    return frozenset(ports)
+
+
+def _ports_with_pages(entries: Iterable[Guest]) -> frozenset[int]:
+    ports: set[int] = set()
+    for guest in entries:
+        ports.update(page.place[1] for page in guest.pages)
     return frozenset(ports)

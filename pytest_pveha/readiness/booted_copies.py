@@ -10,9 +10,11 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from pytest_pveha.handles.backup.isolation import disks_left_out
+from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.observe.answer import Answer, unless, wrong, yes
-from pytest_pveha.observe.boot_watch import QUIET, BootWatch
-from pytest_pveha.observe.copies import RestoredCopy, heard_from, node_of_original
+from pytest_pveha.observe.boot_watch import QUIET, BootWatch, CopyOf
+from pytest_pveha.observe.copies import RestoredCopy, differences, heard_from, node_of_original
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_offer
 from pytest_pveha.readiness.check import Check
@@ -62,6 +64,12 @@ PORTS_CLOSED = define(
     "start at boot, and that the backup has their data",
     "warning",
 )
+DIFFERS = define(
+    "copy-lacks-settings",
+    "the restored copy of {subject} didn't get {settings}, so it times no boot",
+    "Only root may restore a container's `lxc.` lines, so use `pct restore` in an emergency. A restart times the boot",
+    "warning",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +88,17 @@ def boot_ends(copy: RestoredCopy) -> Check:
     sid = copy.of.sid
 
     def ask(observer: Observer) -> Answer:
+        if lost := differences(observer, copy):
+            now = observer.site.clock.now().mono
+            BootLine(sid, of_copy=True, at=now, services=Services(lost_settings=lost)).write_to(observer.write)
+            return wrong(DIFFERS(sid, settings=lost))
         watch = _watch(observer, copy)
         watch.wait(f"the copy of {sid}", copy.patience)
         watch.record(sid, of_copy=True)
         saw = watch.answer.saw
         if watch.has_ended:
-            differences = () if copy.compared else _differences(copy, watch)  # ``same_services`` names them itself
-            return unless(differences, yes(f"the copy of {sid} has booted: {saw}"))
+            lacking = () if copy.compared else _lacking(copy, watch)  # ``same_services`` names that itself
+            return unless(lacking, yes(f"the copy of {sid} has booted: {saw}"))
         if watch.was_seen:
             return wrong(UNFINISHED(sid, saw))
         if watch.is_forbidden and not (copy.file or copy.command):  # the checks of those report it themselves
@@ -107,7 +119,7 @@ def same_services(copy: RestoredCopy) -> Check:
             return wrong(UNITS_FAILED(sid, watch.answer.saw))
         if watch.services is None or not (watch.services.compared or watch.services.missing):
             return Answer("not_there", f"not checked: we know no port of {sid} to compare; {watch.answer.saw}")
-        return unless(_differences(copy, watch), yes(f"the copy of {sid} is like the original: {watch.answer.saw}"))
+        return unless(_lacking(copy, watch), yes(f"the copy of {sid} is like the original: {watch.answer.saw}"))
 
     return Check.of(PORTS_CLOSED, "Restored services", "The copy has the original's units and ports", ask)
 
@@ -138,13 +150,19 @@ def _watch(observer: Observer, copy: RestoredCopy) -> BootWatch:
         return heard_from(observer, copy, wanted).ports
 
     from_outside = try_ports if copy.has_neighbour else None
-    return BootWatch(observer, copy.sid, copy.node, offer, from_outside, has_agent=copy.has_agent)
+    addresses: set[str] = set()
+    for of_card in copy.cards.values():
+        addresses.update(str(address.ip) for address in of_card)
+    original = CopyOf(addresses, disks_left_out(copy.saved))
+    return BootWatch(observer, copy.sid, copy.node, offer, from_outside, copy=original, has_agent=copy.has_agent)
 
 
-def _differences(copy: RestoredCopy, watch: BootWatch) -> Iterator[Finding]:
-    """Yield a warning for the units that have failed only in the copy, and one for its closed ports."""
+def _lacking(copy: RestoredCopy, watch: BootWatch) -> Iterator[Finding]:
+    """Yield a warning for the services that have failed or don't run in the copy, and one for its closed ports."""
     services = watch.services
     if services and services.failed_units:
         yield UNITS_FAILED(copy.of.sid, f"failed in {copy.sid}: {', '.join(services.failed_units)}")
+    elif services and services.stopped:
+        yield UNITS_FAILED(copy.of.sid, f"missing in {copy.sid}: {', '.join(services.stopped)}")
     if services and services.closed:
         yield PORTS_CLOSED(copy.of.sid, f"closed in {copy.sid}: TCP {', '.join(map(str, services.closed))}")

@@ -155,12 +155,17 @@ class GuestServiceSpec:
     """A service in a guest. It runs when the site begins; ``starts`` says what becomes of it at a boot."""
 
     port: int
+    """0 for a worker."""
     late: float = 0.0
     """Seconds from the end of the system's boot until its port opens."""
     starts: str = "yes"
-    """``yes``, ``fails`` or ``by hand``."""
+    """One of the inventory's words, such as ``fails``, ``by hand`` or ``on demand``."""
     needs: str = ""
-    """The guest without which it doesn't start."""
+    """The guest without which it doesn't open its port."""
+    protocol: str = "tcp"
+    held_by: str = ""
+    """``docker`` or ``systemd``, which then listens on its port from the end of the boot."""
+    random_port: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +215,8 @@ class GuestSpec:
     programs: bool = field(default=True, kw_only=True)
     """Whether it has ordinary programs. Talos and distroless containers have none."""
     services: tuple[GuestServiceSpec, ...] = field(default=(), kw_only=True)
+    first_dynamic_port: int = field(default=0, kw_only=True)
+    """From here on its system hands out ports; 0 for the system's default."""
     firewall: bool = field(default=False, kw_only=True)
     """Whether its own firewall hides every port from a stranger."""
     freeze_seconds: float = field(default=0.0, kw_only=True)

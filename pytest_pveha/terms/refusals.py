@@ -189,6 +189,11 @@ COPY_SILENT: Final = _reason(
     "If it has a static address, give it a probe with that address under `guests`. Or install the QEMU guest agent "
     "and back it up. If neither helps, restore it by hand, and look at its console",
 )
+COPY_ENDED: Final = _reason(
+    "restore-lacks-settings",
+    "the restored copy of {subject} didn't get {settings} and doesn't run, which says nothing about the backup",
+    "Only root may restore a container's `lxc.` lines. Restore it by hand with `pct restore`, with its links down",
+)
 
 # --- test guests
 

@@ -17,6 +17,7 @@ from pytest_pveha.errors import Inconclusive, ProtocolError
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import Agent, CannotRun
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest_sockets import linux_sockets
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.logbook.kinds import LedgerLine
@@ -256,8 +257,8 @@ def test_what_the_handle_asks_is_what_the_agent_answers(make: Callable[[str], Si
     assert asked.utc - 120 * SECOND < seconds < answered.utc + 120 * SECOND
     assert way.frozen(ample()) is False
     assert way.system(ample())
-    closed = guest_system.listening_ports(way, ample(), windows=False)
+    closed = linux_sockets(way, ample(), with_owners=True).fixed_ports
     way.run(ample(), "/bin/sh", "-c", "busybox httpd -p 8080 -h /tmp >/dev/null 2>&1")
-    assert guest_system.listening_ports(way, ample(), windows=False) - closed == {8080}
+    assert linux_sockets(way, ample(), with_owners=True).fixed_ports - closed == {8080}
     with pytest.raises(CannotRun):
         guest_system.system_state(way, ample())

@@ -68,16 +68,24 @@ class Played:
         for command in commands.split("; "):
             tool("ip", "-n", space, *command.split())
 
-    def boot(self, address: str = "", *, told: str = "", ipv6: bool = False, bridge: str = BRIDGE) -> None:
+    def boot(
+        self, address: str = "", *, told: str = "", lease: str = "", ipv6: bool = False, bridge: str = BRIDGE
+    ) -> None:
         """Start the program, and then give the copy its link."""
         assert closed_network.leaks(self.node, NETWORK) == []
-        neighbour.start(self.node, NETWORK, [PORT], [told], CLOCK.deadline(AMPLE))
+        neighbour.start(self.node, NETWORK, {PORT: lease}, [told], CLOCK.deadline(AMPLE))
         self.ip(self.space, f"link add name {PORT} up master {bridge} type veth peer name eth0 netns {self.copy}")
         tool("sysctl", "-w", f"net.ipv6.conf.eth0.disable_ipv6={int(not ipv6)}", within=self.copy)
         self.ip(self.copy, "link set eth0 up" + (f"; addr add {address} dev eth0" if address else ""))
 
     def listen(self, *ports: int) -> None:
-        process = subprocess.Popen(["ip", "netns", "exec", self.copy, sys.executable, "-c", LISTEN, *map(str, ports)])
+        self._run(sys.executable, "-c", LISTEN, *map(str, ports))
+
+    def serve(self, port: int) -> None:
+        self._run("busybox", "httpd", "-f", "-p", str(port), "-h", "/usr/share")
+
+    def _run(self, *words: str) -> None:
+        process = subprocess.Popen(["ip", "netns", "exec", self.copy, *words])
         self._stack.enter_context(process)
         self._stack.callback(process.kill)
 
@@ -115,6 +123,24 @@ def test_a_copy_gets_a_lease_and_its_ports_are_found(
     assert played.lease(tmp_path, *options) == lease
     eventually(lambda: played.heard().ports == {22, 1234})
     assert played.heard().addresses == (lease.split()[0],)
+
+
+def test_a_copy_gets_its_originals_address(played: Played, tmp_path: Path) -> None:
+    played.boot(told="10.1.2.3", lease="10.7.0.42")
+    assert played.lease(tmp_path) == "10.7.0.42 via 10.7.0.1"
+
+
+def test_a_held_port_counts_only_when_its_application_replies(played: Played) -> None:
+    played.boot("10.5.0.7/24", told="10.5.0.7")
+    played.listen(80, 8080)
+    played.serve(8081)
+
+    def heard() -> frozenset[int]:
+        return neighbour.heard(played.node, NETWORK, [80, 8080, 8081], CLOCK.deadline(AMPLE), [8080, 8081]).ports
+
+    eventually(lambda: heard() == {80, 8081})
+    CLOCK.sleep(3)
+    assert heard() == {80, 8081}
 
 
 def test_a_network_boot_is_no_sign_of_life(played: Played, tmp_path: Path) -> None:

@@ -174,7 +174,9 @@ class Record:
         """Return whether the guest's row names its ports, and doesn't say that we saw less."""
         for row in (self.stored.get("come_back") or {}).get("guests", ()):
             if row["guest"] == guest and (services := (row["boot"] or {}).get("services")):
-                return services["compared"] and not (services.get("declared") or services.get("moved"))
+                return services["compared"] and not any(
+                    map(services.get, ("declared", "moved", "held", "newer", "unseen"))
+                )
         return False
 
     def classic(self, name: str) -> Line:

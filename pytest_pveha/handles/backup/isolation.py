@@ -30,6 +30,8 @@ _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp)\d+|rootfs")
 _OWNER = re.compile(r"[^:/]+:(?:.*/)?(?:vm|base|subvol|basevol)-(?P<number>\d+)-[^/]+")
 """A volume's own name has its owner's number. A linked clone's id has its base first (pve-storage, parse_volname)."""
 _CLOUD_INIT = re.compile(r".*[:/](?:vm-\d+-)?cloudinit(?:\.\w+)?")
+_BOOKKEEPING = re.compile(r"unused\d+|parent|lock|digest|template|snap\w+|running\w+|meta")
+"""Keys that a restore doesn't bring back, and that no boot depends on."""
 _OFF = ("0", "no", "off", "false")
 EMPTY_DRIVE = "none,media=cdrom"
 _DEFAULT_MIB = 512
@@ -45,6 +47,35 @@ def isolated(settings: Mapping[str, str], tag: str) -> dict[str, str]:
     name = "hostname" if "hostname" in settings or "rootfs" in settings else "name"
     cards = {key: _linkless(value) for key, value in settings.items() if _CARD.fullmatch(key)}
     return {**cards, "onboot": "0", "protection": "0", "tags": tag, name: tag, "description": "made by pytest-pveha"}
+
+
+def own_name(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the setting that gives a copy its original's host name. A VM takes that only from cloud-init.
+
+    Any other VM keeps our name, so that no person or tool mistakes it for its original.
+    """
+    has_cloud_init = any(_CLOUD_INIT.fullmatch(main_value(value, "file", "volume")) for value in settings.values())
+    key = "name" if has_cloud_init else "hostname"
+    return {key: settings[key]} if key in settings else {}
+
+
+def lost_settings(saved: Mapping[str, str], copy: Mapping[str, str]) -> list[str]:
+    """Return the keys of a backup that its copy lacks, although neither we nor the owner have left them out.
+
+    A restore by anybody but root drops a container's ``lxc.`` lines (pve-container 6.1.10, LXC/Create.pm).
+    """
+    left_out = {key for key in hazards(saved) if not key.startswith("lxc.")} | set(disks_left_out(saved))
+    absent = saved.keys() - copy.keys() - left_out
+    return sorted(key for key in absent if saved[key] not in ("", *_OFF) and not _BOOKKEEPING.fullmatch(key))
+
+
+def disks_left_out(saved: Mapping[str, str]) -> list[str]:
+    """Return the keys of the disks whose data a backup lacks. A mount point is saved only if its options say so."""
+    keys = []
+    for key, (_, options) in _drives(saved).items():
+        if options.get("backup", "0" if key.startswith("mp") else "1") in _OFF:
+            keys.append(key)
+    return keys
 
 
 def _linkless(card: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Address, ip_address
 from typing import Final
@@ -30,21 +30,30 @@ class Heard:
         return bool(self.ports) or any(map(_is_ipv4, self.addresses))
 
 
-def start(node: Node, network: ClosedBridges, ports: Iterable[str], hosts: Iterable[str], deadline: Deadline) -> None:
+def start(
+    node: Node, network: ClosedBridges, leases: Mapping[str, str], hosts: Iterable[str], deadline: Deadline
+) -> None:
     """Start the program. It ends by itself when the bridges are gone.
 
     Args:
-        ports: the node's names for the copy's NICs.
+        leases: the node's name for each of the copy's NICs → its original's IPv4 address, or empty if that is unknown.
         hosts: the names or addresses at which the original is probed.
     """
-    addresses = sorted(set(filter(_is_ipv4, hosts)))
+    known = {port: address for port, address in leases.items() if address}
+    addresses = sorted(set(filter(_is_ipv4, [*hosts, *known.values()])))
     bridges, nearby = sorted(network.names.values()), sorted(_own_networks(node))
-    PROGRAM.start(node, deadline, bridges=bridges, nics=list(ports), addresses=addresses, nearby=nearby)
+    PROGRAM.start(node, deadline, bridges=bridges, nics=list(leases), addresses=addresses, leases=known, nearby=nearby)
 
 
-def heard(node: Node, network: ClosedBridges, wanted: Collection[int], deadline: Deadline) -> Heard:
-    """Return what the copy answers now, and have these TCP ports tried from now on; all if ``wanted`` is empty."""
-    reply = PROGRAM.report(node, deadline, bridges=sorted(network.names.values()), ports=sorted(wanted))
+def heard(
+    node: Node, network: ClosedBridges, wanted: Collection[int], deadline: Deadline, spoken_to: Collection[int] = ()
+) -> Heard:
+    """Return what the copy answers now, and have these TCP ports tried from now on; all if ``wanted`` is empty.
+
+    A port that is ``spoken_to`` counts only if its application replies to a request.
+    """
+    bridges = sorted(network.names.values())
+    reply = PROGRAM.report(node, deadline, bridges=bridges, ports=sorted(wanted), spoken_to=sorted(spoken_to))
     try:
         return Heard(tuple(reply.words("addresses")), frozenset(map(int, reply.values["ports"])))
     except (ValueError, TypeError, KeyError):

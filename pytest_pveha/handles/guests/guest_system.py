@@ -1,7 +1,6 @@
-"""What a guest's operating system says about itself: checksums, failed units, listening ports. No shell is used.
+"""Runs our programs in a guest, and reads checksums and the state of its boot. No shell is used.
 
-Sources: sha256sum(1), systemctl(1), the kernel's Documentation/networking/proc_net_tcp.rst. Windows translates what
-``certutil`` and ``netstat`` print, so only digits and addresses are read from them.
+Sources: sha256sum(1), systemctl(1). Windows translates what ``certutil`` prints, so only digits are read from it.
 """
 
 from __future__ import annotations
@@ -13,8 +12,6 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, ReplyLost
 from pytest_pveha.handles.guests.agent import NOT_EXECUTED, Agent, AgentForbids, CannotRun, Inside, ProgramResult
 
-RANDOM_PORTS: Final = 32768
-"""From here on the system hands out ports, so they differ at each boot (ip_local_port_range; Windows: 49152)."""
 BOOTED: Final = ("running", "degraded")
 """The states of a system whose boot is over."""
 
@@ -23,9 +20,6 @@ _NOT_FOUND: Final = (_DENIED, 127)
 """Exit codes of env and lxc-attach for a program that they can't execute."""
 _SUM = re.compile(r"\\?(?P<sum>[0-9a-f]{64}) [ *].*", re.DOTALL)
 _WINDOWS_SUM = re.compile(r"^(?P<sum>[0-9a-f]{64})\r?$", re.MULTILINE)
-_LISTENS = re.compile(r"^ *\d+: [0-9A-F]+:(?P<port>[0-9A-F]{4}) 0+:0000 0A ", re.MULTILINE)
-_WINDOWS_LISTENS = re.compile(r"^ *TCP +\S+:(?P<port>\d{1,5}) +(?:0\.0\.0\.0|\[::\]):0\s", re.MULTILINE)
-_UNIT = re.compile(r"(?P<unit>\S+\.[a-z]+) +\S+ +(?:failed|inactive)\s")
 
 
 class ProgramFailed(ProtocolError):
@@ -78,44 +72,17 @@ def checksum(inside: Inside, path: str, deadline: Deadline, *, windows: bool) ->
     return digest["sum"]
 
 
-def listening_ports(inside: Inside, deadline: Deadline, *, windows: bool) -> frozenset[int]:
-    """Return the TCP ports on which the guest listens at any address, without those that the system hands out."""
-    if windows:
-        ran = run_program(inside, deadline, "netstat", "-an")
-        if ran.status != 0:
-            raise _failed(inside, "netstat -an", ran)
-        ports = {int(port) for port in _WINDOWS_LISTENS.findall(ran.out)}
-    else:
-        tables = ("/proc/net/tcp", "/proc/net/tcp6")
-        # the heading, and sockets in state 0A (LISTEN)
-        ran = run_program(inside, deadline, "grep", "-hE", "local_address|:0000 0A ", *tables)
-        if "local_address" not in ran.out:  # its exit code doesn't tell, because IPv6 may be off
-            raise CannotRun(f"{inside.sid} has no /proc/net/tcp")
-        ports = {int(port, 16) for port in _LISTENS.findall(ran.out)}
-    return frozenset(port for port in ports if port < RANDOM_PORTS)
+def output_of(inside: Inside, deadline: Deadline, *words: str) -> str:
+    """Return what a program prints that only reads. Raises ProgramFailed if it ends with an error."""
+    ran = run_program(inside, deadline, *words)
+    if ran.status != 0:
+        raise _failed(inside, " ".join(words[:2]), ran)
+    return ran.out
 
 
 def system_state(inside: Inside, deadline: Deadline) -> str:
     """Return systemd's state, such as ``starting``, ``running`` or ``degraded``; ``offline`` if it doesn't run."""
     return run_program(inside, deadline, "systemctl", "is-system-running").out.strip()[:40] or "offline"
-
-
-def failed_units(inside: Inside, deadline: Deadline) -> frozenset[str]:
-    """Return the names of the guest's failed systemd units."""
-    return _units(inside, "failed", deadline)
-
-
-def idle_units(inside: Inside, deadline: Deadline) -> frozenset[str]:
-    """Return the names of the guest's systemd units that have failed or aren't active."""
-    return _units(inside, "failed,inactive", deadline)
-
-
-def _units(inside: Inside, states: str, deadline: Deadline) -> frozenset[str]:
-    words = ("systemctl", "list-units", "--all", f"--state={states}", "--plain", "--full", "--no-legend", "--no-pager")
-    ran = run_program(inside, deadline, *words)
-    if ran.status != 0:
-        raise _failed(inside, "systemctl list-units", ran)
-    return frozenset(_UNIT.findall(ran.out))
 
 
 def _failed(inside: Inside, command: str, ran: ProgramResult) -> ProgramFailed:

@@ -6,8 +6,9 @@ address and no link of its own: it exchanges raw frames with the copy's NICs (pa
 of our bridges. It stores no frame and writes no file, and it ends when the bridges are gone.
 
 Each job has ``bridges``. That of ``start`` also has ``nics``, the names of the copy's ports; ``addresses``, which the
-original is said to have; and ``nearby``, the node's own addresses with their prefixes. That of ``report`` has the
-``ports`` to try from now on; none means all. No port is tried before the first report.
+original is said to have; ``leases``, its address for each port; and ``nearby``, the node's own addresses with their
+prefixes. That of ``report`` has the ``ports`` to try from now on; none means all. Those that are also ``spoken_to`` get
+a request, and count only if data comes back. No port is tried before the first report.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ OWN_MAC, EVERYBODY, NO_ADDRESS = bytes.fromhex("027076656861"), b"\xff" * 6, byt
 OWN_IPV6 = ip_address("fe80::70:76ff:fe65:6861").packed
 ALL_TYPES, IPV4, ARP, VLAN, IPV6 = 0x0003, 0x0800, 0x0806, 0x8100, 0x86DD
 TCP, UDP, ICMP, ICMPV6 = 6, 17, 1, 58
-SYN, RST, ACK = 0x02, 0x04, 0x10
+FIN, SYN, RST, ACK = 0x01, 0x02, 0x04, 0x10
 SOL_PACKET, PACKET_AUXDATA, VLAN_VALID = 263, 8, 0x10  # linux/if_packet.h
 ARP_HEAD = struct.pack("!HHBB", 1, IPV4, 6, 4)
 DHCP_COOKIE = bytes([99, 130, 83, 99])
@@ -47,6 +48,8 @@ USUAL_PORTS = (22, 25, 53, 80, 88, 135, 143, 389, 443, 445, 636, 993, 1433, 2049
 STAYS_OPEN = 10.0
 """Seconds for which a port counts as open after it has accepted."""
 SOURCE_PORT = 61999
+REQUEST = b"HEAD / HTTP/1.0\r\n\r\n"
+"""Most servers of other protocols reply too, with a greeting or an error."""
 MOST_ADDRESSES = 8
 
 
@@ -108,6 +111,9 @@ class Nic:
         told = [IPv4Address(address).packed for address in job["addresses"]]
         self.hosts = {address: Host(address, b"") for address in told}
         self.lease = told[0] if told and number == 0 else bytes([198, 18, number, 10])  # RFC 2544
+        if name in job["leases"]:
+            self.lease = IPv4Address(job["leases"][name]).packed
+        self.spoken_to: list[int] = []
         self.nearby = itertools.cycle(list(self._nearby()))
         self.accepted: dict[int, float] = {}
         """Port and when it last accepted."""
@@ -223,8 +229,8 @@ class Nic:
                 host.asker = host.asker if host.mac else target
 
     def _on_ipv4(self, mac: bytes, tag: bytes, data: bytes) -> None:
-        fragment, protocol, source, target = struct.unpack_from("!6xHxB2x4s4s", data)
-        header = (data[0] & 15) * 4
+        length, fragment, protocol, source, target = struct.unpack_from("!2xH2xHxB2x4s4s", data)
+        header, data = (data[0] & 15) * 4, data[: length or None]  # a short frame is padded
         if fragment & 0x1FFF:
             return
         if protocol == UDP and data[header : header + 4] == struct.pack("!HH", 68, 67):
@@ -253,10 +259,16 @@ class Nic:
                 self.send_ip(mac, tag, packet(OWN_IPV6, source, ICMPV6, advertisement))
 
     def _on_tcp(self, mac: bytes, tag: bytes, source: bytes, target: bytes, data: bytes) -> None:
-        """Note a port that accepts, and reset it before its service sees a client. Refuse the copy's connections."""
-        port, our_port, sequence, acknowledged, flags = struct.unpack_from("!HHIIxB", data)
-        if flags & (SYN | ACK | RST) == SYN | ACK and (our_port, acknowledged) == (SOURCE_PORT, 1):
-            self.accepted[port] = time.monotonic()
+        """Note a port that accepts or replies, and reset it. Refuse the copy's connections."""
+        port, our_port, sequence, acknowledged, offset, flags = struct.unpack_from("!HHIIBB", data)
+        is_accepted = flags & (SYN | ACK | RST) == SYN | ACK and (our_port, acknowledged) == (SOURCE_PORT, 1)
+        has_replied = our_port == SOURCE_PORT and not flags & RST and len(data) > (offset >> 4) * 4
+        if is_accepted and port in self.spoken_to:
+            request = segment(our_port, port, ACK, acknowledged, sequence + 1) + REQUEST
+            self.send_ip(mac, tag, packet(target, source, TCP, request))
+        elif is_accepted or has_replied or (our_port == SOURCE_PORT and flags & FIN):
+            if is_accepted or has_replied:
+                self.accepted[port] = time.monotonic()
             self.send_ip(mac, tag, packet(target, source, TCP, segment(our_port, port, RST, acknowledged)))
         elif flags & (SYN | ACK | RST) == SYN:
             self.send_ip(mac, tag, packet(target, source, TCP, segment(our_port, port, RST | ACK, 0, sequence + 1)))
@@ -314,7 +326,9 @@ def serve(job: dict[str, Any], nics: list[Nic], listener: socket.socket) -> None
             with contextlib.suppress(OSError, ValueError), listener.accept()[0] as client:
                 require_own_user(client)
                 client.settimeout(1)
-                wanted = json.loads(client.makefile().readline())
+                wanted, spoken_to = json.loads(client.makefile().readline())
+                for nic in nics:
+                    nic.spoken_to = spoken_to
                 client.sendall(json.dumps(summary(nics)).encode())
         time.sleep(TICK)
 
@@ -325,7 +339,7 @@ def main(verb: str, job: dict[str, Any]) -> None:
         if verb == "report":
             channel.connect(meeting_point)
             require_own_user(channel)
-            channel.sendall(json.dumps(job["ports"]).encode() + b"\n")
+            channel.sendall(json.dumps([job["ports"], job["spoken_to"]]).encode() + b"\n")
             print(channel.makefile().read())
             return
         socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0).close()  # fail now if we may not have one

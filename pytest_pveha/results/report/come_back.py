@@ -194,21 +194,32 @@ def _boot(boot: Timed | None) -> Iterator[str]:
         yield _filled(_BOOTS.get(boot.by, ""), boot)
     if boot and boot.ended and not boot.missing:
         yield _ports(boot.services or Services(), boot)
+        yield from _seen_less(boot.services or Services())
 
 
 def _ports(services: Services, boot: Timed) -> str:
     """Return the sentences about the ports with which a boot ended, and whether the guest may have more."""
     if not services.ports and not services.moved:
-        return "We didn't compare its ports."
+        return f"Its services ran after {length(boot.high)}." if services.running else "We didn't compare its ports."
     accepted = ""
-    if services.ports:
-        accepted = f"{words.capital(named_ports(services.ports))} accepted after {length(boot.high)}."
+    if ports := set(services.ports).difference(services.held):
+        accepted = f"{words.capital(named_ports(ports))} accepted after {length(boot.high)}."
     if services.moved:
         moved = words.capital(named_ports(services.moved))
         return words.joined(accepted, f"{moved} stayed closed, and may have moved with a floating address.")
     if not services.compared:
         return f"{accepted} We couldn't compare that with the original."
     return f"{accepted} We know only the ports of its probes." if services.declared else accepted
+
+
+def _seen_less(services: Services) -> Iterator[str]:
+    """Yield a sentence for each kind of service that the boot's time doesn't cover."""
+    if services.held:
+        yield f"Docker or systemd holds {named_ports(services.held)}, and we didn't see the application respond."
+    if services.newer:
+        yield f"Its backup is older than {listed(services.newer)}, so that wasn't timed."
+    if services.unseen:
+        yield f"We didn't see {listed(services.unseen)} come back, which may be harmless."
 
 
 def _missing(boot: Timed) -> str:

@@ -14,10 +14,13 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offers import read_not_enabled
+from pytest_pveha.passes import in_parallel
 from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import due, moment
 from pytest_pveha.run.first_loss import will_ask
+from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning import watchdogs
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.planned_tests import has_work
@@ -40,6 +43,7 @@ from pytest_pveha.terms.left_out import (
     TOO_LONG,
 )
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.move_harm import not_enabled
 from pytest_pveha.terms.permissions import KEEP_RUNNING
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
@@ -120,6 +124,16 @@ def known_losses(document: RunPlan, history: History) -> Iterator[str]:
                 f"{guest.name or guest.id} came back from its last restart without {listed(boot.missing)}. Unless that "
                 "starts at boot now, this run leaves it DOWN until you start it."
             )
+
+
+def services_not_enabled(observer: Observer, document: RunPlan, scene: PlanScene) -> Iterator[str]:
+    """Yield a warning for each guest that this run may stop, and that runs a service which doesn't start at boot."""
+    stopped = {guest.id for guest in document.price.guests if guest.crashes or guest.restarts} if document.price else ()
+    guests = {guest.id: guest for guest in scene.guests if guest.id in stopped}
+    running = {sid: row.node for sid, row in observer.site.cluster.guests().items() if sid in guests}
+    for sid, units in in_parallel(sorted(running), lambda sid: read_not_enabled(observer, sid, running[sid])).items():
+        if units:
+            yield not_enabled(guests[sid].name or sid, units)
 
 
 def guest_remarks(inventory: InventoryFile, guests_before: Found | None) -> Iterator[str]:

@@ -27,7 +27,7 @@ from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.live_facts import live_facts, with_storage_facts
 from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.new_kernels import KernelChange, kernel_change
-from pytest_pveha.run.planning.notices import avoided_nodes, next_backup, replication_mails
+from pytest_pveha.run.planning.notices import avoided_nodes, next_backup, replication_mails, services_not_enabled
 from pytest_pveha.run.planning.offers import Offers
 from pytest_pveha.run.planning.onboot import changed_by_a_boot
 from pytest_pveha.run.planning.other_runs import ask_others
@@ -222,6 +222,7 @@ class PlanSurvey:
         findings.document = self._planner.priced(
             document, tests, facts, findings.pace, findings.decisions, self._staging
         )
+        findings.risks += services_not_enabled(observer, findings.document, scene)
         # a full acceptance run also says what it will leave unproven; after an update, that depends on its packages
         if self._preset.ends_with_record and not self._inventory.updating:
             findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from pytest_pveha.sim.world import guest_services
+from pytest_pveha.sim.world import guest_listings, guest_services
 from pytest_pveha.sim.world.model import Guest
 
 if TYPE_CHECKING:
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
 CLIENTS: Final = frozenset({"curl", "pg_isready", "sqlcmd"})
 """Programs that succeed, whatever their arguments, while the guest's application works."""
-LINUX: Final = CLIENTS | {"/bin/sh", "env", "true", "cat", "dd", "sha256sum", "systemctl", "grep", "perl"}
-WINDOWS: Final = CLIENTS | {"certutil", "netstat"}
+LINUX: Final = CLIENTS | {"/bin/sh", "env", "true", "cat", "dd", "sha256sum", "systemctl", "grep", "ss", "perl"}
+WINDOWS: Final = CLIENTS | {"certutil", "netstat", "netsh", "powershell"}
 
 
 def installed(world: Core, guest: Guest) -> frozenset[str]:
@@ -47,19 +47,22 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
         case ["systemctl", "is-system-running"] if is_booting:
             return 1, "starting\n", ""
         case ["systemctl", "is-system-running"]:
-            return (1, "degraded\n", "") if guest_services.failed_units(world, guest) else (0, "running\n", "")
+            has_failed = any(unit.state == "failed failed" for unit in guest_services.units(world, guest))
+            return (1, "degraded\n", "") if has_failed else (0, "running\n", "")
         case ["systemctl", "list-units", *_]:
-            units = guest_services.failed_units(world, guest)
-            return 0, "".join(f"{unit} loaded failed failed {unit}\n" for unit in units), ""
+            return 0, guest_listings.list_units(world, guest), ""
+        case ["systemctl", "show", *more]:
+            return 0, guest_listings.show_units(world, guest, more[more.index("--") + 1 :]), ""
         case ["grep", _, _, "/proc/net/tcp", *_]:
-            rows = (
-                f"{number:4}: 00000000:{port:04X} 00000000:0000 0A 00000000:00000000\n"
-                for number, port in enumerate(guest_services.listening(world, guest))
-            )
-            return 0, "  sl  local_address rem_address   st tx_queue rx_queue\n" + "".join(rows), ""
-        case ["netstat", "-an"]:
-            ports = guest_services.listening(world, guest)
-            return 0, "".join(f"  TCP    0.0.0.0:{port}    0.0.0.0:0    LISTENING\r\n" for port in ports), ""
+            return 0, guest_listings.proc_net(world, guest), ""
+        case ["ss", *_]:
+            return 0, guest_listings.ss(world, guest), ""
+        case ["netstat", "-ano"]:
+            return 0, guest_listings.netstat(world, guest), ""
+        case ["netsh", *_]:
+            return 0, guest_listings.netsh(world, guest), ""
+        case ["powershell", *_, script] if "Win32_Service" in script:
+            return 0, guest_listings.windows_services(world, guest), ""
         case [program, *_] if program in CLIENTS:
             error = ask("application_error", "connection refused" if is_booting else "", guest)
             return (2, "", f"{error}\n") if error else (0, "", "")

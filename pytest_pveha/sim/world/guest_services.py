@@ -1,10 +1,12 @@
-"""The services in a guest: which ports they have opened by now, and which of their units have failed.
+"""The services in a guest: their units and sockets as the guest lists them, and whether they really serve.
 
 Each system opens one port early and one at the end of its boot. ``GuestSpec.services`` adds others.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from pytest_pveha.clock import SECOND
@@ -17,6 +19,35 @@ if TYPE_CHECKING:
 
 EARLY: Final = 0.6
 """The part of the boot time after which the network, the first port and the agent are up."""
+CRASH_CYCLE: Final = 10.0
+"""Seconds between two starts of a service that crashes. It is down for the last second of them."""
+LOOPBACK: Final = "127.0.0.1"
+SESSION: Final = "session-3.scope"
+
+_NOT_AT_BOOT: Final = ("by hand", "on demand", "in a session")
+_NOT_PROMISED: Final = ("on demand", "in a session")
+
+
+@dataclass(frozen=True, slots=True)
+class Unit:
+    """A systemd unit, or a service of Windows."""
+
+    name: str
+    state: str = "active running"
+    starts: str = "yes"
+    """As in ``GuestServiceSpec``."""
+    restarts: int = 0
+    listens: int = 0
+    """The port of a socket unit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Socket:
+    port: int
+    owner: str = ""
+    """Its unit."""
+    protocol: str = "tcp"
+    address: str = "0.0.0.0"
 
 
 def is_windows(world: Core, guest: Guest) -> bool:
@@ -35,27 +66,116 @@ def has_booted(world: Core, guest: Guest) -> bool:
     return any(_has_reached(world, process, 1.0) for process in guest.processes.values())
 
 
+def first_dynamic_port(world: Core, guest: Guest) -> int:
+    return guest.spec.first_dynamic_port or (49152 if is_windows(world, guest) else 32768)
+
+
+def sockets(world: Core, guest: Guest) -> list[Socket]:
+    """Return the sockets that the guest itself lists as listening."""
+    listed = _of_system(world, guest)
+    if has_booted(world, guest):
+        listed += filter(None, (_socket_of(world, guest, service) for service in guest.spec.services))
+    usual = tuple(socket.port for socket in listed if socket.protocol == "tcp")
+    planted = world.points.ask("listening_ports", usual, guest)
+    listed = [socket for socket in listed if socket.protocol != "tcp" or socket.port in planted]
+    return listed + [Socket(port) for port in planted if port not in usual]
+
+
 def listening(world: Core, guest: Guest) -> tuple[int, ...]:
     """Return the TCP ports that the guest itself lists as listening."""
-    first, last = (135, 445) if is_windows(world, guest) else (22, 80)
-    ports = [first] if has_network(world, guest) else []
-    if has_booted(world, guest):
-        ports += [last, *(service.port for service in guest.spec.services if _runs(world, guest, service))]
-    return tuple(world.points.ask("listening_ports", tuple(ports), guest))
+    return tuple(socket.port for socket in sockets(world, guest) if socket.protocol == "tcp")
 
 
 def accepting(world: Core, guest: Guest) -> tuple[int, ...]:
-    """Return the TCP ports to which a machine on the guest's network can connect."""
-    return listening(world, guest) if has_network(world, guest) and not guest.spec.firewall else ()
+    """Return the TCP ports to which a machine on the guest's network can connect.
+
+    Docker passes such a connection on to the application (moby/moby, issue 16976), and systemd accepts it itself.
+    """
+    return _reached(world, guest, without_unready=("docker",))
 
 
-def failed_units(world: Core, guest: Guest) -> tuple[str, ...]:
-    """Return the guest's failed systemd units."""
-    units = []
-    for service in guest.spec.services:
-        if service.starts == "fails" and has_booted(world, guest) and not _runs(world, guest, service):
-            units.append(f"service-{service.port}.service")
-    return tuple(world.points.ask("failed_units", tuple(units), guest))
+def replying(world: Core, guest: Guest) -> tuple[int, ...]:
+    """Return the TCP ports on which an application replies to a machine on the guest's network."""
+    return _reached(world, guest, without_unready=("docker", "systemd"))
+
+
+def serves_all(world: Core, guest: Guest) -> bool:
+    """Return whether each service that the guest's users rely on works for them, whatever the guest lists."""
+    promised = [service for service in guest.spec.services if service.starts not in _NOT_PROMISED]
+    return has_booted(world, guest) and all(_serves(world, guest, service) for service in promised)
+
+
+def units(world: Core, guest: Guest) -> list[Unit]:
+    """Return the units that the guest has. Those that nobody has started are inactive."""
+    by_name = {socket.owner: Unit(socket.owner) for socket in _of_system(world, guest)}
+    for service in guest.spec.services if has_booted(world, guest) else ():
+        by_name |= {unit.name: unit for unit in _units_of(world, guest, service)}
+    usual = tuple(name for name, unit in by_name.items() if unit.state == "failed failed")
+    for name in world.points.ask("failed_units", usual, guest):
+        by_name[name] = replace(by_name.get(name, Unit(name)), state="failed failed")
+    return list(by_name.values())
+
+
+def _of_system(world: Core, guest: Guest) -> list[Socket]:
+    first, last = Socket(22, "ssh.service"), Socket(80, "nginx.service")
+    if is_windows(world, guest):
+        first, last = Socket(135, "RpcSs"), Socket(445, "LanmanServer")
+    if has_booted(world, guest):
+        return [first, last]
+    return [first] if has_network(world, guest) else []
+
+
+def _name_of(world: Core, guest: Guest, service: GuestServiceSpec) -> str:
+    name = f"service-{service.port}" if service.port else "worker"
+    return name if is_windows(world, guest) else f"{name}.service"
+
+
+def _units_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Iterator[Unit]:
+    process, unit = _process(guest), Unit(_name_of(world, guest, service), starts=service.starts)
+    if service.starts == "in a session":
+        yield from [Unit(SESSION)] if process.is_from_before else ()
+    elif service.held_by == "docker":
+        yield Unit("docker.service", starts="yes")
+        yield from [Unit(f"docker-{service.port:064x}.scope")] if _was_started(process, service) else ()
+    elif service.held_by == "systemd":
+        yield Unit(unit.name.replace(".service", ".socket"), "active listening", listens=service.port)
+    elif not _was_started(process, service):
+        yield replace(unit, state="failed failed" if service.starts == "fails" else "inactive dead")
+    elif service.starts == "crashes" and not process.is_from_before:
+        restarts, since_start = divmod(max(0.0, _age(world, process) - process.boot_seconds), CRASH_CYCLE)
+        state = "active running" if since_start < CRASH_CYCLE - 1 else "activating auto-restart"
+        yield replace(unit, state=state, restarts=int(restarts))
+    else:
+        yield unit
+
+
+def _socket_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Socket | None:
+    process = _process(guest)
+    is_held = bool(service.held_by) and _was_started(process, service)
+    if not service.port or not (is_held or _is_ready(world, guest, service)):
+        return None
+    owner = {"docker": "docker.service", "systemd": "init.scope"}.get(service.held_by, _name_of(world, guest, service))
+    socket = Socket(service.port, SESSION if service.starts == "in a session" else owner, service.protocol)
+    if service.random_port and not process.is_from_before:
+        socket = replace(socket, port=service.port + 1 + process.booted_at // SECOND % 997)
+    if service.starts == "on loopback" and not process.is_from_before:
+        socket = replace(socket, address=LOOPBACK)
+    return socket
+
+
+def _reached(world: Core, guest: Guest, without_unready: tuple[str, ...]) -> tuple[int, ...]:
+    """Return the TCP ports that are open to the network, without those that these holders keep for nobody yet."""
+    if not has_network(world, guest) or guest.spec.firewall:
+        return ()
+    held = [service for service in guest.spec.services if service.held_by in without_unready]
+    unready = {service.port for service in held if not _is_ready(world, guest, service)}
+    public = [socket for socket in sockets(world, guest) if socket.protocol == "tcp" and socket.address != LOOPBACK]
+    return tuple(socket.port for socket in public if socket.port not in unready)
+
+
+def _serves(world: Core, guest: Guest, service: GuestServiceSpec) -> bool:
+    is_flawed = service.starts in ("crashes", "on loopback") and not _process(guest).is_from_before
+    return not is_flawed and _is_ready(world, guest, service)
 
 
 def _has_reached(world: Core, process: GuestProcess, share: float) -> bool:
@@ -65,15 +185,23 @@ def _has_reached(world: Core, process: GuestProcess, share: float) -> bool:
     return process.answering or _age(world, process) >= process.boot_seconds * share
 
 
-def _runs(world: Core, guest: Guest, service: GuestServiceSpec) -> bool:
-    """Return whether the service runs in a guest that has booted. It needs its other guest only to start."""
-    process = next(iter(guest.processes.values()))
-    if process.is_from_before or service.port in process.open_ports:
+def _was_started(process: GuestProcess, service: GuestServiceSpec) -> bool:
+    return process.is_from_before or service.starts not in ("fails", *_NOT_AT_BOOT)
+
+
+def _is_ready(world: Core, guest: Guest, service: GuestServiceSpec) -> bool:
+    """Return whether the service has opened its port in a guest that has booted. Only that needs its other guest."""
+    process = _process(guest)
+    if process.is_from_before or service in process.ready_services:
         return True
-    is_due = service.starts == "yes" and _age(world, process) >= process.boot_seconds + service.late
+    is_due = _was_started(process, service) and _age(world, process) >= process.boot_seconds + service.late
     if is_due and (not service.needs or _reaches(world, guest, service.needs)):
-        process.open_ports.add(service.port)
-    return service.port in process.open_ports
+        process.ready_services.add(service)
+    return service in process.ready_services
+
+
+def _process(guest: Guest) -> GuestProcess:
+    return next(iter(guest.processes.values()))
 
 
 def _reaches(world: Core, guest: Guest, sid: str) -> bool:

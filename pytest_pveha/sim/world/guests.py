@@ -209,7 +209,7 @@ class GuestActs:
         self._canaries.ended(guest, process, clean=True)
         process.agent_up, process.booted_at = False, self._world.timeline.now
         boot = process.boot_seconds = guest.spec.boot_seconds
-        process.is_from_before, process.open_ports = False, set()
+        process.is_from_before, process.ready_services = False, set()
         self._world.timeline.after(boot * EARLY, lambda: self._agent(guest, process), "the agent answers")
         self._world.timeline.after(boot, lambda: self.answer(guest, process), "the application answers")
 
@@ -432,7 +432,8 @@ class GuestActs:
     def _hand_over(self, guest: Guest, old: GuestProcess, new: GuestProcess) -> None:
         new.answering, new.agent_up = old.answering, old.agent_up
         new.recovered, new.booted_at = old.recovered, old.booted_at
-        new.boot_seconds, new.is_from_before, new.open_ports = old.boot_seconds, old.is_from_before, old.open_ports
+        new.boot_seconds, new.is_from_before = old.boot_seconds, old.is_from_before
+        new.ready_services = old.ready_services
         self._canaries.moved(guest, old, new)
         if old.answering:
             return

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.spec import GuestSpec, NodeSpec
+from pytest_pveha.sim.spec import GuestServiceSpec, GuestSpec, NodeSpec
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.daemon import Daemon
@@ -86,8 +86,8 @@ class GuestProcess:
     """How long its application takes to answer, from ``booted_at``."""
     is_from_before: bool = field(default=False, kw_only=True)
     """Whether its system booted before the site began, so that all its services run."""
-    open_ports: set[int] = field(default_factory=set, kw_only=True)
-    """The ports that its further services have opened since its boot."""
+    ready_services: set[GuestServiceSpec] = field(default_factory=set, kw_only=True)
+    """Its further services that have become ready since its boot."""
     freezing_until: int = field(default=0, kw_only=True)
     """Until then (ns) its agent is busy with a freeze."""
     frozen_until: int = field(default=0, kw_only=True)

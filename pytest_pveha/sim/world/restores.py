@@ -244,6 +244,8 @@ class Restores:
                 continue
             if guest.kind == "vm" and DISK.fullmatch(key) and "backup=0" in value.split(","):
                 del config[key]
+            elif key.startswith("lxc.") and restore.task.user != "root@pam":
+                del config[key]  # pve-container 6.1.10, LXC/Create.pm, sanitize_and_merge_config
             elif key in restore.volumes:
                 config[key] = ",".join([restore.volumes[key], *value.split(",")[1:]])
             elif DISK.fullmatch(key) and value.split(",")[0].endswith("-cloudinit"):
@@ -280,7 +282,8 @@ class Restores:
             agent=config.get("agent", "0").startswith("1"),
             guest_exec=system.guest_exec,
             programs=system.programs,
-            services=system.services,
+            services=tuple(service for service in system.services if service.starts != "not in the backup"),
+            first_dynamic_port=system.first_dynamic_port,
             firewall=system.firewall,
             disk_bytes=snapshot.size,
             onboot=config.get("onboot") == "1",

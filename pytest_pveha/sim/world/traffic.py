@@ -46,6 +46,10 @@ class Neighbour:
     nics: list[str]
     wanted: list[int] | None = None
     """The ports that it was last told to try; empty for all."""
+    spoken_to: list[int] = field(default_factory=list)
+    """Those of them that count only once their application replies."""
+    leases: dict[str, str] = field(default_factory=dict)
+    """The addresses that it was told to hand out, by the NIC's port."""
 
 
 @dataclass(slots=True)

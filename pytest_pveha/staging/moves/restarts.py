@@ -12,22 +12,23 @@ from pytest_pveha.clock import SECOND, Deadline
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.network.services import Cards
-from pytest_pveha.logbook.kinds import OfferLine
+from pytest_pveha.logbook.kinds import Note, OfferLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
+from pytest_pveha.observe.comparison import STEADY
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import Offer, read_offer
 from pytest_pveha.observe.state.addresses import floated_away
 from pytest_pveha.staging.moves.open_offers import keep_open, new_line, running_again, settle
 from pytest_pveha.terms.durations import length
-from pytest_pveha.terms.lists import listed, named_ports
-from pytest_pveha.terms.move_harm import SERVICES_LOST
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.move_harm import SERVICES_LOST, not_enabled
 
 PATIENCE: Final = 600.0
 """Seconds from a restarted guest's first response for which we wait for its system and its ports."""
 OVERDUE: Final = 60.0
-"""Seconds from the end of a boot, or from its last new port, after which we name the ports that are still closed."""
+"""Seconds from the end of a boot, or from its last new service, after which we name those that are still missing."""
 APART: Final = 3.0
 """Seconds between the two readings that show which ports last."""
 AGAIN: Final = 2.0
@@ -74,7 +75,12 @@ class Restarts:
         if first_readings:
             self._observer.pause(APART)
         for sid, offer in first_readings.items():
-            offered = offer.lasting(read_offer(self._observer, sid, places[sid])).to_json()
+            lasting = offer.lasting(read_offer(self._observer, sid, places[sid]))
+            if lasting.not_enabled:
+                warning = not_enabled(sid, lasting.not_enabled)
+                Note(warning).write_to(self._observer.write)
+                self._observer.tell("", warning)
+            offered = lasting.to_json()
             addresses = _as_rows(self._read_cards(sid, places[sid]))
             keep_open(self._observer, replace(new_line(self._observer, sid), offered=offered, addresses=addresses))
 
@@ -95,7 +101,8 @@ class Restarts:
     def _follow(self, sid: str, node: str, patience: float) -> None:
         line = self._observer.open_offers.get(sid)
         if line is not None and line.offered is not None:
-            watch = BootWatch(self._observer, sid, node, Offer.from_json(line.offered))
+            steady = 0 if self._afterwards else STEADY  # by then, systemd has counted the restarts of a crash loop
+            watch = BootWatch(self._observer, sid, node, Offer.from_json(line.offered), steady=steady)
             self._boots[sid] = _Boot(watch, _as_cards(line), self._clock.deadline(patience), self._clock.deadline(0))
 
     def forget(self, sid: str) -> None:
@@ -122,7 +129,7 @@ class Restarts:
                 elif boot.watch.is_over or boot.given_up.expired():
                     self._conclude(sid)
                 elif not boot.is_overdue and self._clock.now().mono - boot.watch.at >= OVERDUE * SECOND:
-                    self._name_closed_ports(sid, boot)
+                    self._name_missing(sid, boot)
 
     def await_boots(self) -> None:
         """Wait until each guest offers what it offered before, or until we give up on it."""
@@ -138,22 +145,22 @@ class Restarts:
         for sid in list(self._boots):
             self._conclude(sid)
 
-    def _name_closed_ports(self, sid: str, boot: _Boot) -> None:
-        """Tell people which ports a booted guest still lacks. Stop waiting if they may have moved to another machine.
+    def _name_missing(self, sid: str, boot: _Boot) -> None:
+        """Tell people which services a booted guest still lacks. Stop waiting if they may have moved elsewhere.
 
         No unit has failed, so only time tells a lost service from a slow one.
         """
         watch = boot.watch
-        if not watch.has_ended or watch.services is None:
+        if not watch.has_ended or watch.services is None or not watch.services.missing:
             return
         boot.is_overdue = True
-        lacking = f"{sid} has booted, and doesn't listen on {named_ports(watch.services.closed)}"
+        lacking = f"{sid} has booted, and lacks {listed(watch.services.missing)}"
         if gone := floated_away(boot.cards, self._read_cards(sid, watch.node)):
             self._observer.tell("", f"{lacking}. That service may have moved with the address {listed(gone)}.")
             watch.lacks_floating_address = True
             self._conclude(sid)
         else:
-            self._observer.tell("", f"{lacking} yet. We wait another {length(boot.given_up.remaining())} at most.")
+            self._observer.tell("", f"{lacking} so far. We wait another {length(boot.given_up.remaining())} at most.")
 
     def _read_cards(self, sid: str, node: str) -> Cards:
         with self._observer.tolerating(f"we can't tell whether {sid} has a floating address", SiteError):

@@ -132,7 +132,9 @@ class FirstAcceptance:
             boot = guest.get("boot") or {}
             closed = set(boot.get("services", {}).get("closed", ()))
             truly_closed = in_restart if boot.get("by") == "restart" else in_copy
-            lacked_alone = {int(name.removeprefix("port ")) for name in boot.get("lacked_alone", ()) if "port " in name}
+            lacked_alone = {
+                int(name.removeprefix("port ")) for name in boot.get("lacked_alone", ()) if name[:5] == "port "
+            }
             if not closed:
                 closed, truly_closed = lacked_alone, in_copy
             if closed and closed == truly_closed[guest["guest"]]:

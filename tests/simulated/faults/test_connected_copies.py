@@ -7,11 +7,13 @@ from dataclasses import asdict, replace
 
 import pytest
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import GuestRestored, guest_restored
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.faults.verbs import Faults
 from pytest_pveha.handles.guests.guest import Guests, TcpProbe
+from pytest_pveha.logbook.kinds import BootLine
 from pytest_pveha.observe.copies import answers_inside, heard_from, keep_apart
 from pytest_pveha.readiness.booted_copies import boot_ends
 from pytest_pveha.readiness.copies import apart
@@ -34,10 +36,11 @@ FOR_COPIES = RELEASED_CONSENT | {"faults": ["restore", "copy-network"]}
 class Home(Standby):
     """A node with a VM that has no agent, and the least that a verb needs of a run."""
 
-    def __init__(self, consent=None, **guest):
-        blocks = {"standby": None, "guests": [{"id": SID, "tier": "gold"}], "consent": consent}
+    def __init__(self, consent=None, sid=SID, **guest):
+        self.sid = sid
+        blocks = {"standby": None, "guests": [{"id": sid, "tier": "gold"}], "consent": consent}
         blocks["backup"] = {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
-        super().__init__(blocks, first_site=[], guests=[{"id": SID, "agent": False, **guest}])
+        super().__init__(blocks, first_site=[], guests=[{"id": sid, "agent": False, **guest}])
         self.gate, self.node = PlayingGate(self.world), self.world.nodes["pve1"]
 
     @contextmanager
@@ -56,7 +59,7 @@ class Home(Standby):
         return bridges.plugs(self.world, self.world.guests[9000], self.node)
 
     def restore(self, *, connected=True):
-        with guest_restored(Faults(self), self.site.guests[SID], connected=connected) as copy:
+        with guest_restored(Faults(self), self.site.guests[self.sid], connected=connected) as copy:
             wait(self.world, 60)
             return copy
 
@@ -101,6 +104,55 @@ def test_the_ports_of_its_probes_are_tried_and_a_shut_one_only_warns(host, port,
         findings = boot_ends(replace(copy, patience=3)).ask(home.observer).findings
         assert [finding.code for finding in findings if finding.level == "warning"] == warning
         assert len(findings) == len(warning)
+
+
+def boot_of(home, copy, patience=400):
+    """Start the copy, and return the codes of its boot's findings, its line in the journal, and the boot's seconds."""
+    clock = home.site.clock
+    keep_apart(home.observer, copy)
+    home.site.copies.start(copy.sid, copy.node, clock.deadline(10))
+    began, world_began = clock.now().mono, home.world.timeline.now
+    home.observer.keep_looking = lambda: home.world.timeline.run_until(world_began + clock.now().mono - began)
+    answer = boot_ends(replace(copy, patience=patience)).ask(home.observer)
+    (line,) = BootLine.each(home.observer.written(BootLine.KIND))
+    return [finding.code for finding in answer.findings], line.services, (line.at - began) / SECOND
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("holder", ["docker", "systemd"])
+@pytest.mark.parametrize("firewall", [False, True])
+def test_a_held_port_is_asked_from_outside_or_stays_unseen(holder, firewall):
+    home = Home(sid="ct:101", agent=True, firewall=firewall, services=[{"port": 8080, "held_by": holder, "late": 100}])
+    codes, services, seconds = boot_of(home, home.restore(), patience=200)
+    assert (codes, services.missing, services.is_complete) == ([], [], not firewall)
+    assert (list(services.held), seconds > 100) == ([8080] * firewall, not firewall)
+
+
+@pytest.mark.slow
+def test_a_service_that_is_newer_than_the_backup_is_untimed_and_not_lost():
+    home = Home(sid="ct:101", agent=True, services=[{"port": 8080, "starts": "not in the backup"}])
+    codes, services, _ = boot_of(home, home.restore())
+    assert (codes, services.missing, services.newer, services.is_complete) == ([], [], ["service-8080.service"], False)
+
+
+def test_a_container_without_its_lxc_lines_times_nothing_and_may_end_without_failing():
+    home = Home(sid="ct:101", agent=True, settings={"lxc.init.cwd": "/srv/app"})
+    copy = replace(home.restore(), since=0)
+    codes, services, _ = boot_of(home, copy)
+    assert (codes, services.lost_settings, services.missing) == (["copy-lacks-settings"], ["lxc.init.cwd"], [])
+    assert config_of(home.world, home.world.guests[9000])["hostname"] == home.world.guests[101].name
+    wait(home.world, 60)
+    assert answers_inside(copy).ask(home.observer).verdict == "yes"
+    home.world.guest_acts.gone(home.world.guests[9000], "pve1", "its application ended")
+    assert refused(answers_inside(copy).ask, home.observer) == "restore-lacks-settings"
+
+
+def test_a_copy_is_offered_its_originals_address_and_gets_its_name_for_cloud_init():
+    home = Home(agent=True, settings={"ide2": "local-lvm:vm-101-cloudinit,media=cdrom"})
+    home.boot(home.restore())
+    [bridge] = home.bridges.values()
+    assert bridge.neighbour.leases == {"tap9000i0": home.world.network.guest_address(101)}
+    assert config_of(home.world, home.world.guests[9000])["name"] == home.world.guests[101].name
 
 
 @pytest.mark.parametrize(("point", "answer"), [("guest_boots", False), ("copy_address", "")])

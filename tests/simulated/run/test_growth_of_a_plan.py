@@ -24,6 +24,8 @@ from tests.support.warm_start import IN_PROCESS, run
 FEW, MORE = 6, 12
 PER_GUEST = 7
 """API requests and SSH commands that a guest with a restore may add."""
+UNITS_OF_A_CONTAINER = 2
+"""Commands that read the units of the one added container, which the run would restart."""
 LISTS_OF_GUESTS = (
     "GET /cluster/resources [4]",
     "GET /cluster/ha/resources [4]",
@@ -80,7 +82,7 @@ def test_a_further_guest_adds_only_work_about_itself() -> None:
         request: count for request, count in sent.items() if re.match(r"(GET|POST) .*/(qemu|lxc)/1\d\d/", request)
     }
     assert set(about_a_guest.values()) == {1}, about_a_guest
-    assert sent.total() - few_sent.total() <= PER_GUEST * added, sent - few_sent
+    assert sent.total() - few_sent.total() <= PER_GUEST * added + UNITS_OF_A_CONTAINER, sent - few_sent
     for place in LISTS_OF_GUESTS:
         assert 0 < parsed[place] < few_parsed[place] + added, place
     assert 0 < parsed[STORAGES] < few_parsed[STORAGES] + added

@@ -19,6 +19,7 @@ from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import live_scene
 from pytest_pveha.run.planning import gaps
 from pytest_pveha.run.planning.decision import DecisionFacts
+from pytest_pveha.run.planning.notices import services_not_enabled
 from pytest_pveha.run.planning.offers import Offers
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.planner import Planner
@@ -30,6 +31,7 @@ from pytest_pveha.scenario.footprint import Footprint, Risk
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.permissions import Permissions
+from pytest_pveha.terms.run_plan import GuestPrice, Price
 from tests.simulated.run.test_pins import loss
 from tests.simulated.staging.moves.test_allowed_stops import sized
 from tests.support.moves_kit import Moving
@@ -124,3 +126,19 @@ def test_a_nodes_gap_names_the_guest_that_rejects_the_site_before_a_permission(t
     test.fixtures = frozenset({EVENT})
     unproven = gaps._nodes(known, Staging(without_turn=(not_emptied,)), [test], {})
     assert {node: why.code for node, why in unproven} == {"pve1": reason}
+
+
+def test_a_plan_names_a_service_that_isnt_enabled_before_it_may_restart_its_guest(tmp_path) -> None:
+    by_hand = {"services": [{"port": 0, "starts": "by hand"}]}
+    site = Moving(tmp_path, sized(110, 1, ha=True, **by_hand), sized(111, 1, **by_hand), *OTHERS)
+    site.blocks["guests"] = [{"id": "vm:110", "tier": "gold"}]
+    site.site = replace(site.site, guests=Guests([Guest("vm:110", "gold", None, (), agent=True)]))
+    staging = Staging(emptied=(site.evacuations().assuming("pve1", Allowance()),))
+    offers = replace(offers_for(site), asked=Plan("covering", [], staging=staging))
+    (offer,) = offers.to_time_boots([]).offers
+    assert ("worker.service" in offer.obstacle, offer.plain_downtime) == (True, "")
+
+    price = Price((GuestPrice(id="vm:110", migrations=2), GuestPrice(id="vm:111", restarts=1)))
+    (warning,) = services_not_enabled(offers.observer, replace(run_plan(), price=price), offers.rates.scene)
+    assert "111" in warning
+    assert "worker.service" in warning

@@ -265,6 +265,11 @@ def test_a_missing_service_leaves_the_guest_unproven_and_rejects_nothing(by: str
     [
         (ALL, "Ports 22, 443 and 5432 accepted after 41 s."),
         (Services([22]), "Port 22 accepted after 41 s. We couldn't compare that with the original."),
+        (
+            Services([22, 8080], True, held=[8080]),
+            "Docker or systemd holds port 8080, and we didn't see the application respond.",
+        ),
+        (Services([22], True, newer=["shop.service"]), "Its backup is older than shop.service, so that wasn't timed."),
         (Services([22], True, declared=True), "Port 22 accepted after 41 s. We know only the ports of its probes."),
         (
             Services([22], True, moved=[443]),
@@ -341,6 +346,16 @@ UNIT = "postgresql.service"
         pytest.param(LACKING, replace(REDUCED, probed=[443]), [], id="new probes do without it"),
         pytest.param(replace(ALL, failed_units=[UNIT]), replace(ALL, failed_again=[UNIT]), [UNIT], id="it fails again"),
         pytest.param(replace(ALL, failed_units=[UNIT]), ALL, [], id="the unit is repaired"),
+        pytest.param(replace(ALL, stopped=[UNIT]), ALL, [UNIT], id="nobody has started it"),
+        pytest.param(replace(ALL, stopped=[UNIT]), replace(ALL, running=[UNIT]), [], id="it is enabled"),
+        pytest.param(replace(ALL, stopped=[UNIT]), replace(ALL, probed=[22]), [], id="it isn't needed"),
+        pytest.param(
+            Services([22], True, closed=[5432], local=[5432]),
+            Services([22, 5432], True, local=[5432]),
+            ["port 5432 (open only on loopback)"],
+            id="still on loopback",
+        ),
+        pytest.param(LACKING, Services([22, 5432], True, local=[5432]), [], id="it may always have been local"),
     ],
 )
 def test_what_a_restart_has_lost_stays_missing_in_later_runs(

@@ -19,6 +19,7 @@ from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import Agent, AgentAway, AgentForbids, CannotRun, Inside, ProgramResult
 from pytest_pveha.handles.guests.canary import Canary, NoShell
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest_sockets import TCP, UDP, Socket, linux_sockets
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import ask
@@ -114,7 +115,7 @@ def test_a_copy_may_be_slow_and_have_other_random_ports() -> None:
     slow: Programs = {
         **LINUX,
         "systemctl is": [(1, ""), (1, "starting\n"), (0, "running\n")],
-        "grep": [(2, HEADER), (2, HEADER + SSH + WEB6)],
+        "grep": [(2, HEADER), (2, HEADER + SSH + WEB6 + RANDOM.replace("B3E1", "C001"))],
     }
     (answer,) = answers({**LINUX, "grep": (0, HEADER + SSH + WEB6 + RANDOM)}, slow)
     assert (answer.verdict, answer.saw.endswith("it listens on ports 22 and 80")) == ("yes", True)
@@ -197,13 +198,15 @@ def test_ports_are_read_from_this_kernel() -> None:
         return ProgramResult(done.returncode, done.stdout, done.stderr, NOW, NOW)
 
     here = fake(Inside, sid="ct:1", node="n1", run=run)  # type: ignore[type-abstract]
-    with socket.socket() as server, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(guest_system, "RANDOM_PORTS", 1 << 16)
+    with socket.socket() as server, socket.socket(type=socket.SOCK_DGRAM) as datagrams:
         server.bind(("127.0.0.1", 0))
-        port = server.getsockname()[1]
-        assert port not in guest_system.listening_ports(here, SOON, windows=False)
+        datagrams.bind(("127.0.0.1", 0))
+        tcp, udp = Socket(TCP, *server.getsockname()), Socket(UDP, *datagrams.getsockname())
+        assert tcp not in linux_sockets(here, SOON, with_owners=False).sockets
         server.listen()
-        assert port in guest_system.listening_ports(here, SOON, windows=False)
+        listening = linux_sockets(here, SOON, with_owners=False)
+    assert {tcp, udp} <= listening.sockets
+    assert tcp.port in listening.dynamic
 
 
 # --- Windows ----------------------------------------------------------------------------------------------------------
@@ -220,7 +223,7 @@ NETSTAT = (
 
 def test_windows_has_ports_in_any_language_and_no_units() -> None:
     (answer,) = answers({"netstat": (0, NETSTAT)}, {"netstat": (0, NETSTAT)}, windows=True)
-    assert (answer.verdict, answer.saw.endswith("it listens on ports 445 and 1433")) == ("yes", True)
+    assert (answer.verdict, answer.saw.endswith("it listens on ports 445, 1433 and 49664")) == ("yes", True)
 
 
 def test_windows_on_a_standby_has_booted_with_its_last_port_and_not_when_we_stop_waiting() -> None:

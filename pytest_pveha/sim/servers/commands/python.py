@@ -31,11 +31,12 @@ def _neighbour(call: Invocation) -> Result:
     world, node, job = call.facts.world, call.facts.node, json.loads(call.args[3])
     bridge = bridges.added(world, node).get(job["bridges"][0])
     if bridge is not None and call.args[2] == "start":
-        bridge.neighbour = Neighbour(job["nics"])
+        bridge.neighbour = Neighbour(job["nics"], leases=job["leases"])
         return Result()
     if bridge is None or bridge.neighbour is None:
         return Result(1, err="[Errno 111] Connection refused\n")
     wanted, bridge.neighbour.wanted = bridge.neighbour.wanted, job["ports"]
+    spoken_to, bridge.neighbour.spoken_to = bridge.neighbour.spoken_to, job["spoken_to"]
     addresses, ports = [], []
     for guest in world.guests.values():
         plugged = [key for key, nic in bridges.nics(world, guest).items() if nic.get("bridge") in job["bridges"]]
@@ -45,7 +46,9 @@ def _neighbour(call: Invocation) -> Result:
         own = world.points.ask("copy_address", world.network.guest_address(guest.vmid), guest)
         addresses.append(own if own and guest_services.has_network(world, guest) else _LINK_LOCAL)
         if own and wanted is not None:
-            ports += [port for port in guest_services.accepting(world, guest) if not wanted or port in wanted]
+            mute = set(spoken_to).difference(guest_services.replying(world, guest))
+            accepting = set(guest_services.accepting(world, guest)) - mute
+            ports += [port for port in accepting if not wanted or port in wanted]
     return Result(out=json.dumps({"addresses": addresses, "ports": sorted(ports)}) + "\n")
 
 

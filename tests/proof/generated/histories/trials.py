@@ -6,8 +6,7 @@ from collections.abc import Collection
 from math import inf
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world.guest_services import has_network, listening
-from pytest_pveha.sim.world.model import Guest
+from pytest_pveha.sim.world.guest_services import has_network, serves_all
 from pytest_pveha.sim.world.world import World
 from tests.oracle.signed_record import Trials
 from tests.proof.generated.histories import changes
@@ -58,13 +57,9 @@ def cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float], di
                 recoveries[guest.sid] = inf
             elif recoveries[guest.sid] == inf:
                 recoveries[guest.sid] = second
-            if services[guest.sid] == inf and recoveries[guest.sid] < inf and _has_all_services(world, guest):
+            if services[guest.sid] == inf and recoveries[guest.sid] < inf and serves_all(world, guest):
                 services[guest.sid] = second
     return recoveries, agents, services
-
-
-def _has_all_services(world: World, guest: Guest) -> bool:
-    return {service.port for service in guest.spec.services} <= set(listening(world, guest))
 
 
 def _reboot(world: World, node: str) -> list[str]:

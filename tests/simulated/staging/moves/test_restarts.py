@@ -9,7 +9,7 @@ from pytest_pveha.errors import Interrupted
 from pytest_pveha.handles.guests.guest import Guest as WatchedGuest
 from pytest_pveha.logbook.kinds import BootLine, Seen, Services
 from pytest_pveha.logbook.open_runs import open_offers
-from pytest_pveha.sim.world.guest_services import EARLY
+from pytest_pveha.sim.world.guest_services import EARLY, serves_all
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.staging.moves.restarts import PATIENCE
 from tests.simulated.staging.moves.night_kit import Night, guest, local
@@ -20,6 +20,7 @@ pytestmark = pytest.mark.slow
 LOST, UNHEARD = "services-lost-by-restart", "unheard-after-restart"
 RESTART = {"consent": CONSENT | {"restart_once": ["vm:110"]}}
 CLEAN_STOP = {"consent": CONSENT | {"clean_stops": ["ct:110"]}}
+OF_SYSTEM = ["nginx.service", "ssh.service"]
 
 
 def boots(night: Night) -> list[BootLine]:
@@ -38,7 +39,8 @@ def test_a_boot_ends_when_its_late_port_opens_even_behind_a_firewall(kind: str, 
     night = Night(late, blocks=blocks)
     night.empty()
     (boot,) = boots(night)
-    assert (boot.ended, boot.services) == (True, Services([22, 80, 5432], compared=True))
+    running = ["nginx.service", "service-5432.service", "ssh.service"]
+    assert (boot.ended, boot.services) == (True, Services([22, 80, 5432], compared=True, running=running))
     assert 100 < since_its_start(night, boot.closed_at) < since_its_start(night, boot.at) < 120
     assert night.harm == []
 
@@ -55,8 +57,71 @@ def test_a_guest_that_was_shut_down_loses_the_service_that_somebody_started_by_h
     night = Night(local(110, services=[{"port": 8080, "starts": "by hand"}]))
     night.empty()
     assert night.end() == []
-    assert boots(night)[0].services.missing == ["port 8080"]
+    assert boots(night)[0].services.missing == ["port 8080", "service-8080.service"]
     assert night.harm == [(LOST, "vm:110")]
+
+
+WINDOWS = {"settings": [("ostype", "win11")]}
+
+
+@pytest.mark.parametrize(
+    ("service", "system", "missing"),
+    [
+        ({"port": 1812, "protocol": "udp", "starts": "by hand"}, {}, ["UDP port 1812", "service-1812.service"]),
+        ({"port": 0, "starts": "crashes"}, {}, ["worker.service"]),
+        ({"port": 0, "starts": "crashes"}, WINDOWS, ["worker"]),
+        ({"port": 5432, "starts": "on loopback"}, {}, ["port 5432 (open only on loopback)"]),
+        ({"port": 50000, "starts": "by hand"}, {}, ["service-50000.service"]),
+        ({"port": 50000, "needs": "vm:999"}, {}, ["the port of service-50000.service"]),
+        ({"port": 8080, "held_by": "docker", "starts": "by hand"}, {}, ["port 8080"]),
+    ],
+    ids=["UDP", "crash loop", "on Windows", "loopback", "high port", "only the high port", "no restart policy"],
+)
+def test_a_service_that_doesnt_serve_again_is_named(service: dict, system: dict, missing: list[str]) -> None:
+    night = Night(guest(110, ha=True, services=[service], **system), blocks=RESTART)
+    night.empty()
+    assert not serves_all(night.world, night.world.guests[110])
+    assert (boots(night)[0].services.missing, night.harm) == (missing, [(LOST, "vm:110")])
+
+
+@pytest.mark.parametrize("system", [{}, WINDOWS], ids=["Linux", "Windows"])
+def test_what_starts_on_demand_or_has_a_random_port_is_not_lost(system: dict) -> None:
+    services = [{"port": 7680, "starts": "on demand"}, {"port": 17351, "random_port": True, "late": 70}]
+    night = Night(guest(110, ha=True, services=services, first_dynamic_port=9000, **system), blocks=RESTART)
+    night.empty()
+    (boot,) = boots(night)
+    assert serves_all(night.world, night.world.guests[110])
+    assert (boot.services.is_complete, night.harm) == (True, [])
+    assert since_its_start(night, boot.at) > 70
+
+
+@pytest.mark.parametrize(
+    ("service", "seen_less"),
+    [
+        ({"port": 8080, "held_by": "docker", "late": 200}, {"held": [8080]}),
+        ({"port": 8080, "held_by": "systemd", "late": 200}, {"held": [8080]}),
+        ({"port": 8080, "starts": "in a session"}, {"unseen": ["port 8080"]}),
+    ],
+    ids=["Docker", "systemd", "session"],
+)
+def test_what_we_cant_ask_is_neither_lost_nor_seen(service: dict, seen_less: dict) -> None:
+    night = Night(guest(110, ha=True, services=[service]), blocks=RESTART)
+    night.empty()
+    services = boots(night)[0].services
+    assert seen_less.items() <= services.to_json().items()
+    assert (services.is_complete, night.harm) == (False, [])
+
+
+def test_people_hear_of_a_service_that_isnt_enabled_while_it_still_runs() -> None:
+    night, told = Night(guest(110, ha=True, services=[{"port": 0, "starts": "by hand"}]), blocks=RESTART), []
+
+    def tell(waiting_for: str, saw: str) -> None:
+        if "systemctl enable" in saw and "worker.service" in saw:
+            told.append(night.told("guest_process_stop"))
+
+    night.observer.tell = tell
+    night.empty()
+    assert told[0] == []
 
 
 def keepalived(*, returns: bool, starts: str = "by hand") -> Night:
@@ -75,7 +140,8 @@ def test_a_service_that_moves_with_a_floating_address_is_neither_lost_nor_seen()
     night = keepalived(returns=False)
     night.empty()
     (boot,) = boots(night)
-    assert (boot.ended, boot.services, night.harm) == (True, Services([22, 80], compared=True, moved=[443]), [])
+    services = Services([22, 80], compared=True, moved=[443], running=OF_SYSTEM, unseen=["service-443.service"])
+    assert (boot.ended, boot.services, night.harm) == (True, services, [])
     assert not boot.services.is_complete
     assert since_its_start(night, night.site.clock.now().mono) < PATIENCE / 2
 
@@ -107,7 +173,7 @@ def test_what_had_failed_before_or_came_and_went_is_no_loss() -> None:
     night.sim.replace("listening_ports", lambda ports, _: (*ports, *(once.pop() if once else ())))
     night.sim.replace("failed_units", lambda units, _: ("fwupd.service",))
     night.empty()
-    services = Services([22, 80], compared=True, failed_again=["fwupd.service"])
+    services = Services([22, 80], compared=True, failed_again=["fwupd.service"], running=OF_SYSTEM)
     assert (once, boots(night)[0].services, night.harm) == ([], services, [])
 
 
