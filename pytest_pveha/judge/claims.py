@@ -36,6 +36,13 @@ NOT_WATCHED: Final = define(
     "unknown",
     verdict="not proven",
 )
+END_UNSEEN: Final = define(
+    "end-not-measured",
+    "we didn't see the end of the restore of {subject}, because {why}",
+    "Read the test's warnings about the copy",
+    "unknown",
+    verdict="not proven",
+)
 LEFT_DOWN: Final = define(
     "left-down",
     "{subject} stayed down until its node was back, as consent.stay_down allows",
@@ -115,6 +122,8 @@ def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
 
     is_only_reported = claim.reported and claim.objective is None
     verdict: Comparison = "accepted" if is_only_reported else compare(measured, claim.op, claim.objective)
+    if measured.lacks and verdict != "rejected":
+        return replace(not_proven, measured=measured, findings=(END_UNSEEN(claim.subject, why=measured.lacks),))
     downtime = _downtime_for_users(test, claim, measured)
     result = replace(not_proven, measured=measured, unit=measured.unit, verdict=verdict, downtime=downtime)
     return _explain_measured(test, claim, result, measured)

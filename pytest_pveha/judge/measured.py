@@ -31,6 +31,8 @@ class Measured:
     """Details for the reason, such as whose value it is if it is the worst of many."""
     findings: tuple[Finding, ...] = ()
     """What it counts, if that has findings of its own. A claim that isn't accepted reports them instead of its own."""
+    lacks: str = ""
+    """Why the test couldn't see its end, as a clause. Unless it has missed its objective, it is then not proven."""
 
     def __str__(self) -> str:
         """Return the value with its unit and bounds, such as "12 s (11 to 13)"."""

@@ -1,7 +1,7 @@
 """A guest is restored from its newest backup as a copy beside it, and the copy is removed.
 
 The copy has an id of its own, and is alone on a closed bridge, or else has its links down. The restore counts as
-complete when a VM's agent or a container's shell answers. A VM without an agent answers on that bridge.
+complete when the copy offers the original's services. A VM without an agent answers on that bridge.
 """
 
 from functools import partial
@@ -63,6 +63,7 @@ def test_live_restored_beside_itself(protected, guests, faults, run, objectives)
         run.expect(copies.runs(copy))
         run.expect(copies.answers_inside(copy))
         run.check(copy_isolated(copy))
+        run.check(copy_finishes_boot(copy))
         run.expect(copies.restored(copy))
         run.expect(copies.unlocked(copy))
         run.check(copy_has_same_content(copy))

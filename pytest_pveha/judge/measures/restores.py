@@ -10,10 +10,14 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_up, sum_of
 from pytest_pveha.judge.records import SECOND, TestFacts, integer, real, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
-from pytest_pveha.logbook.kinds import ExpectLine
+from pytest_pveha.logbook.kinds import BootLine, ExpectLine
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.expectations import COPY_BOOTS
+from pytest_pveha.terms.lists import listed
 
 MIB: Final = 1 << 20
+_WITH_SERVICES: Final = "with_services"
+"""Claims before version 0.8 lack this parameter, and end with the copy's first response."""
 
 
 def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -21,6 +25,9 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
 
     A mark is a condition that the test waited for, such as "the copy runs". If one was missed, the result is only a
     lower bound. The remark has the time of each mark, and the throughput.
+
+    If the last mark is the copy's first response, the time goes on until its services were back. They may have waited
+    for machines that the copy lacks, so that raises no lower bound.
 
     Raises:
         Inconclusive: no restore was asked for, or a mark was neither met nor missed.
@@ -48,10 +55,31 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
         times.append(between(max(0, wait.low - asked_high), longest))
         remarks.append(f"{mark} after {seconds_up(longest):.1f} s")
 
+    took = times[-1]
+    boot = next((line for line in reversed(test.boots) if line.of_copy and line.guest == subject), None)
+    if boot and params.get(_WITH_SERVICES) and _last_wait_for(test, marks[-1]).code == COPY_BOOTS:
+        if why := _why_not_back(boot):
+            took = replace(took, value=None, high=None, censored=True, lacks=why)
+        else:
+            latest = max(took.high or 0.0, seconds_up(max(0, boot.at - asked_low)))
+            took = replace(took, value=latest, high=latest)
+            remarks.append(f"its services are back after {latest:.1f} s")
+
     copied_by = _last_wait_for(test, marks[0]).high  # the first mark ends the copying
     if throughput := _throughput(real(fault.params.get("size")), asked_low, copied_by):
         remarks.append(throughput)
-    return replace(times[-1], about="; ".join(remarks))
+    return replace(took, about="; ".join(remarks))
+
+
+def _why_not_back(boot: BootLine) -> str:
+    """Return why the copy wasn't seen to offer what its original does, as a clause; empty if it was."""
+    if boot.services and boot.services.lost_settings:
+        return f"the copy of {boot.guest} didn't get {listed(boot.services.lost_settings)}"
+    if not boot.ended:
+        return f"the copy of {boot.guest} didn't finish its boot"
+    if boot.services and boot.services.missing:
+        return f"the copy of {boot.guest} came up without {listed(boot.services.missing)}"
+    return ""
 
 
 def _throughput(size: float | None, begin: int, end: int | None) -> str:
@@ -69,8 +97,8 @@ def _throughput(size: float | None, begin: int, end: int | None) -> str:
     remedy="Check the speed of the backup server, its network and the target storage, or use a live restore",
 )
 def restore_time(guest: HasSid, until: Iterable[HasName]) -> Measure:
-    """Seconds from the request for a restore to the last of these marks. The result lists the other marks."""
-    return Measure(guests=(guest,), params={"marks": [mark.name for mark in until]})
+    """Seconds from the request for a restore to the last of these marks; after ``answers_inside``, to its services."""
+    return Measure(guests=(guest,), params={"marks": [mark.name for mark in until], _WITH_SERVICES: True})
 
 
 def _last_wait_for(test: TestFacts, mark: str) -> ExpectLine:
@@ -139,24 +167,26 @@ def tier_restore(test: TestFacts, params: Mapping[str, Any]) -> TierRestore:
     Raises:
         Inconclusive: one of them wasn't measured.
     """
-    # guest → the conditions that its restore waited for, such as "the copy runs"
-    marks = {claim.subject: strings(claim.params.get("marks")) for claim in test.claims if "marks" in claim.params}
+    claims = {claim.subject: claim.params for claim in test.claims if "marks" in claim.params}
     sids = strings(params.get("guests"))
     if not sids:
         raise Inconclusive("the claim names no guest")
     whole_times, copying = [], []
     for sid in sids:
-        whole_times.append(judge_restore_time(test, sid, {"marks": marks.get(sid, [])}))
+        whole_times.append(judge_restore_time(test, sid, claims.get(sid, {})))
         # the first mark ends the copying; the others are about the start and the boot
-        until_first_mark = judge_restore_time(test, sid, {"marks": marks[sid][:1]})
+        until_first_mark = judge_restore_time(test, sid, {"marks": strings(claims[sid]["marks"])[:1]})
         copying.append(until_first_mark.value or 0)
     sizes = [integer(fault.params.get("size")) or 0 for fault in test.faults if fault.restores in sids]
 
     def count(key: str) -> int:
         return max(0, integer(params.get(key)) or 0)
 
+    took = replace(sum_of(whole_times), lacks="; ".join(time.lacks for time in whole_times if time.lacks))
+    if any(claims[sid].get(_WITH_SERVICES) for sid in sids):
+        took = replace(took, value=took.high)
     return TierRestore(
-        took=sum_of(whole_times),
+        took=took,
         guests=len(sids),
         size=sum(sizes),
         copying=sum(copying),

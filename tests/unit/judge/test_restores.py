@@ -7,9 +7,11 @@ from typing import Any
 import pytest
 
 from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time, tier_restore
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
-from pytest_pveha.logbook.kinds import BackupLine, ClaimLine, ExpectLine
+from pytest_pveha.logbook.kinds import BackupLine, BootLine, ClaimLine, ExpectLine, Services
+from pytest_pveha.terms.expectations import COPY_BOOTS
 
 MARKS = {"marks": ["vm:101 is restored", "the copy of vm:101 answers inside"]}
 
@@ -39,6 +41,32 @@ def test_the_time_ends_with_the_last_mark() -> None:
     assert (found.low, found.high) == (49.0, 51.0)
     assert "vm:101 is restored after 30.0 s" in found.about
     assert "20 MiB/s" in found.about
+
+
+def with_services(objective: float, *, ended: bool = True, is_new: bool = True, **services: Any) -> ClaimVerdict:
+    """Judge a restore whose copy responded after 51 s, and had its last service after 300 s."""
+    test = facts(met(MARKS["marks"][0], 129, 130), met(MARKS["marks"][1], 150, 151) | {"code": COPY_BOOTS})
+    test.boots.append(BootLine("vm:101", True, 400 * SECOND, ended, Services([22], True, **services)))
+    params = MARKS | {"with_services": True} if is_new else MARKS
+    claim = {"measure": "restore_time", "subject": "vm:101", "op": "at_most", "objective": objective, "params": params}
+    return evaluate(test, ClaimLine.from_json(claim))
+
+
+@pytest.mark.parametrize(("objective", "verdict"), [(30, "rejected"), (180, "inconclusive"), (300, "accepted")])
+def test_the_time_ends_with_the_services_which_reject_nothing(objective: float, verdict: str) -> None:
+    claim = with_services(objective).as_claim()
+    assert (claim.verdict, claim.low, claim.value, claim.high) == (verdict, 49, 300, 300)
+
+
+@pytest.mark.parametrize("flaw", [{"closed": [80]}, {"lost_settings": ["lxc.init.cwd"]}, {"ended": False}])
+@pytest.mark.parametrize(("objective", "verdict"), [(30, "rejected"), (180, "not proven"), (3600, "not proven")])
+def test_a_copy_without_its_services_meets_no_objective(flaw: dict[str, Any], objective: float, verdict: str) -> None:
+    claim = with_services(objective, **flaw).as_claim()
+    assert (claim.verdict, claim.low, claim.high) == (verdict, 49, None)
+
+
+def test_the_claim_of_an_earlier_version_keeps_its_meaning() -> None:
+    assert with_services(180, is_new=False, closed=[80]).verdict == "accepted"
 
 
 @pytest.mark.parametrize(
