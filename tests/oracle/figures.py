@@ -37,12 +37,22 @@ def check(command: Command) -> Iterator[Violation]:
     yield from _counts(command, run)
     yield from _unreported_outages(command, run)
     for row in run.verdict.get("downtime", ()):
+        if _ends_with_its_first_packet(command, run, row):
+            continue
         readings = product(_with_true_beginnings(run, row), _may_mean(run, row))
         if not any(_fits(command, run, dated, watched) for dated, watched in readings):
             said = f"{row['low']} to {row['high']} s from {row['began']}"
             near = _near(command, run, row, _MAY_MEAN[row["observed"]][0])
             true = " and ".join(f"{spell.seconds:.3f} s" for spell in near) or "no time"
             yield Violation("downtime-untrue", f"The verdict has {row['guest']} down for {said}, but it was {true}.")
+
+
+def _ends_with_its_first_packet(command: Command, run: Run, row: Line) -> bool:
+    """Return whether the run listened for that VM's ARP packet, and has it after its start and before its ports."""
+    offers = [line["data"] for line in run.of("offer") if line["data"]["guest"] == row["guest"]]
+    if row["observed"] != "process" or not any(offer.get("listener") for offer in offers):
+        return False
+    return _fits(command, run, {**row, "low": 0}, "process") and _fits(command, run, {**row, "high": None}, "port")
 
 
 def _with_true_beginnings(run: Run, row: Line) -> Iterator[Line]:
