@@ -250,7 +250,7 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
 def unseen_needs(names: Sequence[str], most: int) -> str:
     """Return the caveat for guests that we only saw restart."""
     seen = f"We saw {listed(names, most)} boot only beside running guests"
-    return f"{seen}, so the time doesn't hold for a service there that needs another guest."
+    return f"{seen}. The time doesn't hold for a service there that needs another guest."
 
 
 def unseen_services(names: Sequence[str], proven: int, most: int) -> str:

@@ -16,8 +16,8 @@ from tests.support.fake_site import fake_node
 from tests.support.ha_kit import Site
 from tests.support.proof import in_turn
 
-ONLY_A_BRIDGE = "3: vmbr0: <UP>"
-"""What the nodes print for every command. So they have the guests' bridge, and no cache of ZFS."""
+BRIDGES = "3: vmbr0: <UP>\n4: vmbr1: <UP>"
+"""What the nodes print for every command. So they have the guests' bridges, and no cache of ZFS."""
 
 
 @pytest.mark.slow
@@ -28,7 +28,7 @@ def test_guests_end_where_the_model_says(seed: int) -> None:
     nodes = spec.pop("nodes")
     for node in (node["name"] for node in nodes):
         site = Site(described=nodes, **spec)
-        without_cache = [fake_node(name, command=ONLY_A_BRIDGE) for name in site.world.nodes]
+        without_cache = [fake_node(name, command=BRIDGES) for name in site.world.nodes]
         outcomes = ClusterState(observer_of(site.world, nodes=without_cache).site).failover(
             LostParts(frozenset({node}))
         )

@@ -42,7 +42,7 @@ def test_a_run_knows_how_long_its_phases_took(tmp_path: Path) -> None:
 def test_test_guests_are_compared_with_each_other(tmp_path: Path, test_guests: tuple[str, ...], state: str) -> None:
     old, new = (replace(run, test_guests=test_guests) for run in runs(tmp_path, "accepted", "accepted"))
     (start,) = (sample for sample in old.samples if sample.of == GUEST_START)
-    new = replace(new, samples=(replace(start, subject="vm:102", value=90, low=89, high=91),))
+    new = replace(new, samples=(start._replace(subject="vm:102", value=90, low=89, high=91),))
     first = compared(tmp_path / new.folder, new, old, [old]).rows[0]
     assert (first.of, first.state) == (GUEST_START, state)
 
@@ -51,7 +51,7 @@ def test_test_guests_are_compared_with_each_other(tmp_path: Path, test_guests: t
 def test_a_guest_is_not_compared_with_a_former_one_of_its_number(tmp_path: Path, identity: str, state: str) -> None:
     old, new = (replace(run, identities={"vm:101": "old"}) for run in runs(tmp_path, "accepted", "accepted"))
     (start,) = (sample for sample in old.samples if sample.of == GUEST_START)
-    new = replace(new, identities={"vm:101": identity}, samples=(replace(start, value=90, low=89, high=91),))
+    new = replace(new, identities={"vm:101": identity}, samples=(start._replace(value=90, low=89, high=91),))
     first = compared(tmp_path / new.folder, new, old, [old]).rows[0]
     assert (first.of, first.state) == (GUEST_START, state)
 
