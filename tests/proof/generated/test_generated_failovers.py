@@ -16,7 +16,7 @@ from tests.support.fake_site import fake_node
 from tests.support.ha_kit import Site
 from tests.support.proof import in_turn
 
-BRIDGES = "3: vmbr0: <UP>\n4: vmbr1: <UP>"
+BRIDGES = "3: vmbr0: <UP>\n4: vmbr1: <UP>\n5: dmz: <UP>"
 """What the nodes print for every command. So they have the guests' bridges, and no cache of ZFS."""
 
 
