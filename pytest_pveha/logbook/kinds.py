@@ -1135,6 +1135,24 @@ class Services(Shape):
 
 
 @model
+class GroupBoot(Shape):
+    """What a restored copy has shown among the copies that were started with it. A single copy is a group of one."""
+
+    copies: int = 1
+    """How many were started at once, with this one."""
+    needs: Omitted[Sequence[str]] = ()
+    """The HA guests that it asked for while it lacked a service, and with whose copies it was connected."""
+    unmet: Omitted[Sequence[str]] = ()
+    """What else it asked for and didn't get: guests by their ids, and other machines by their addresses."""
+    gives_up: Omitted[bool] = False
+    """Whether its services came back only after a restart, when its ``needs`` were up."""
+    waited: Omitted[float] = 0.0
+    """The seconds for which we kept its ``needs`` from it."""
+    resumes: Omitted[float] = 0.0
+    """The most seconds from the moment that its ``needs`` are back until its own services are."""
+
+
+@model
 class BootLine(LineData):
     """How far a guest that we have restarted, or its restored copy, had come by ``at`` (mono ns)."""
 
@@ -1150,6 +1168,19 @@ class BootLine(LineData):
     """Whether we looked only at the end of a test that may have restarted it. Then ``at`` times no boot."""
     closed_at: Omitted[int] = 0
     """When a port that the guest itself had offered before was last seen closed (mono ns); 0 if none was."""
+    group: Omitted[GroupBoot | None] = None
+    """Only a copy has one, since version 0.8."""
+    queued: Omitted[int] = 0
+    """The nanoseconds between the end of a copy's restore and its start, in which we waited for other copies."""
+    held_back: Omitted[int] = 0
+    """The nanoseconds between a copy's first start and ``at`` that weren't its own boot, because it needs others."""
+    alone_since: Omitted[int] = 0
+    """When the last other copy of its group had booted (mono ns); 0 if there was none."""
+
+    @property
+    def own_end(self) -> int:
+        """When the boot would have ended if we hadn't held it back (mono ns)."""
+        return self.at - self.held_back
 
 
 @model
@@ -1207,6 +1238,8 @@ class Timed(Shape):
     lacked_alone: Omitted[Sequence[str] | None] = None
     """What its newest restored copy didn't offer, which reaches no other machine; None if no copy was compared. A
     restart beside its running neighbours doesn't change that."""
+    group: Omitted[GroupBoot | None] = None
+    """What that copy has shown in its group. A restart doesn't change that either."""
 
     @property
     def missing(self) -> list[str]:
