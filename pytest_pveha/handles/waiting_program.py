@@ -14,13 +14,17 @@ from pytest_pveha.handles.shell import quote
 
 @dataclass(frozen=True, slots=True)
 class WaitingProgram:
-    """A program that takes ``start`` or ``report`` and a job in JSON. Its methods raise SiteError."""
+    """A program that takes a verb, such as ``start`` or ``report``, and a job in JSON. Its methods raise SiteError."""
 
     name: str
     text: str
 
     def start(self, node: Node, deadline: Deadline, **job: object) -> None:
         self._run(node, "start", deadline, job)
+
+    def tell(self, node: Node, verb: str, deadline: Deadline, **job: object) -> None:
+        """Give the running program an order that is safe to repeat."""
+        self._run(node, verb, deadline, job)
 
     def report(self, node: Node, deadline: Deadline, **job: object) -> JsonObject:
         where = f"node {node.name}: {self.name}"

@@ -27,9 +27,11 @@ from pytest_pveha.inventory.values import (
     GuestIdText,
     Interface,
     Label,
+    Machine,
     Moment,
     NetworkName,
     NodeName,
+    OneOrMore,
     Pool,
     Size,
     Slug,
@@ -77,8 +79,12 @@ class SimulatedService(Block):
         "yes", "fails", "by hand", "crashes", "on loopback", "on demand", "in a session", "not in the backup"
     ] = "yes"
     """What becomes of it at a boot."""
-    needs: GuestIdText | None = None
-    """A guest without which it doesn't start."""
+    needs: Annotated[tuple[Machine, ...], OneOrMore] | None = None
+    """The guests, or IP addresses outside the cluster, without which it doesn't start. It asks for them in order."""
+    gives_up: bool = False
+    """It asks only once. If a need isn't there, it stays down until the guest restarts."""
+    retry: Seconds = 2.0
+    """Otherwise, the time between its tries."""
 
 
 class SimulatedGuest(Block):
@@ -134,6 +140,8 @@ class SimulatedGuest(Block):
     """`false`: it has no ordinary programs, like Talos or a distroless container."""
     services: tuple[SimulatedService, ...] = ()
     """Its services besides those of its system."""
+    also_asks: tuple[Machine, ...] = ()
+    """Guests, or IP addresses outside the cluster, that it asks for without needing them."""
     first_dynamic_port: Annotated[int, Field(ge=1024, le=60999)] | None = None
     """From here on its system hands out ports. Default: 32768, and 49152 on Windows."""
     firewall: bool = False
@@ -279,6 +287,8 @@ class Simulator(Block):
     """From power-on until the node has booted."""
     guest_boot_seconds: Seconds = 20.0
     """From the start of a guest until its application answers."""
+    boots_slow_down: Annotated[float, Field(ge=0, le=10)] = 0.0
+    """How much slower a guest boots for each other one that boots on its node meanwhile; 0.25 is a quarter."""
     watchdog: Literal["softdog", "iTCO_wdt"] = "softdog"
     """Watchdog driver."""
     kernel_panic: Annotated[int, Field(ge=0, le=3600)] = 0
@@ -392,6 +402,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "replication": replication_spec(simulator.replication),
         "migration_mib": simulator.migration_bandwidth / 2**20,
         "link_mbit": simulator.link_speed,
+        "boots_slow_down": simulator.boots_slow_down,
         "token_lacks": list(simulator.token_lacks),
         "token_acl": [[path, list(held)] for path, held in simulator.token_acl.items()],
         "defects": [
@@ -589,6 +600,7 @@ def _guest_behaviour(play: SimulatedGuest) -> dict[str, Any]:
         "guest_exec": play.guest_exec,
         "programs": play.programs,
         "services": [service.model_dump(exclude_none=True) for service in play.services],
+        "also_asks": list(play.also_asks),
         "first_dynamic_port": play.first_dynamic_port or 0,
         "firewall": play.firewall,
         "freeze_seconds": play.freeze_seconds,

@@ -174,6 +174,15 @@ def is_selector(text: str) -> bool:
     return re.fullmatch(_SELECTOR, text) is not None
 
 
+def _machine(value: object) -> str:
+    if not isinstance(value, str) or value.isdigit() or value.startswith(("vm:", "ct:")):
+        return _guest_id(value)
+    try:
+        return str(ip_address(value))
+    except ValueError:
+        raise ValueError(f'is {quoted(value)}; expected a guest like "vm:101", or an IP address') from None
+
+
 def _guests(value: object) -> str:
     """Validate a guest's id, or a selector such as ``tag:web``. An error that suggests a correction stays as it is."""
     if isinstance(value, str) and is_selector(value):
@@ -230,6 +239,8 @@ DefectName = Annotated[str, *_defect]
 NodeName = Annotated[str, *_node]
 ClusterName = Annotated[str, *_cluster]
 GuestIdText = Annotated[str, BeforeValidator(_guest_id), WithJsonSchema({"type": "string", "pattern": f"^({_GUEST})$"})]
+Machine = Annotated[str, BeforeValidator(_machine), WithJsonSchema({"type": "string", "minLength": 1})]
+"""A guest's id, or the IP address of a machine outside the cluster."""
 GuestSelector = Annotated[
     str, BeforeValidator(_guests), WithJsonSchema({"type": "string", "pattern": f"^({_GUEST}|{_SELECTOR})$"})
 ]

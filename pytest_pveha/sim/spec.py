@@ -160,8 +160,12 @@ class GuestServiceSpec:
     """Seconds from the end of the system's boot until its port opens."""
     starts: str = "yes"
     """One of the inventory's words, such as ``fails``, ``by hand`` or ``on demand``."""
-    needs: str = ""
-    """The guest without which it doesn't open its port."""
+    needs: tuple[str, ...] = ()
+    """The guests and outside addresses without which it doesn't open its port. It asks for them in this order."""
+    gives_up: bool = False
+    """Whether it fails for good if a need isn't there at its first try."""
+    retry: float = 2.0
+    """Otherwise, the seconds between its tries."""
     protocol: str = "tcp"
     held_by: str = ""
     """``docker`` or ``systemd``, which then listens on its port from the end of the boot."""
@@ -215,6 +219,8 @@ class GuestSpec:
     programs: bool = field(default=True, kw_only=True)
     """Whether it has ordinary programs. Talos and distroless containers have none."""
     services: tuple[GuestServiceSpec, ...] = field(default=(), kw_only=True)
+    also_asks: tuple[str, ...] = field(default=(), kw_only=True)
+    """The guests and outside addresses that it asks for without needing them."""
     first_dynamic_port: int = field(default=0, kw_only=True)
     """From here on its system hands out ports; 0 for the system's default."""
     firewall: bool = field(default=False, kw_only=True)
@@ -486,6 +492,8 @@ class SiteSpec:
     vlan_aware: bool = False
     nat_bridges: tuple[str, ...] = ()
     """Bridges without a port, on which each node is its guests' gateway."""
+    boots_slow_down: float = field(default=0.0, kw_only=True)
+    """The share by which a guest's boot is slower for each other guest that boots on its node meanwhile."""
     arc_max_bytes: int = 0
     """The most that ZFS's cache takes of the memory that guests leave; 0 without ZFS."""
 
@@ -632,9 +640,16 @@ def _build(kind: type[_Spec], data: Mapping[str, Any]) -> _Spec:
 def _guests(guests: Sequence[Mapping[str, Any]]) -> tuple[GuestSpec, ...]:
     specs = []
     for guest in guests:
-        services = tuple(_build(GuestServiceSpec, service) for service in guest.get("services", ()))
-        specs.append(_build(GuestSpec, _tuples(guest, "tls", "texts", "settings") | {"services": services}))
+        services = tuple(map(_guest_service, guest.get("services", ())))
+        specs.append(
+            _build(GuestSpec, _tuples(guest, "tls", "texts", "settings", "also_asks") | {"services": services})
+        )
     return tuple(specs)
+
+
+def _guest_service(service: Mapping[str, Any]) -> GuestServiceSpec:
+    needs = service.get("needs", ())
+    return _build(GuestServiceSpec, {**service, "needs": (needs,) if isinstance(needs, str) else tuple(needs)})
 
 
 def _tuples(data: Mapping[str, Any], *keys: str) -> dict[str, Any]:

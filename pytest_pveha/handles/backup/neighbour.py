@@ -1,9 +1,9 @@
-"""Start and ask the program that talks to a single copy in its closed network (``programs/neighbour.py``)."""
+"""Start and ask the program that talks to a copy in its closed network (``programs/neighbour.py``)."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, ip_address
 from typing import Final
 
@@ -18,11 +18,27 @@ PROGRAM: Final = WaitingProgram("the program in the closed network", programs.te
 
 
 @dataclass(frozen=True, slots=True)
+class Request:
+    """What a copy has asked of one address since its program started."""
+
+    tries: int
+    """Retransmissions of one SYN count too."""
+    pause: float
+    """The longest seconds between two tries, up to and including the first that was handed on."""
+    via: str
+    """The next hop that it used, if that isn't the address itself; otherwise empty."""
+
+
+@dataclass(frozen=True, slots=True)
 class Heard:
     """What a copy answers in its closed network."""
 
     addresses: tuple[str, ...]
     ports: frozenset[int]
+    asked: Mapping[str, Request] = field(default_factory=dict)
+    """By address: TCP SYNs and unicast UDP, without NTP, syslog, SNMP traps and replies. ARP alone doesn't count."""
+    gave_way: bool = False
+    """Whether the program has stopped its copy, because the node ran short of memory."""
 
     @property
     def shows_system(self) -> bool:
@@ -45,6 +61,16 @@ def start(
     PROGRAM.start(node, deadline, bridges=bridges, nics=list(leases), addresses=addresses, leases=known, nearby=nearby)
 
 
+def connect(node: Node, network: ClosedBridges, peers: Mapping[str, ClosedBridges], deadline: Deadline) -> None:
+    """Let the copy open connections to these addresses, each of which the copy on that other closed network has.
+
+    Replies come back, but a peer can open connections to this copy only if it is connected too. A call replaces the
+    earlier one, and lasts through a restart of either copy.
+    """
+    first_bridges = {str(ip_address(address)): min(peer.names.values()) for address, peer in peers.items()}
+    PROGRAM.tell(node, "connect", deadline, bridges=sorted(network.names.values()), peers=first_bridges)
+
+
 def heard(
     node: Node, network: ClosedBridges, wanted: Collection[int], deadline: Deadline, spoken_to: Collection[int] = ()
 ) -> Heard:
@@ -55,8 +81,12 @@ def heard(
     bridges = sorted(network.names.values())
     reply = PROGRAM.report(node, deadline, bridges=bridges, ports=sorted(wanted), spoken_to=sorted(spoken_to))
     try:
-        return Heard(tuple(reply.words("addresses")), frozenset(map(int, reply.values["ports"])))
-    except (ValueError, TypeError, KeyError):
+        asked = {}
+        for address, (tries, pause, via) in reply.values["asked"].items():
+            asked[address] = Request(int(tries), float(pause), str(via))
+        ports = frozenset(map(int, reply.values["ports"]))
+        return Heard(tuple(reply.words("addresses")), ports, asked, reply.values["gave_way"] is True)
+    except (ValueError, TypeError, KeyError, AttributeError):
         raise ProtocolError(f"{reply.where} printed no report") from None
 
 

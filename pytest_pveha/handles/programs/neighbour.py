@@ -301,6 +301,8 @@ def summary(nics: list[Nic]) -> dict[str, Any]:
     return {
         "addresses": [str(ip_address(host.address)) for nic in nics for host in nic.targets()],
         "ports": sorted({port for nic in nics for port in nic.open_ports()}),
+        "asked": {},
+        "gave_way": False,
     }
 
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from pytest_pveha.sim.servers.facts import NodeFacts
-from pytest_pveha.sim.world.model import Node
+from pytest_pveha.sim.world.model import SYSTEM_BYTES, Node
 
 ARCSTATS = "/proc/spl/kstat/zfs/arcstats"
-_SYSTEM = 2 << 30
 _KEPT_FREE = 1 << 30
 
 
@@ -29,7 +28,7 @@ def _total(facts: NodeFacts, node: Node) -> int:
 
 
 def _needed(facts: NodeFacts, node: Node) -> int:
-    return _SYSTEM + sum(guest.spec.uses for guest in facts.world.guests.values() if node.name in guest.processes)
+    return SYSTEM_BYTES + sum(guest.spec.uses for guest in facts.world.guests.values() if node.name in guest.processes)
 
 
 def _least(facts: NodeFacts, node: Node) -> int:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.sim.world.configs import NETWORK, config_of
 from pytest_pveha.sim.world.model import Guest, Node
-from pytest_pveha.sim.world.traffic import Bridge
+from pytest_pveha.sim.world.traffic import Bridge, Neighbour
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.cluster import Cluster
@@ -81,6 +81,27 @@ def report_plugs(world: Cluster, guest: Guest) -> None:
 
 def port_of(guest: Guest, key: str) -> str:
     return f"{'tap' if guest.kind == 'vm' else 'veth'}{guest.vmid}i{key[3:]}"
+
+
+def neighbour_of(world: Cluster, guest: Guest) -> Neighbour | None:
+    """Return the program that talks to a running copy in its closed network."""
+    for name in guest.processes:
+        own = added(world, world.nodes[name])
+        ports = (
+            {port_of(guest, key) for key, nic in nics(world, guest).items() if nic.get("bridge") in own}
+            if own
+            else set()
+        )
+        for bridge in own.values():
+            if bridge.neighbour is not None and ports.intersection(bridge.neighbour.nics):
+                return bridge.neighbour
+    return None
+
+
+def copy_address(world: Cluster, copy: Guest) -> str:
+    """Return the IPv4 address that a copy has, which is its original's; empty if it has none."""
+    original = int(copy.content.partition(":")[2] or copy.vmid)
+    return world.points.ask("copy_address", world.network.guest_address(original), copy)
 
 
 def links(world: Cluster, node: Node) -> dict[str, dict[str, Any]]:

@@ -58,7 +58,7 @@ def is_windows(world: Core, guest: Guest) -> bool:
 
 def has_network(world: Core, guest: Guest) -> bool:
     """Return whether the guest's system has come far enough to use its NICs."""
-    return any(_has_reached(world, process, EARLY) for process in guest.processes.values())
+    return any(process.had_network or _has_reached(world, process, EARLY) for process in guest.processes.values())
 
 
 def has_booted(world: Core, guest: Guest) -> bool:
@@ -136,11 +136,13 @@ def _units_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Iterator[
         yield from [Unit(SESSION)] if process.is_from_before else ()
     elif service.held_by == "docker":
         yield Unit("docker.service", starts="yes")
-        yield from [Unit(f"docker-{service.port:064x}.scope")] if _was_started(process, service) else ()
+        yield from [Unit(f"docker-{service.port:064x}.scope")] if was_started(process, service) else ()
     elif service.held_by == "systemd":
         yield Unit(unit.name.replace(".service", ".socket"), "active listening", listens=service.port)
-    elif not _was_started(process, service):
+    elif not was_started(process, service):
         yield replace(unit, state="failed failed" if service.starts == "fails" else "inactive dead")
+    elif service in process.services.given_up:
+        yield replace(unit, state="failed failed")
     elif service.starts == "crashes" and not process.is_from_before:
         restarts, since_start = divmod(max(0.0, _age(world, process) - process.boot_seconds), CRASH_CYCLE)
         state = "active running" if since_start < CRASH_CYCLE - 1 else "activating auto-restart"
@@ -151,7 +153,7 @@ def _units_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Iterator[
 
 def _socket_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Socket | None:
     process = _process(guest)
-    is_held = bool(service.held_by) and _was_started(process, service)
+    is_held = bool(service.held_by) and was_started(process, service)
     if not service.port or not (is_held or _is_ready(world, guest, service)):
         return None
     owner = {"docker": "docker.service", "systemd": "init.scope"}.get(service.held_by, _name_of(world, guest, service))
@@ -185,32 +187,22 @@ def _has_reached(world: Core, process: GuestProcess, share: float) -> bool:
     return process.answering or _age(world, process) >= process.boot_seconds * share
 
 
-def _was_started(process: GuestProcess, service: GuestServiceSpec) -> bool:
+def was_started(process: GuestProcess, service: GuestServiceSpec) -> bool:
     return process.is_from_before or service.starts not in ("fails", *_NOT_AT_BOOT)
 
 
 def _is_ready(world: Core, guest: Guest, service: GuestServiceSpec) -> bool:
-    """Return whether the service has opened its port in a guest that has booted. Only that needs its other guest."""
+    """Return whether the service has opened its port in a guest that has booted. ``guest_needs`` tries its needs."""
     process = _process(guest)
-    if process.is_from_before or service in process.ready_services:
+    if process.is_from_before:
         return True
-    is_due = _was_started(process, service) and _age(world, process) >= process.boot_seconds + service.late
-    if is_due and (not service.needs or _reaches(world, guest, service.needs)):
-        process.ready_services.add(service)
-    return service in process.ready_services
+    if service.needs:
+        return service in process.services.ready
+    return was_started(process, service) and _age(world, process) >= process.boot_seconds + service.late
 
 
 def _process(guest: Guest) -> GuestProcess:
     return next(iter(guest.processes.values()))
-
-
-def _reaches(world: Core, guest: Guest, sid: str) -> bool:
-    """Return whether the guest reaches that other one. A copy reaches only copies."""
-    return any((other.content if guest.content else other.sid) == sid for other in _answering(world))
-
-
-def _answering(world: Core) -> list[Guest]:
-    return [guest for guest in world.guests.values() if guest.answering]
 
 
 def _age(world: Core, process: GuestProcess) -> float:

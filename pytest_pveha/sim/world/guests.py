@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world import bridges, identities, migratable
 from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.sim.world.crowded_boots import CrowdedBoots
+from pytest_pveha.sim.world.guest_needs import GuestNeeds
 from pytest_pveha.sim.world.guest_services import EARLY
-from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, PveTask, Report
+from pytest_pveha.sim.world.model import SYSTEM_BYTES, Guest, GuestProcess, Node, PveTask, Report, ServiceStarts
 from pytest_pveha.sim.world.replication import NO_ZVOL, ZVOL_WAIT
 
 if TYPE_CHECKING:
@@ -44,6 +46,8 @@ _SURVIVES = 20.0
 """Seconds until a VM executes an instruction that its new CPU lacks. The figure is arbitrary."""
 _LASTING_LOCKS = ("destroyed", "disk", "fstrim")
 """The locks of containers that HA doesn't remove at a recovery (pve-ha-manager 5.2, Manager.pm)."""
+_MOST_RESERVE, _RESERVE_SHARE = 1 << 30, 32
+"""A copy gives way when less is available than 1 GiB, or than that part of a small node's memory."""
 _MOUNT = 45.0
 """Seconds that ext4's multi-mount protection delays a disk that wasn't unmounted (measured on PVE 9.2.11)."""
 
@@ -64,11 +68,20 @@ class _Move:
 class GuestActs:
     """Starts, stops and moves the guests of one world."""
 
-    def __init__(self, world: Cluster, replication: Replication, storages: Storages, canaries: Canaries) -> None:
+    def __init__(
+        self,
+        world: Cluster,
+        replication: Replication,
+        storages: Storages,
+        canaries: Canaries,
+        has_uplink: Callable[[Node], bool],
+    ) -> None:
         self._world = world
         self._replication = replication
         self._storages = storages
         self._canaries = canaries
+        self._needs = GuestNeeds(world, has_uplink)
+        self._crowd = CrowdedBoots(world)
         self.start_refused: Callable[[Guest], str | None] = lambda guest: None
         """Returns why a guest that is being restored can't start; the restores set it."""
         self._rng = world.rng("guests")
@@ -87,6 +100,8 @@ class GuestActs:
         return task
 
     def _started(self, guest: Guest, node: Node, task: PveTask, ended: Ended, by: By) -> None:
+        if not guest.content and guest.config_node == node.name and node.name not in guest.processes:
+            self._make_room(node, guest.spec.memory_bytes)
         refusal = self._why_not(guest, node)
 
         def end() -> None:
@@ -103,6 +118,7 @@ class GuestActs:
         process = self.run(guest, node, mounting)
         if guest.kind == "vm":
             self._say(node, (by[0], task.pid), f"VM {guest.vmid} started with PID {process.pid}.")
+        self._make_room(node)
         if mounting:
             self._world.on(node, mounting, end, f"{guest.sid} has mounted its disks")
         else:
@@ -163,11 +179,34 @@ class GuestActs:
         boot = guest.spec.boot_seconds * self._rng.uniform(0.95, 1.05)
         boot = self._world.points.ask("boot_seconds", boot, guest, process)
         process.boot_seconds = mounting + boot
-        after = self._world.timeline.after
-        after(mounting + boot * EARLY, lambda: self._agent(guest, process), f"{guest.sid}: the agent answers")
-        after(process.boot_seconds, lambda: self.answer(guest, process), f"{guest.sid}: the application answers")
+        self._boot(guest, node, process, boot, mounting)
         self._world.points.tell("guest_started", guest, node, process.boot_seconds)
         return process
+
+    def _boot(self, guest: Guest, node: Node, process: GuestProcess, seconds: float, mounting: float = 0.0) -> None:
+        """Schedule a boot that takes so many seconds alone, and begins after ``mounting``."""
+        after = self._world.timeline.after
+        events = [
+            after(mounting + seconds * EARLY, lambda: self._agent(guest, process), f"{guest.sid}: the agent answers"),
+            after(mounting + seconds, lambda: self.answer(guest, process), f"{guest.sid}: the application answers"),
+        ]
+        if self._world.spec.boots_slow_down:
+            after(mounting, lambda: self._crowd.join(node.name, guest, process, events), f"{guest.sid} boots")
+
+    def _make_room(self, node: Node, wanted: int = 0) -> None:
+        """Let the programs in the closed networks stop their copies, if the node lacks that memory or a reserve."""
+        world = self._world
+        if not bridges.added(world, node):
+            return
+        running = [guest for guest in world.guests.values() if node.name in guest.processes]
+        total: int = world.points.ask("node_memory", node.spec.memory_bytes, node)
+        available = total - SYSTEM_BYTES - sum(guest.spec.uses for guest in running)
+        if available >= wanted + min(_MOST_RESERVE, total // _RESERVE_SHARE):
+            return
+        for guest in running:
+            if neighbour := bridges.neighbour_of(world, guest):
+                neighbour.gave_way = True
+                self.gone(guest, node.name, "stopped", hard=True)
 
     def _agent(self, guest: Guest, process: GuestProcess) -> None:
         process.agent_up = self._world.points.ask("agent_answers", guest.spec.agent, guest, process)
@@ -181,6 +220,8 @@ class GuestActs:
             if running is process:
                 self._world.truth("guest_answers", {"vmid": guest.vmid, "node": name})
                 self._world.points.tell("guest_answers", guest)
+                self._needs.begin(guest, process)
+                self._crowd.settle(name)
 
     def fall_silent(self, guest: Guest, process: GuestProcess) -> None:
         """Let the guest's application stop answering, though its process runs on."""
@@ -209,9 +250,8 @@ class GuestActs:
         self._canaries.ended(guest, process, clean=True)
         process.agent_up, process.booted_at = False, self._world.timeline.now
         boot = process.boot_seconds = guest.spec.boot_seconds
-        process.is_from_before, process.ready_services = False, set()
-        self._world.timeline.after(boot * EARLY, lambda: self._agent(guest, process), "the agent answers")
-        self._world.timeline.after(boot, lambda: self.answer(guest, process), "the application answers")
+        process.is_from_before, process.had_network, process.services = False, False, ServiceStarts()
+        self._boot(guest, node, process, boot)
 
     def power_off(self, guest: Guest, node: Node) -> None:
         """Shut the guest down as from inside, without a task: first its application ends, then its process."""
@@ -270,6 +310,8 @@ class GuestActs:
         text = f"starting migration of {guest.kind.upper()} {guest.vmid} to node '{target}'"
         task.log.append(f"{text} ({self._world.network.address(self._world.nodes[target])})")
         move = _Move(guest, node, target, task, ended, by, self._world.timeline.now)
+        if node.name in guest.processes:
+            self._make_room(self._world.nodes[target], guest.spec.uses)
         if refusal := self._why_not_there(guest, node, self._world.nodes[target]):
             task.log.append(refusal)
             self._world.on(node, 1.0, lambda: self._move_failed(move), f"{guest.sid} cannot move")
@@ -433,7 +475,7 @@ class GuestActs:
         new.answering, new.agent_up = old.answering, old.agent_up
         new.recovered, new.booted_at = old.recovered, old.booted_at
         new.boot_seconds, new.is_from_before = old.boot_seconds, old.is_from_before
-        new.ready_services = old.ready_services
+        new.services, new.had_network = old.services, old.had_network
         self._canaries.moved(guest, old, new)
         if old.answering:
             return
@@ -456,6 +498,7 @@ class GuestActs:
             return
         self._canaries.ended(guest, process, clean=why in ("stopped", "shutdown"))
         self._storages.left(guest)
+        self._crowd.settle(node)
         logged = not why.startswith("node dead")
         guest.left_mounted = guest.kind == "ct" and not logged
         if guest.kind == "ct" and logged:

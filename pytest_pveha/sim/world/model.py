@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 Facts = dict[str, Any]
 """JSON as the API shows it."""
+SYSTEM_BYTES = 2 << 30
+"""The memory that a node's own system uses."""
 
 
 class Refused(Exception):
@@ -67,6 +69,15 @@ class PveTask:
 
 
 @dataclass(slots=True)
+class ServiceStarts:
+    """What has become of the services that need another machine, in one boot of their guest."""
+
+    have_begun: bool = False
+    ready: set[GuestServiceSpec] = field(default_factory=set)
+    given_up: set[GuestServiceSpec] = field(default_factory=set)
+
+
+@dataclass(slots=True)
 class GuestProcess:
     """A guest's process on one node: QEMU of a VM, or the init of a container."""
 
@@ -86,8 +97,9 @@ class GuestProcess:
     """How long its application takes to answer, from ``booted_at``."""
     is_from_before: bool = field(default=False, kw_only=True)
     """Whether its system booted before the site began, so that all its services run."""
-    ready_services: set[GuestServiceSpec] = field(default_factory=set, kw_only=True)
-    """Its further services that have become ready since its boot."""
+    had_network: bool = field(default=False, kw_only=True)
+    """Whether its network was up when the pace of its boot last changed."""
+    services: ServiceStarts = field(default_factory=ServiceStarts, kw_only=True)
     freezing_until: int = field(default=0, kw_only=True)
     """Until then (ns) its agent is busy with a freeze."""
     frozen_until: int = field(default=0, kw_only=True)

@@ -283,6 +283,7 @@ class Restores:
             guest_exec=system.guest_exec,
             programs=system.programs,
             services=tuple(service for service in system.services if service.starts != "not in the backup"),
+            also_asks=system.also_asks,
             first_dynamic_port=system.first_dynamic_port,
             firewall=system.firewall,
             disk_bytes=snapshot.size,

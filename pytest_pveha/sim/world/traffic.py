@@ -40,6 +40,23 @@ class Links(Protocol):
 
 
 @dataclass(slots=True)
+class Asked:
+    """A copy's requests to one address."""
+
+    via: str
+    last: int
+    tries: int = 0
+    pause: float = 0.0
+    """The longest seconds between two tries, until one was handed on."""
+    was_handed_on: bool = False
+
+    def count(self, now: int) -> None:
+        if not self.was_handed_on:
+            self.pause = max(self.pause, (now - self.last) / SECOND)
+        self.tries, self.last = self.tries + 1, now
+
+
+@dataclass(slots=True)
 class Neighbour:
     """The program in a copy's closed network."""
 
@@ -50,6 +67,11 @@ class Neighbour:
     """Those of them that count only once their application replies."""
     leases: dict[str, str] = field(default_factory=dict)
     """The addresses that it was told to hand out, by the NIC's port."""
+    asked: dict[str, Asked] = field(default_factory=dict)
+    peers: dict[str, str] = field(default_factory=dict)
+    """An address that the copy may reach → the first bridge of the copy that has it."""
+    gave_way: bool = False
+    """Whether it has stopped its copy for lack of memory."""
 
 
 @dataclass(slots=True)

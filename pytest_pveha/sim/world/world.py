@@ -86,7 +86,7 @@ class World(Hosting):
         self.replication = Replication(self)
         self.storages = Storages(self, self.replication)
         self.canaries = Canaries(self, self.storages, Frames(self, self._has_uplink))
-        self.guest_acts = GuestActs(self, self.replication, self.storages, self.canaries)
+        self.guest_acts = GuestActs(self, self.replication, self.storages, self.canaries, self._has_uplink)
         self.requests = Requests(self)
         self.power = Power(self)
         self.feeds = Feeds(self, self.power)

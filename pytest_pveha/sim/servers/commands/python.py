@@ -35,6 +35,9 @@ def _neighbour(call: Invocation) -> Result:
         return Result()
     if bridge is None or bridge.neighbour is None:
         return Result(1, err="[Errno 111] Connection refused\n")
+    if call.args[2] == "connect":
+        bridge.neighbour.peers = job["peers"]
+        return Result()
     wanted, bridge.neighbour.wanted = bridge.neighbour.wanted, job["ports"]
     spoken_to, bridge.neighbour.spoken_to = bridge.neighbour.spoken_to, job["spoken_to"]
     addresses, ports = [], []
@@ -43,13 +46,15 @@ def _neighbour(call: Invocation) -> Result:
         is_heard = any(bridges.port_of(guest, key) in bridge.neighbour.nics for key in plugged)
         if not is_heard or node.name not in guest.processes:
             continue
-        own = world.points.ask("copy_address", world.network.guest_address(guest.vmid), guest)
+        own = bridges.copy_address(world, guest)
         addresses.append(own if own and guest_services.has_network(world, guest) else _LINK_LOCAL)
         if own and wanted is not None:
             mute = set(spoken_to).difference(guest_services.replying(world, guest))
             accepting = set(guest_services.accepting(world, guest)) - mute
             ports += [port for port in accepting if not wanted or port in wanted]
-    return Result(out=json.dumps({"addresses": addresses, "ports": sorted(ports)}) + "\n")
+    asked = {address: [one.tries, one.pause, one.via] for address, one in bridge.neighbour.asked.items()}
+    report = {"addresses": addresses, "ports": sorted(ports), "asked": asked, "gave_way": bridge.neighbour.gave_way}
+    return Result(out=json.dumps(report) + "\n")
 
 
 def _first_arp(call: Invocation) -> Result:
