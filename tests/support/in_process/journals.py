@@ -7,7 +7,7 @@ from pathlib import Path
 _BY_CHANCE = (
     (r"/tmp/pv-\w+", "PLACE"),
     (r"\d{8}T\d{6}Z", "FOLDER"),
-    (r"(127\.0\.0\.\d+(?::|\", )|\"port\": |port |\"-p\", \")\d{5}\b", r"\1PORT"),
+    (r"(127\.0\.0\.\d+(?::|\", )|\"port\": |\"with_pages\": \[|port |\"-p\", \")\d{5}\b", r"\1PORT"),
 )
 
 
