@@ -106,8 +106,10 @@ def test_a_consent_for_updates_alone_grants_no_more_than_it_did_and_the_run_says
 
     inventory["consent"]["purpose"] = "update"
     site.write_inventory(inventory)
+    *_, master = (event["node"] for event in site.truth if event["kind"] == "master")
+    first = min({"pve1", "pve2", "pve3"} - {master})  # either survivor may have won the manager's lock
     ended, truth = update(site)
-    assert (ended.returncode, records(site), power_cuts(truth), lost_masters(truth)) == (0, written, ["pve1"], [])
+    assert (ended.returncode, records(site), power_cuts(truth), lost_masters(truth)) == (0, written, [first], [])
     assert not json.loads((site.latest / "environment.json").read_text())["completeness"]["complete"]
     assert "--preset acceptance" in ended.output
 
