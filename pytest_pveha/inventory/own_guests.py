@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Self
+from collections.abc import Mapping
+from typing import Annotated, Final, Self
 
 from pydantic import Field, model_validator
 
@@ -10,6 +11,11 @@ from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.values import Address, AddressInNetwork, GuestIdText, Interface
 
 _Number = Annotated[int, Field(ge=100, le=999_999_999)]
+VLANS: Final = range(1, 4095)
+MOST_VLANS: Final = 128
+"""Of one bridge. The network trial needs a minute for each 16."""
+_Vlan = Annotated[int, Field(ge=VLANS[0], le=VLANS[-1])]
+_Vlans = Annotated[tuple[_Vlan, ...], Field(max_length=MOST_VLANS)]
 
 
 class OwnGuests(Block):
@@ -23,12 +29,14 @@ class OwnGuests(Block):
     """Gives each guest a NIC on this bridge, and a network probe."""
     addresses: tuple[AddressInNetwork, ...] = ()
     """Unused addresses there, one for each guest, like `192.0.2.50/24`. A VM template needs cloud-init for them."""
-    vlan: Annotated[int, Field(ge=1, le=4094)] | None = None
+    vlan: _Vlan | None = None
     """The NICs' VLAN tag."""
     gateway: Address | None = None
     """The guests' router, if the test machine is in another network."""
     avoid_bridges: tuple[Interface, ...] = ()
     """Bridges and VNets that no test guest may join, as when a provider forbids new MAC addresses there."""
+    try_vlans: Mapping[Interface, _Vlans] = Field(default_factory=dict)
+    """Each bridge's VLANs that must connect all nodes, even if no guest uses them yet, like `{vmbr0: [20, 30]}`."""
 
     @model_validator(mode="after")
     def _keeps_to_its_word(self) -> Self:

@@ -42,6 +42,8 @@ class Draft:
     """The nodes on which no BMC was found."""
     addresses: dict[str, str] = field(default_factory=dict)
     """The address that was chosen for each node, before any port forward."""
+    bridges_for_vlans: list[str] = field(default_factory=list)
+    """On a cluster without HA guests: the bridges on which its guests may get VLAN tags."""
     warnings: list[str] = field(default_factory=list)
     """Sentences for the terminal."""
 

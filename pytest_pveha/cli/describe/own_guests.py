@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.guest_blocks import SILVER
 from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.cli.describe.storage_blocks import free_range, restores_onto, served
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.network.ring_cards import wiring
 from pytest_pveha.handles.storage.storages import PBS, Defined
 
 _FIRST, _FEWEST = 9100, 40
@@ -33,6 +37,17 @@ def propose(source: Source, draft: Draft) -> None:
         count = max(_FEWEST, len(draft.get("nodes")) * len(for_vm_disks))
         draft.put("test_guests", "ids", value=free_range(source, first, count, restore_vmids), guess="free numbers")
         draft.put("production", value="spare")
+        if has_no_ha_guests:
+            draft.bridges_for_vlans = _bridges_for_vlans(source)
+
+
+def _bridges_for_vlans(source: Source) -> list[str]:
+    """Return a node's bridges that have an uplink of their own. The network trial finds VNets by itself."""
+    with suppress(SiteError):
+        wired = source.any_node(lambda node: wiring(node, source.deadline()))
+        bridges = [name for name in sorted(wired.guest_bridges()) if not wired.is_on_a_vlan(name)]
+        return [name for name in bridges if wired.cards(name)] or bridges  # Open vSwitch doesn't show its NICs
+    return ["vmbr0"]
 
 
 def _propose_proofs(source: Source, draft: Draft, shared: list[Defined], for_restores: Defined) -> None:

@@ -1,13 +1,15 @@
-"""Ask the user for what can't be read from the site: the RTO, rooms, power feeds, switches, and who is responsible."""
+"""Ask the user for what can't be read from the site: the RTO, future VLANs, the layout, and who is responsible."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 from pytest_pveha.cli.describe.draft import Draft, Where
 from pytest_pveha.inventory import parse_duration
+from pytest_pveha.inventory.own_guests import MOST_VLANS, VLANS
 
 LAYOUT = "Describe rooms, power feeds, UPSes and switches now? Only the tests and checks about them need that."
 
@@ -52,13 +54,14 @@ def layout_questions(draft: Draft) -> Iterator[InventoryQuestion]:
 
 
 def fill_in(draft: Draft, person: Person | None, user: str) -> None:
-    """Ask for RTOs, layout and names, and put the answers into the draft. Mark what stays open, as without a person.
+    """Ask for RTOs, VLANs, layout and names, and put the answers into the draft. Mark what stays open.
 
     Args:
         user: who probably runs the tests.
     """
     if person is not None:
         _ask_rto(draft, person)
+    _fill_in_vlans(draft, person)
     if person is None:
         draft.note("nodes", line="to test them, give each node its `room` and `feed`, and each network its `switch`")
     elif person.confirm(LAYOUT):
@@ -110,6 +113,37 @@ def _ask_rto(draft: Draft, person: Person) -> None:
                     draft.guesses.pop(("objectives", "tiers", tier), None)
                 break
             person.say("Type a time with its unit, such as 5 min or 300 s.")
+
+
+def _fill_in_vlans(draft: Draft, person: Person | None) -> None:
+    """Ask which VLANs the first guests will use, so that the network trial tries them. Mark them if nobody tells."""
+    for bridge in draft.bridges_for_vlans:
+        if person is not None and (vlans := _ask_vlans(bridge, person)):
+            draft.put("test_guests", "try_vlans", bridge, value=vlans)
+    if draft.bridges_for_vlans and not draft.get("test_guests", "try_vlans"):
+        draft.lack("test_guests", line=f"try_vlans: {{{draft.bridges_for_vlans[0]}: [VLAN, VLAN]}}")
+
+
+def _ask_vlans(bridge: str, person: Person) -> list[int]:
+    while answer := person.ask(f"VLANs that guests will use on {bridge}, such as 20, 30-32 (empty: none)"):
+        if vlans := _as_vlans(answer):
+            return vlans
+        person.say(f"Type up to {MOST_VLANS} VLANs from {VLANS[0]} to {VLANS[-1]}, with commas between them.")
+    return []
+
+
+def _as_vlans(text: str) -> list[int]:
+    """Return the VLANs of a list with ranges; none if a part isn't understood, or if they are too many."""
+    vlans: set[int] = set()
+    for part in re.split(r"[,;\s]+", text.strip(",; ")):
+        match = re.fullmatch(r"([0-9]{1,4})(?:-([0-9]{1,4}))?", part)
+        if match is None:
+            return []
+        first, last = int(match[1]), int(match[2] or match[1])
+        if first not in VLANS or last not in VLANS or first > last:
+            return []
+        vlans.update(range(first, last + 1))
+    return sorted(vlans) if len(vlans) <= MOST_VLANS else []
 
 
 def _is_duration(text: str) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
@@ -20,6 +21,9 @@ _ON_A_LINK = frozenset({"vlan", "macvlan", "ipvlan", "macsec"})
 _SDN_UPLINK = "ln_"
 """How the port begins that joins a VNet to its VLAN, unless the zone's bridge is VLAN aware. It is one end of a veth
 pair, or a port of Open vSwitch (pve-network, Zones/VlanPlugin.pm and QinQPlugin.pm)."""
+_SDN_PEER, _QINQ_ZONE = "pr_", "z_"
+"""How the other end begins, and the bridge of a QinQ zone. There an untagged VNet has that other end as its port."""
+_USUAL_BRIDGE = re.compile(r"vmbr\d+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +96,25 @@ class RingWiring:
         """Return whether the bridge sits on a VLAN interface, as it does in an SDN VLAN zone."""
         return any(self.kind(link) == "vlan" or link.startswith(_SDN_UPLINK) for link in self._all_below(bridge))
 
+    def guest_bridges(self) -> set[str]:
+        """Return the bridges and VNets that the node offers to guests, without those that Proxmox VE puts below them.
+
+        Unless its name is ``vmbrN``, a bridge needs a NIC or a VNet's port, so that Docker's doesn't count.
+        """
+        offered = {name for name in self.links if _USUAL_BRIDGE.fullmatch(name)}
+        for name in self.links:
+            parent, _, tag = name.rpartition("v")
+            is_for_a_tag = tag.isdecimal() and self.kind(parent) == "bridge"
+            if self.kind(name) != "bridge" or is_for_a_tag or name.startswith(_QINQ_ZONE):
+                continue
+            if self.cards(name) or self.is_on_a_vlan(name) or f"vxlan_{name}" in self._below(name):
+                offered.add(name)
+        return offered
+
+    def is_below(self, name: str, bridge: str) -> bool:
+        """Return whether the bridge, such as a VNet, goes over that link or one of its ports."""
+        return name != bridge and not {name, *self._below(name)}.isdisjoint(self._all_below(bridge))
+
     def addresses_on(self, name: str) -> frozenset[str]:
         """Return the node's own addresses on that link, without those that every link gets by itself."""
         own = (str(row["local"]) for row in self.links.get(name, {}).get("addr_info", ()))
@@ -126,9 +149,11 @@ class RingWiring:
         row, kind = self.links.get(name, {}), self.kind(name)
         if kind in _ON_A_LINK or (kind == "ipoib" and row.get("link")):
             return [str(row.get("link") or "")]
-        if kind == "veth" and name.startswith(_SDN_UPLINK):
-            joined = self.links.get(str(row.get("link")), {}).get("master")
-            return [str(joined)] if joined and joined != row.get("master") else []
+        if kind == "veth" and name.startswith((_SDN_UPLINK, _SDN_PEER)):
+            own, joined = row.get("master"), self.links.get(str(row.get("link")), {}).get("master")
+            zone = _QINQ_ZONE + name.partition("_")[2]
+            leads_down = own != zone if name.startswith(_SDN_UPLINK) else joined == zone
+            return [str(joined)] if leads_down and joined and joined != own else []
         if kind in _WITH_PORTS:
             return [port for port, port_row in self.links.items() if port_row.get("master") == name]
         return []

@@ -1,4 +1,4 @@
-"""Which networks production uses, and on which nodes a test guest may join each. Only reads."""
+"""Which networks production uses or will use, and on which nodes a test guest may join each. Only reads."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.placement import after_one_failure
 from pytest_pveha.passes import one_pass
 from pytest_pveha.staging.trials.survey import TrialSurvey
+from pytest_pveha.staging.trials.unused_networks import unused_networks
 
 _MOST_GATEWAYS: Final = 4
 _CONFIGURED_GATEWAY: Final = re.compile(r"\bgw=(\d+\.\d+\.\d+\.\d+)")
@@ -32,17 +33,17 @@ class Port(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class GuestNetwork:
-    """A bridge or VLAN that running guests use or that has passed before, and that leads out of its guests' nodes."""
+    """A bridge or VLAN that leads out of a node, and that guests use or will use."""
 
     link: NicLink
     mtu: int
-    """The largest that one of them has."""
+    """The largest that one of its guests has, or else its bridge."""
     guests: Mapping[str, str]
-    """Each of them → its node."""
+    """Each guest → its node; empty if none uses it yet."""
     ports: Mapping[str, Port]
     """By node."""
     places: Collection[frozenset[str]] = ()
-    """For each of its HA guests: its node, and those on which HA may recover it."""
+    """For each of its HA guests: its node, and those on which HA may recover it. All nodes if it must connect them."""
     unplugged: Collection[str] = ()
     """The nodes that lack the bridge, or a link behind it."""
     left_out: Mapping[str, str] = field(default_factory=dict)
@@ -71,7 +72,7 @@ def networks_of(survey: TrialSurvey) -> list[GuestNetwork]:
     with one_pass(survey.site.clock):
         reading = _Reading(survey)
     links = {link for devices in reading.hardware.values() for link in devices.links}
-    return [network for link in sorted(links) if (network := reading.network(link))]
+    return [network for link in sorted({*links, *reading.unused}) if (network := reading.network(link))]
 
 
 def untried(survey: TrialSurvey, networks: Collection[GuestNetwork]) -> Iterator[Trial]:
@@ -112,6 +113,7 @@ class _Reading:
         site, state = survey.site, survey.facts.state
         self._survey = survey
         self.hardware = {sid: hardware(config) for sid, config in survey.production.items()}
+        self.unused = unused_networks(survey)
         self._homes = {sid: node for sid, node in state.running.items() if sid in self.hardware}
         """Guest → its node. Some guests that are down count too, because they will need their networks again."""
         down = state.guests.keys() - self._homes.keys()
@@ -137,8 +139,14 @@ class _Reading:
                 # a NIC without an MTU of its own has the bridge's, and none has more
                 nic_mtu = self.hardware[sid].links[link] or bridge_mtus[node]
                 mtu = max(mtu, min(nic_mtu, bridge_mtus[node]))
-        if not guests:
+        if not guests and link not in self.unused:
             return None
+        if not bridge_mtus:
+            return self._without_uplink(link)
+        mtu = mtu or max(bridge_mtus.values())
+        places = {self._possible_nodes[sid] for sid in guests if sid in self._possible_nodes}
+        if self.unused.get(link):
+            places.add(frozenset(self._wiring))
         ports, left_out, unplugged = {}, {}, []
         for node in self._allowed:
             if node not in bridge_mtus:
@@ -153,13 +161,20 @@ class _Reading:
             mtu,
             guests,
             ports,
-            places={self._possible_nodes[sid] for sid in guests if sid in self._possible_nodes},
+            places=places,
             unplugged=unplugged,
             left_out=left_out,
             mtu_is_set=any((link.bridge, mtu) in self.hardware[sid].mtus for sid in guests),
             meant_to_span=meant_to_span,
             gateways=_likely_gateways(self._survey, link, guests) if meant_to_span else (),
         )
+
+    def _without_uplink(self, link: NicLink) -> GuestNetwork | None:
+        """Return an unused network as left out, unless it is a bridge that is meant to stay within its node."""
+        if not link.vlan and not any(wiring.cards(link.bridge) for wiring in self._wiring.values()):
+            return None
+        why = f"no node has a bridge {link.bridge} with a link to the outside"
+        return GuestNetwork(link, 0, {}, {}, left_out=dict.fromkeys(self._allowed, why))
 
     def _is_meant_to_span(self, link: NicLink, guests: Mapping[str, str]) -> bool:
         is_vlan = bool(link.vlan) or any(self._wiring[node].is_on_a_vlan(link.bridge) for node in guests.values())
