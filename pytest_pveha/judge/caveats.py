@@ -26,7 +26,6 @@ class Caveat(StrEnum):
     NO_CONTENT = "no-content"
     NO_FAILBACK = "no-failback"
     NO_RECOVERY = "no-recovery"
-    NO_HA = "no-ha"
     MAYBE_LATE = "maybe-late"
     NO_REBUILD = "no-rebuild"
     NO_WRITES = "no-writes"
@@ -44,7 +43,6 @@ _SENTENCES: Final = {
     Caveat.NO_CONTENT: "No check of the restored content is on record.",
     Caveat.NO_FAILBACK: "No guest moved back.",
     Caveat.NO_RECOVERY: "No guest's recovery was measured.",
-    Caveat.NO_HA: "No production guest is under HA.",
     Caveat.MAYBE_LATE: "Production guests may miss their RTO.",
     Caveat.NO_REBUILD: "No rebuild was seen to start.",
     Caveat.NO_WRITES: "No guest's writes to Ceph were measured.",
@@ -91,9 +89,9 @@ def caveats_of(test: JudgedTest) -> tuple[Caveat, ...]:
     """Return what an accepted test didn't prove. Any other test has no caveats."""
     if not test.is_accepted:
         return ()
-    # the forecast of the guests' recovery has passed with a warning
+    # the forecast of the guests' recovery has passed with a warning; a lack of HA guests takes nothing from a test
     if test.id == COME_BACK and test.findings:
-        return (Caveat.NO_HA if test.findings[0].code == NOTHING_UNDER_HA.name else Caveat.MAYBE_LATE,)
+        return () if test.findings[0].code == NOTHING_UNDER_HA.name else (Caveat.MAYBE_LATE,)
     if test.claims_of("restore_time") and not test.content_checked:
         return (Caveat.NO_CONTENT,)
     moves = test.claims_of("stopped_by_policy", "not_moved")  # these count guests that didn't migrate

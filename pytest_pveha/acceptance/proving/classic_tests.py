@@ -115,7 +115,6 @@ _REMEDIES: Final = {
     "guest agent that allows `guest-exec` for that.",
     Caveat.NO_FAILBACK: "Add `test_guests` to the inventory, or give a guest an HA rule that prefers its node.",
     Caveat.NO_REBUILD: gaps.ADD_OSDS,
-    Caveat.NO_HA: "Put a guest under HA: `ha-manager add vm:VMID`.",
 }
 
 
