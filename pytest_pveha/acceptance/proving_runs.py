@@ -205,11 +205,19 @@ class _Runs:
             return self._timing(guest) if boot_expires_first else QUICK_RUN
         if gap.lacks is Lack.BOOT:
             return self._timing(guest) or ProvingRun(restore=guest.sid)
+        if gap.code is gaps.TRIAL_DUE:
+            return self._with_trials
         if gap.code is gaps.FORECAST_STALE and (renewal := self._renewal_of_boot(guest)):
             return renewal
         if gap.code is gaps.NEEDS_UNSEEN and guest.awaits_its_node(self.status.testable_nodes):
             return ProvingRun(node=guest.present.node)
         return QUICK_RUN if gap.lacks else self._of_finding(guest, gap)
+
+    @cached_property
+    def _with_trials(self) -> ProvingRun:
+        """The smallest run that makes the trials. One restore brings them along for all guests."""
+        backup = self.site.inventory.model.backup
+        return self._one_restore() if backup and backup.restore else QUICK_RUN
 
     def _renewal_of_boot(self, guest: Guest) -> ProvingRun | None:
         """Return the run that times a boot again which expires soon. The loss of any one node would not."""

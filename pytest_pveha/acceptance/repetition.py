@@ -448,7 +448,7 @@ class _Job:
                 if len(drills) < TRIES:
                     yield _Reason(_text(guest))
             elif proving_run.restore:
-                yield from self._restore(guest)
+                yield from self._restore(guest, proving_run.restore)
                 if self.reached and _needs_a_new_failover(self.site, guest.id):
                     yield _Reason(_text(guest))
             elif self._can_take_down(proving_run.node) and not _was_tried(self.site, guest.id, proving_run.node):
@@ -461,16 +461,16 @@ class _Job:
                 continue
             booted_in = timed_in(self.site, guest.id)
             if booted_in is not None and self.site.stale_runs[booted_in]:
-                yield from (reason for reason in self._restore(guest) if not reason.is_given_up)
+                yield from (reason for reason in self._restore(guest, guest.id) if not reason.is_given_up)
 
     def _can_take_down(self, node: str) -> bool:
         """Return whether this run can take ``node`` down. If ``node`` is empty, any node will do."""
         return node in self.reached if node else bool(self.reached)
 
-    def _restore(self, guest: AdvisedRequirement) -> Iterator[_Reason]:
-        """Yield the guest's restore as a reason if it is selected, or as given up after ``TRIES`` runs in vain."""
-        test = restore_test(guest.id)
-        if restores_in_vain(self.site, guest.id) >= TRIES:
+    def _restore(self, guest: AdvisedRequirement, sid: str) -> Iterator[_Reason]:
+        """Yield the restore of ``sid`` for the guest if it is selected, or as given up after ``TRIES`` runs in vain."""
+        test = restore_test(sid)
+        if restores_in_vain(self.site, sid) >= TRIES:
             if without_target(test) in self._attempts:
                 text = f"The last {TRIES} restores of {guest.name} didn't prove it."
                 yield _Reason(text, is_given_up=True, restore=test)

@@ -13,6 +13,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.changes import SiteState, Versions
 from pytest_pveha.acceptance.stored import FoundSite, Json, ListedTest, Setting, same_id, settings_of
+from pytest_pveha.judge import trials
 from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
@@ -167,6 +168,11 @@ class SourceRun:
     def not_asked(self) -> list[ListedTest]:
         """The tests whose absence makes no run partial."""
         return list(map(ListedTest.of, self.opened.not_asked))
+
+    @cached_property
+    def ungranted_trials(self) -> frozenset[str]:
+        """The words that its consent lacked for a trial."""
+        return frozenset(why.fields["kind"] for _, why in trials.ungranted(self.opened))
 
     @cached_property
     def not_applicable(self) -> list[ListedTest]:

@@ -269,6 +269,8 @@ NO_FAILOVER: Final = _lacking(Lack.NODE_TEST, "no-failover", "No run that counts
 NEEDS_UNSEEN: Final = _lacking(
     Lack.NODE_TEST, "needs-unseen", "No run saw its {needs:listed} work on {nodes:and}, where HA would start it."
 )
+TRIAL_DUE: Final = GapCode("trial-due", _MISSING, "No trial has tried its {needs:listed} on {nodes:and} yet.")
+"""Any run with test guests closes this gap, also one that takes no node down."""
 
 # --- of a guest: no run can add the missing part
 

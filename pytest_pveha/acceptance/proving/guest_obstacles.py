@@ -5,7 +5,7 @@ Nothing in this file makes a guest proven or failed.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final
@@ -18,14 +18,17 @@ from pytest_pveha.acceptance.proving.guests import Guest
 from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.proving.restores import NO_BACKUP, obstacle_of_restore, restore_test, why_copy_is_mute
 from pytest_pveha.acceptance.sealed_runs import SourceRun
+from pytest_pveha.inventory import grants
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.production import GUEST_TRIALS, NETWORK_TRIALS, never_crashes
 from pytest_pveha.terms.verdicts import Outcome
 
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
 _OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."
+_TRIALS: Final = {"network": NETWORK_TRIALS, "hardware": GUEST_TRIALS}
+"""What a guest needs on another node → the consent's word for the trial that shows it."""
 
 
 def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requirement:
@@ -33,24 +36,40 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
     if requirement.gap is None or guest.has_left_ha:
         return requirement
     gap, timing = requirement.gap, BootTiming(guest, nodes.testable)
-    if gap.code in (gaps.NEW_NEEDS, gaps.NEW_HARDWARE, gaps.LONGER_WAIT) and timing.is_by_restore:
+    left_out = _trials_left_out(guest, gap)
+    ungranted = [word for word in left_out if not grants(guest.site.inventory, fault=word)]
+    if NETWORK_TRIALS in ungranted and not timing.is_probed:  # without a probe, no failover shows its network
+        gap = _without_further_node(guest, gap, ungranted)
+    elif left_out and not ungranted:
+        gap = gaps.TRIAL_DUE(**gap.fields)
+    elif gap.code in (gaps.NEW_NEEDS, gaps.NEW_HARDWARE, gaps.LONGER_WAIT) and timing.is_by_restore:
         gap = replace(gap, lacks=Lack.BOOT)  # its copy tries what has changed, and no node goes down
     elif gap.code is gaps.NEEDS_UNSEEN and "hardware" in gap.fields["needs"] and timing.needs_copy_after_update:
         gap = replace(gap, lacks=Lack.BOOT)  # no trial covers its hardware, so its copy has shown that before
     elif gap.lacks is Lack.BOOT or (gap.lacks is Lack.FORECAST and not timing.has_boot_time):
         gap = timing.of_untimed(gap)
     elif gap.lacks is Lack.NODE_TEST and not (nodes.has_one_left_to_test or guest.awaits_its_node(nodes.testable)):
-        gap = _without_further_node(guest, gap)
+        gap = _without_further_node(guest, gap, ungranted)
     if gap.code.state is State.MISSING and guest.failover_measured_in is None and nodes.are_all_ruled_out:
         gap = gaps.NO_TESTABLE_NODE()
     return requirement.lacking(gap)
 
 
-def _without_further_node(guest: Guest, gap: ProofGap) -> ProofGap:
-    """Return the gap as unprovable, because each node is proven or ruled out."""
+def _trials_left_out(guest: Guest, gap: ProofGap) -> list[str]:
+    """Return the consent's words for the trials that the guest lacks, and that its last run wasn't allowed to make."""
+    if gap.code is not gaps.NEEDS_UNSEEN or guest.answer is None or guest.site.inventory.model.test_guests is None:
+        return []
+    needed = [word for need, word in _TRIALS.items() if need in gap.fields["needs"]]
+    return [word for word in needed if word in guest.answer.run.ungranted_trials]
+
+
+def _without_further_node(guest: Guest, gap: ProofGap, ungranted: Sequence[str]) -> ProofGap:
+    """Return the gap as unprovable, because no further loss of a node would close it."""
     remedy = ""
     if gap.code is gaps.NEEDS_UNSEEN:
         remedy = "That takes a trial with test guests. `pveha plan --preset acceptance` says what stands in its way."
+        if ungranted:
+            remedy = f"That takes a trial with test guests. Add {listed(ungranted)} to `consent.faults`."
         if protected := guest.site.inventory.never_touch.intersection(gap.fields["nodes"]):
             remedy = f"Remove {listed(sorted(protected))} from `consent.never_touch`."
     return gaps.NO_NODE_LEFT(gap.why, remedy, gap=gap.code.name, **gap.fields)
@@ -188,8 +207,8 @@ class BootTiming:
         inventory = self.guest.site.inventory
         if self.guest.sid in inventory.asked_for.restart:
             return True
-        return (self._is_probed or self._may_restart) and run.entry.inventory != inventory.sha256
+        return (self.is_probed or self._may_restart) and run.entry.inventory != inventory.sha256
 
     @property
-    def _is_probed(self) -> bool:
+    def is_probed(self) -> bool:
         return any(entry.id == self.guest.sid and entry.probes for entry in self.guest.site.inventory.listed)

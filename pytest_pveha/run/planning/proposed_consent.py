@@ -22,6 +22,7 @@ from pytest_pveha.inventory.values import is_selector
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.stop_requests import WINDOW_END
+from pytest_pveha.staging.trials.catalogue import kinds_of_trial
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import RETIRED
@@ -244,6 +245,8 @@ def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest, al
     families = families_asked(plan, hands_over=request.hands_over or request.standing is not None)
     if inventory.model.test_guests:
         families.add(TEST_GUESTS)
+        if request.standing:  # later guests may need a trial that today's don't
+            families.update(kind.consent for kind in kinds_of_trial())
     if _restores_without_room(plan):
         families.add(GuestRestored.family)
     families.update(trial.consent for trial in plan.trials)

@@ -15,11 +15,16 @@ from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial
 
 
-def plan_trials(inventory: InventoryFile, site: Site, earlier: Sequence[Trial] = ()) -> tuple[PlannedTrial, ...]:
-    """Return the site's trials in their order, whether they are granted or not. Raises SiteError."""
+def kinds_of_trial() -> list[type[PlannedTrial]]:
+    """Return every kind of trial, whether the site needs it or not."""
     for file in iter_modules(trials.__path__):
         import_module(f"{trials.__name__}.{file.name}")
+    return PlannedTrial.__subclasses__()
+
+
+def plan_trials(inventory: InventoryFile, site: Site, earlier: Sequence[Trial] = ()) -> tuple[PlannedTrial, ...]:
+    """Return the site's trials in their order, whether they are granted or not. Raises SiteError."""
     survey = TrialSurvey(site, inventory.never_touch, earlier, updating=inventory.updating)
     with one_pass(site.clock):
-        planned = [kind.plan(survey) for kind in PlannedTrial.__subclasses__()]
+        planned = [kind.plan(survey) for kind in kinds_of_trial()]
     return tuple(sorted(filter(None, planned), key=lambda trial: trial.rank))
