@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from math import ceil
 
 from pytest_pveha.acceptance.completeness import criteria
@@ -11,6 +12,7 @@ from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.causes import GuestNames
+from pytest_pveha.results.report.hand_over import HandOver
 from pytest_pveha.results.report.values import read_test
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.verdicts import Outcome
@@ -37,6 +39,7 @@ def owners_answer(status: Status) -> Answer | None:
             failed_tests=[read_test(result.test.to_json()) for result in site.fresh if result.outcome.is_failure],
             names=GuestNames(names, test_guests),
             on_test_guests=any(result.on_test_guests for result in site.fresh),
+            hand_over=_hand_over(site),
         )
     )
 
@@ -48,6 +51,12 @@ def signed_times(status: Status) -> dict[str, int]:
         if guest.state is State.PROVEN and guest.id in status.evidence.answers:
             seconds[guest.label] = ceil(status.evidence.answers[guest.id].forecast.latest)
     return seconds
+
+
+def _hand_over(site: Evidence) -> HandOver:
+    """Return what the runs that still count have found, with today's RTO."""
+    found = HandOver.of(run.verdict.come_back for run in site.fresh_runs)
+    return replace(found, rto=min(site.inventory.model.objectives.failover_rtos.values()))
 
 
 def _slowest_failovers(site: Evidence) -> dict[str, Timed]:

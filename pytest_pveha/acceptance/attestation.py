@@ -74,6 +74,8 @@ def _what_is_proven(status: Status) -> Iterator[str]:
         yield from _seen_less(status, proven_guests)
     elif guests:
         yield "No HA guest is proven to return within the RTO."
+    else:
+        yield "No guest is under HA, so no guest's return is proven."
     # of a proven guest, ``why`` names the limits of its proof
     if limited := [guest.label for guest in proven_guests if guest.why]:
         yield f"For {listed(limited, 8)}, the time counts only to the first sign of life, such as a ping."

@@ -41,6 +41,8 @@ def rows(record: Record) -> Iterator[list[str]]:
         yield ["Backups or restores that fail only on some nodes.\nThe backup trial took one node.", "the other nodes"]
     if how := _how_boots_were_timed(record):
         yield [f"Many guests that boot at once, and may slow each other down.\n{how}", "the cluster"]
+    if not record.completeness.of(Kind.GUEST) and not record.standby:
+        yield ["A VLAN that is no VNet, and that neither a guest nor test_guests.try_vlans names.", "later guests"]
     yield ["The loss of the whole site's power, and the start of all nodes and guests after it.", "the cluster"]
 
 

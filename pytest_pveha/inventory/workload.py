@@ -260,6 +260,11 @@ class Objectives(Block):
     settle: PositiveDuration = 1200.0
     """Longest time after healing until the site is as it was before the test. Progress starts it anew."""
 
+    @property
+    def failover_rtos(self) -> dict[str, float]:
+        """Each tier's RTO for the loss of a node."""
+        return {name: self.tier(name, "power_loss_of_one_node").rto for name in self.tiers}
+
     def tier(self, name: str, scenario: str | None = None) -> Tier:
         """Return the objectives of that tier in that scenario.
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from pytest_pveha.judge import recovery_times
+from pytest_pveha.judge import recovery_times, trials
 from pytest_pveha.judge.measures.durations import recovery_time
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.records import RunFacts
@@ -69,6 +69,8 @@ class ComingBack:
         """Combine the times that this run and earlier ones measured into an answer for each production guest."""
         self._tests = tuple(tests)
         self._answers: list[GuestRecovery] = []
+        self._outlook = facts.outlook
+        self._networks = trials.worst_of_networks(facts.trials)
         if facts.outlook is None:
             return
         self._measured_now = recovery_times.measured(facts)
@@ -105,7 +107,9 @@ class ComingBack:
                 yield from answer.findings()
 
     def answers(self) -> ComeBack | None:
-        """Return the object ``come_back`` of verdict.json; None without production guests."""
-        if not self._answers:
-            return None
-        return ComeBack(self._times.failovers, [answer.row() for answer in self._answers])
+        """Return the object ``come_back`` of verdict.json; None if the run knows nothing of guests."""
+        rows = [answer.row() for answer in self._answers]
+        if (outlook := self._outlook) and outlook.guest_memory is not None:
+            networks = self._networks or None
+            return ComeBack(self._times.failovers, rows, outlook.guest_memory, outlook.shortest_rto, networks)
+        return ComeBack(self._times.failovers, rows) if rows else None

@@ -63,3 +63,8 @@ class GuestComeBack(Shape):
 class ComeBack(Shape):
     failovers: AnyObject[Mapping[str, Timed]] = field(default_factory=dict)
     guests: Sequence[GuestComeBack] = ()
+    guest_memory: Omitted[Amount] = 0
+    """The bytes that HA guests may use, so that any node can fail."""
+    shortest_rto: Omitted[float | None] = None
+    networks: Omitted[AnyObject[Mapping[str, str]] | None] = None
+    """Each network → the worst outcome of its trial. These three are set only if no guest is under HA."""

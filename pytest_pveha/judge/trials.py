@@ -60,6 +60,16 @@ def shown(results: Iterable[Trial]) -> str:
     return some([f"{subject} on {', '.join(sorted(names))}" for subject, names in nodes.items()])
 
 
+def worst_of_networks(results: Iterable[Trial]) -> dict[str, str]:
+    """Return each network with its worst outcome on any node."""
+    outcomes: dict[str, list[str]] = {}
+    for result in results:
+        if result.what == "network":
+            outcomes.setdefault(result.subject, []).append(result.outcome)
+    worst_first = (Trial.FAILED, Trial.UNKNOWN, Trial.PASSED)
+    return {network: min(seen, key=worst_first.index) for network, seen in outcomes.items()}
+
+
 def _finding(result: Trial) -> Finding:
     if result.outcome == Trial.FAILED and result.what in _FAILED:
         code = _FAILED[result.what]

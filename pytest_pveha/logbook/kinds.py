@@ -1316,6 +1316,10 @@ class OutlookLine(LineData):
     disks: Sequence[tuple[str, str]] = ()
     """HA guests and test guests, each with a storage that has a disk of it."""
     earlier: RecoveryTimes = field(default_factory=RecoveryTimes)
+    guest_memory: Omitted[int | None] = None
+    """Only if no guest is under HA: the bytes that HA guests may use, so that any node can fail; 0 if unknown."""
+    shortest_rto: Omitted[float | None] = None
+    """Only then: that of the inventory's tiers."""
 
 
 @model

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import UTC
 
 from pytest_pveha import __version__
@@ -145,5 +146,7 @@ def write_outlook(
     storage_of_test_guest = {guest.sid: guest.storage for guest in plan.staging.guests}
     with observer.tolerating("the run has no outlook", SiteError), one_pass(site.clock):
         forecast = outlook(ClusterState(site), rto_of_guest, storage_of_test_guest, history.times)
+        if forecast.guest_memory is not None:  # no guest is under HA
+            forecast = replace(forecast, shortest_rto=min(inventory.model.objectives.failover_rtos.values()))
         forecast.write_to(journal.write)
         observer.recovery_nodes = {sid: guest.nodes for sid, guest in forecast.guests.items()}

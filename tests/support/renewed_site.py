@@ -7,6 +7,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Any
 
+from pytest_pveha.sim.spec import GuestSpec
 from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.world import World
@@ -46,12 +47,24 @@ def update_with_regression(world: World, name: str, nodes: Collection[str]) -> N
 
 
 def add_ha_guest(world: World, like: int, vmid: int, node: str) -> None:
-    spec = replace(world.guests[like].spec, vmid=vmid, name="new", node=node)
-    guest = Guest(vmid, spec.name, spec.kind, spec, node, disk_node=node)
+    _put_under_ha(world, replace(world.guests[like].spec, vmid=vmid, name="new", node=node))
+    wait(world, 120)
+
+
+def move_in(world: World, count: int) -> None:
+    """Spread that many new HA VMs over the nodes, every other one in VLAN 40, and back them up."""
+    nodes = sorted(world.nodes)
+    for vmid in range(101, 101 + count):
+        _put_under_ha(world, GuestSpec(vmid, f"new{vmid}", nodes[vmid % len(nodes)], vlan=0 if vmid % 2 else 40))
+    wait(world, 180)
+    world.pbs.begin()
+
+
+def _put_under_ha(world: World, spec: GuestSpec) -> None:
+    guest = Guest(spec.vmid, spec.name, spec.kind, spec, spec.node, disk_node=spec.node)
     world.spec = replace(world.spec, guests=(*world.spec.guests, spec))
     identities.reserve(world, guest)
     world.pmxcfs.store.resources[guest.sid] = {"sid": guest.sid, "state": "started", "type": spec.kind}
-    wait(world, 120)
 
 
 def real_outage(world: World, node: str, without_quorum: float = 0) -> None:

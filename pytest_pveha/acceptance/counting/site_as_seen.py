@@ -112,7 +112,7 @@ class SiteAsSeen:
     def rtos(self) -> dict[str, float]:
         """Each HA guest's RTO for the loss of its node."""
         model = self.inventory.model
-        rtos = {tier: model.objectives.tier(tier, "power_loss_of_one_node").rto for tier in model.objectives.tiers}
+        rtos = model.objectives.failover_rtos
         return {guest.id: rtos[guest.tier] for guest in model.ha_guests}
 
     def is_another_guest(self, sid: str, run: SourceRun) -> bool:

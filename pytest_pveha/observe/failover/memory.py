@@ -185,6 +185,14 @@ def free_memory(memory: Mapping[str, tuple[int, int]]) -> dict[str, int]:
     return {node: max(0, round(total * MEMORY_SHARE) - used) for node, (total, used) in memory.items()}
 
 
+def room_despite_a_loss(memory: Mapping[str, tuple[int, int]]) -> int:
+    """Return the bytes that new guests may use in all, so that they still fit if any node fails.
+
+    HA spreads guests by their number unless told otherwise, so the node with the least room sets the limit for each.
+    """
+    return min(free_memory(memory).values(), default=0) * (len(memory) - 1)
+
+
 def unplaced(
     sizes: Mapping[str, int], room: Mapping[str, int], allowed: Mapping[str, Collection[str]] | None = None
 ) -> list[Unplaced]:

@@ -14,6 +14,7 @@ from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
+from pytest_pveha.results.report.hand_over import HandOver
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
@@ -74,6 +75,7 @@ class KnownSite:
     failed_tests: Sequence[JudgedTest]
     names: GuestNames
     on_test_guests: bool
+    hand_over: HandOver = HandOver()  # noqa: RUF009 (it is frozen)
 
     def of(self, kind: Kind) -> list[AcceptanceCriterion]:
         return [need for need in self.needs if need.kind is kind]
@@ -101,12 +103,13 @@ def answer(site: KnownSite) -> Answer | None:
     if late := _late_guests(site.failed_tests):
         return _after_late_recovery(late, site.names)
     has_ha_guests = site.of(Kind.GUEST) and site.of(Kind.NODE)  # a standby needs guests, and loses no node
-    if not site.forecasts and not has_ha_guests:
+    has_failed = site.failed_tests or any(need.state is State.FAILED for need in site.needs)
+    if not site.forecasts and not has_ha_guests and (has_failed or not _has_proven_failover(site)):
         return None
-    if site.failed_tests or any(need.state is State.FAILED for need in site.needs):
+    if has_failed:
         return _failure(site)
     if not site.of(Kind.GUEST):
-        return Answer("If a node fails, its guests stay down, because none is under HA.")
+        return _without_ha_guests(site)
     proven = _proven_guests(site)
     unproven = _slowest_unproven(site, proven)
     if not proven:
@@ -124,6 +127,26 @@ def answer(site: KnownSite) -> Answer | None:
         slowest_proven=slowest.name,
         slowest_unproven=unproven,
     )
+
+
+def _without_ha_guests(site: KnownSite) -> Answer:
+    """Return what later guests can count on, if the cluster is empty or none of its guests is under HA."""
+    stay_down, found = "If a node fails, its guests stay down, because none is under HA.", site.hand_over
+    if not _has_proven_failover(site):
+        return Answer(stay_down)
+    limits = words.joined(*_untested_nodes(site), *found.limits())
+    if site.forecasts:
+        return Answer(stay_down, words.joined(found.times(site.failovers, "a future HA guest"), found.room), limits)
+    return Answer(f"The cluster was empty. {found.times(site.failovers, 'a guest')}", found.room, limits)
+
+
+def _has_proven_failover(site: KnownSite) -> bool:
+    return bool(site.failovers) and any(node.state is State.PROVEN for node in site.of(Kind.NODE))
+
+
+def _untested_nodes(site: KnownSite) -> Iterator[str]:
+    if untested := [node.name for node in site.of(Kind.NODE) if node.state is not State.PROVEN]:
+        yield f"The loss of {listed(untested, _MOST_NAMED)} isn't proven by a test."
 
 
 # --- the guests are back in time
@@ -230,8 +253,7 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
         yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
     yield _may_take(slower)
     yield from _without_ha(site)
-    if untested := [node.name for node in site.of(Kind.NODE) if node.state is not State.PROVEN]:
-        yield f"The loss of {listed(untested, _MOST_NAMED)} isn't proven by a test."
+    yield from _untested_nodes(site)
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
         yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first sign of life, such as a ping."
     if unseen := _never_seen_starting(site, proven):

@@ -96,7 +96,7 @@ def names(guests: Iterable[GuestRecovery]) -> dict[str, str]:
 
 def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> dict[str, Any] | None:
     """Return the report's section; None if the run has no answers. ``known`` are the guests' names."""
-    if run.verdict.come_back is None:
+    if run.verdict.come_back is None or not run.forecasts:
         return None
     every_name = {**names(run.forecasts), **known}
     failovers = [_filled(_FAILOVERS.get(lost, ""), timed) for lost, timed in run.verdict.come_back.failovers.items()]

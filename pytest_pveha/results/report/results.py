@@ -54,6 +54,7 @@ _LONGEST_WHY: Final = 240
 BY_EARLIER_RUN: Final = "An earlier run has proven it."
 ONLY_A_WARNING: Final = "It didn't meet its objective, which is only a warning here."
 FILES_UNREAD: Final = "Without a guest agent, we saw the copy start, but can't read its files."
+_TINY_RESTORE: Final = "A test guest is tiny, so that isn't the restore time of your guests."
 UNSURE: Final = "We can't tell whether it met its objective, which is only a warning here."
 
 
@@ -229,6 +230,8 @@ def _result(title: str, result_word: str, claim: Claim | None, felt: Claim | Non
         after = f"{guests} responded {claim.figure} after their node was back"
         after += f" (objective: {objective})." if objective else "."
         return ResultRow(title, result_word, _figure(felt), note=words.joined(note, after))
+    if claim.measure == "restore_time" and claim.test_guest:
+        note = words.joined(note, _TINY_RESTORE)
     return ResultRow(title, result_word, _figure(claim), objective, note, claim)
 
 

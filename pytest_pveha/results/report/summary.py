@@ -18,6 +18,7 @@ from pytest_pveha.results.report import badges, come_back, power_cut, results, s
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.before_and_after import BeforeAndAfter, before_and_after
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
+from pytest_pveha.results.report.hand_over import HandOver
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.results import ResultRow
 from pytest_pveha.results.report.stored_run import Environment, StoredRun
@@ -209,6 +210,7 @@ def _answer(run: StoredRun, names: GuestNames) -> Answer | None:
             failed_tests=[test for test in verdict.tests if test.verdict == "rejected"],
             names=names,
             on_test_guests=never_crashes(verdict.production.mode),
+            hand_over=HandOver.of([verdict.come_back]),
         )
     )
 
