@@ -79,13 +79,13 @@ def _play_once(definition: Event, request: pytest.FixtureRequest, fixture_values
     assert state is not None
     run.journal.name_event(state.id)
     if not state.begun:
-        _play(run, definition, state, fixture_values)
+        play(run, definition, state, fixture_values)
     if isinstance(state.error, KeyboardInterrupt):
         raise state.error
     return state.result
 
 
-def _play(run: Run, definition: Event, state: Happening, fixture_values: dict[str, Any]) -> None:
+def play(run: Run, definition: Event, state: Happening, fixture_values: dict[str, Any]) -> None:
     """Call the event's function, heal the site, and keep the result or the error in ``state``."""
     repeated = _was_completed_before(run, definition)
     state.begun = True

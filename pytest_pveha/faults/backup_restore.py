@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -143,6 +143,8 @@ class GuestRestored(Fault):
     """Those of its own closed network, as in ``ClosedNetwork``."""
     has_agent: bool = True
     """Whether the copy can respond inside. Otherwise nothing can read its files."""
+    is_needed: bool = False
+    """Whether it is restored only because another copy needs it. Nothing is proven of it then."""
 
     @property
     def closed(self) -> ClosedNetwork:
@@ -418,6 +420,7 @@ def copy_of(
     live: bool = False,
     beside: Iterable[RestoredCopy] = (),
     connected: bool = False,
+    is_needed: bool = False,
 ) -> Iterator[RestoredCopy]:
     """Start restoring the chosen backup, and yield the copy. Remove the copy at the end of the block.
 
@@ -425,6 +428,7 @@ def copy_of(
         at_most: seconds for which the copy may exist.
         beside: the copies that exist already. Backup jobs must go on excluding them.
         connected: it gets a closed network of its own, if that is possible.
+        is_needed: as in ``GuestRestored``.
     """
     made: list[GuestRestored] = []
     excluded = []
@@ -436,7 +440,7 @@ def copy_of(
     def make(tag: str) -> GuestRestored:
         fault = planned(run.observer, choice, tag, live=live, at_most=lifetime)
         bridges = _own_bridges(run.observer, choice, tag) if connected else ()
-        made.append(replace(fault, also_excluded=tuple(excluded), bridges=bridges))
+        made.append(replace(fault, also_excluded=tuple(excluded), bridges=bridges, is_needed=is_needed))
         return made[-1]
 
     offer = Offer()
@@ -528,6 +532,19 @@ class Choice:
     ejected: tuple[str, ...] = ()
     has_agent: bool = True
 
+    @property
+    def memory(self) -> int:
+        return configured_memory(self.contents.settings)
+
+    @property
+    def unpacked(self) -> int:
+        """The bytes that its disks may take, if the backup is a compressed file; otherwise 0."""
+        return sum(new_volumes(self.contents.settings, self.contents.saved)) if self.backup.is_file else 0
+
+    def size(self, site: Site) -> int:
+        """Return the most bytes that the copy takes, as ``GuestRestored.reach`` has them."""
+        return stated_size(site, self.guest.sid) or max(self.backup.size, self.unpacked)
+
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Describe the copy that this restore creates, with the inventory's settings for checking it."""
         guest_block, settings = self.terms.of(self.guest.sid), self.contents.settings
@@ -560,7 +577,7 @@ def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
     HA would recover the guest. Writes the backup's age to the journal.
 
     Args:
-        planned_node: on a standby site, the node that the runbook names.
+        planned_node: the node of the copy's group; on a standby site, the one that the runbook names.
 
     Raises:
         PreflightRefused: there is no backup or no free VMID, or the site can't be read.
@@ -581,6 +598,7 @@ def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
         if backups.shared():
             node = (
                 restore.node
+                or planned_node
                 or _usable_recovery_node(observer, backup, restore.storage)
                 or _most_free_memory(observer, site.nodes.names)
             )
@@ -663,14 +681,14 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         storage=choice.terms.storage,
         volume=choice.backup.volume,
         size=choice.backup.size,
-        memory=configured_memory(settings),
+        memory=choice.memory,
         tag=tag,
         user=site.copies.user,
         since=int(site.clock.now().utc / SECOND + offset.offset - offset.error) - EARLIER,  # by the node's clock
         settings=tuple(sorted(isolated(settings, tag).items())),
         live=live,
         disks=len(disk_sizes),
-        unpacked=sum(disk_sizes) if choice.backup.is_file else 0,
+        unpacked=choice.unpacked,
         jobs=tuple((job.id, job.excluded) for job in jobs if job.begins < removed_at),
         stated=stated_size(site, choice.guest.sid) or 0,
         boot_settings=tuple(sorted(boot_settings(settings).items())),
@@ -793,9 +811,8 @@ def _usable_recovery_node(observer: Observer, backup: Backup, storage: str) -> s
     sid, backup_storage = backup.sid, backup.volume.partition(":")[0]
     if sid not in state.running or sid not in state.guests:
         return None
-    nodes = observer.recovery_nodes.get(sid) or state.failover(LostParts(frozenset({state.running[sid]})))[sid].nodes
     free = free_memory(once_per_pass((site.cluster, free_memory), site.memory))
-    for node in nodes:
+    for node in recovery_nodes(observer, state, sid):
         if node not in site.nodes.names or free.get(node, 0) < state.guests[sid].memory:
             continue
         with suppress(SiteError):  # the node lacks one of the storages
@@ -803,6 +820,11 @@ def _usable_recovery_node(observer: Observer, backup: Backup, storage: str) -> s
             if _has_space(backups.room(storage, node), backup.size) and backups.room(backup_storage, node).active:
                 return node
     return None
+
+
+def recovery_nodes(observer: Observer, state: ClusterState, sid: str) -> Sequence[str]:
+    """Return the nodes on which HA may start that running guest if its own node fails."""
+    return observer.recovery_nodes.get(sid) or state.failover(LostParts(frozenset({state.running[sid]})))[sid].nodes
 
 
 def _most_free_memory(observer: Observer, nodes: Collection[str]) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TypeVar
 
 import pytest
@@ -19,7 +20,9 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.handles.storage.storage_server import served as served_storage
+from pytest_pveha.hooks.copy_groups import booted_copy
 from pytest_pveha.hooks.selected_tests import suite_tests
+from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
@@ -144,12 +147,26 @@ def protected(guest: Guest, site: Site, request: pytest.FixtureRequest) -> Guest
     whole_run = open_run(request.config)
     restore_settings = site.backups.block.restore if site.backups else None
     unlimited = whole_run.asked.scope == "all" or request.config.getoption(RESTORE_ALL)
-    if restore_settings is not None and restore_settings.budget is not None and not unlimited:
+    event = happening(request)
+    is_restored = event is not None and event.begun  # in the group of an earlier test, which has paid for it
+    if restore_settings is not None and restore_settings.budget is not None and not (unlimited or is_restored):
         budgets = request.config.stash.setdefault(_BUDGETS, {})
         test = without_target(request.node.nodeid)  # all guests of one test share a budget
         budget = budgets.setdefault(test, restores.Budget(whole_run.observer, restore_settings.budget))
         request.addfinalizer(budget.begin())  # noqa: PT021  only sites with a budget need one
     return guest
+
+
+@pytest.fixture
+def copy_of(
+    run: Scenario | Claims, objectives: Objectives, request: pytest.FixtureRequest
+) -> Callable[[Guest], RestoredCopy]:
+    """A function that restores a guest as a copy, boots it, checks it and removes it: ``copy = copy_of(protected)``."""
+    test, whole_run = suite_test(request.node), open_run(request.config)
+    assert test is not None
+    if test.group and test.event:
+        whole_run.journal.name_event(test.event, test.footprint.guest)
+    return partial(booted_copy, whole_run, test, run, objectives)
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ from typing import TypeGuard
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, PvehaError, SiteError, UsageError
+from pytest_pveha.hooks.copy_groups import share_event
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
@@ -133,8 +134,9 @@ class Outcomes:
         self.begun.add(test.id)
         # several tests may judge one event, and only the first of them injects its faults
         event_has_begun = test.event in run.events and run.events[test.event].begun
-        expected_seconds = 0.0 if event_has_begun else seconds_of(test, run.asked.history.seconds, self.pace)
-        self._show_beginning(run, test, 0.0 if event_has_begun else self._planned_seconds(test))
+        played = [] if event_has_begun else self._with_rest_of_group(test)
+        expected_seconds = sum((seconds_of(each, run.asked.history.seconds, self.pace) for each in played), 0.0)
+        self._show_beginning(run, test, sum(map(self._planned_seconds, played), 0.0))
         try:
             run.begin(test.id, test.title, expected_seconds)
             run.declare(declared)
@@ -146,6 +148,7 @@ class Outcomes:
                 raise UsageError(f"{'. '.join(test.typos)}. Nothing was broken for this test")
             if declared is not None and not event_has_begun:
                 self._prepare_on_any_node(run, test, expected_seconds)
+                share_event(run, self._with_rest_of_group(test))  # by now the plan has decided about them
             return (yield)
         except BaseException as caught:
             # ``finish`` heals the site, which may fail with a worse error
@@ -155,6 +158,11 @@ class Outcomes:
             if error is caught:
                 raise
             raise error from None
+
+    def _with_rest_of_group(self, test: SuiteTest) -> list[SuiteTest]:
+        """Return the test, and the later ones whose copies boot with its own."""
+        later = test.group[test.group.index(test) + 1 :] if test.group else ()
+        return [test, *filter(self._runs, later)]
 
     def _show_beginning(self, run: Run, test: SuiteTest, planned_seconds: float) -> None:
         target_name = target(test.id)

@@ -32,6 +32,7 @@ from pytest_pveha.run.planning.trials import with_trials, without_needless
 from pytest_pveha.run.planning.unseen_needs import left_out_by_trials, tried_without_loss, untried_hardware
 from pytest_pveha.run.selection import preset, rest
 from pytest_pveha.run.selection.acceptance import is_update
+from pytest_pveha.run.selection.copy_groups import with_neighbours
 from pytest_pveha.run.selection.given import preset_of
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest
@@ -118,7 +119,7 @@ class PinnedTests:
         return not (lists or option.markexpr == "readiness" or self._config.getoption("--pveha-no-connect"))
 
     @property
-    def _completes_record(self) -> bool:
+    def completes_record(self) -> bool:
         """Whether the run is to answer "Would it come back?" for the record. That answer needs this run's trials."""
         if self.only_what_is_due or self._preset.follows_record:
             return True
@@ -136,7 +137,7 @@ class PinnedTests:
         """
         inventory, test_guests = self.inventory, self.staging.guests
         # restores need no test guests, unless the acceptance record needs this run's trials
-        if only_restores(tests, inventory.own_ids) and not self._completes_record:
+        if only_restores(tests, inventory.own_ids) and not self.completes_record:
             self.staging = Staging()
             return list(tests), {}
         left_out = {test: why for test in tests if (why := without_network(test, test_guests))}
@@ -243,6 +244,8 @@ class PinnedTests:
                 if update.renews:
                     possible = [test for test in tests if test not in left_out]
                     restores = needs.restores | untried_hardware(self.staging)
+                    if self.inventory.may_group_copies:
+                        restores = with_neighbours(restores, {guest.id: guest.node for guest in facts.scene.guests})
                     chosen = renewal.arrange(possible, self.turns, update, replace(needs, restores=restores))
                 else:
                     nodes = self.turns.nodes

@@ -13,6 +13,7 @@ from pytest_pveha.hooks.site_look import SiteLook
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.run import approval
 from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.copy_groups import in_groups, with_groups
 from pytest_pveha.run.selection.first_night import first_night
 from pytest_pveha.run.selection.given import Given
 from pytest_pveha.run.selection.order import in_order
@@ -45,6 +46,8 @@ class Schedule:
         if request.preset.restores_last and request.campaign is None:
             tests = acceptance.restores_last(selection.tests, self._look.longest, self._given.inventory)
             selection = selection.with_tests(tests)
+        if self._pinned.completes_record and self._given.inventory.may_group_copies and request.campaign is None:
+            selection = selection.with_tests(in_groups(selection.tests, lambda: self._look.homes))
         self._pinned.fit_trials(selection.tests, lambda: self._passed_trials)
         return selection
 
@@ -52,6 +55,7 @@ class Schedule:
         """Leave out the tests that aren't due, and plan the moves of production again."""
         self._pinned.only_what_is_due = True
         self._pinned.reuses_boots = True  # a plan begins with the whole acceptance
+        due = with_groups(due)
         others = {test: why.NOT_DUE() for test in selection.tests if test not in due}
         return self.staged(selection.without("not selected", others))
 

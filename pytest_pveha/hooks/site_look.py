@@ -118,6 +118,14 @@ class SiteLook:
                 return with_certain_new_kernel(site)
         return []
 
+    @cached_property
+    def homes(self) -> dict[str, str]:
+        """The node of each guest, if the site may be asked."""
+        if self.may_connect:
+            with suppress(PvehaError), visited(self._inventory) as site:
+                return {sid: row.node for sid, row in site.cluster.guests().items()}
+        return {}
+
     def without_room(self, restores: Sequence[SuiteTest]) -> Reasons:
         if self.may_connect:
             with suppress(PvehaError):

@@ -194,6 +194,12 @@ class InventoryFile:
         return consent is None or self.asks_for_consent or self.network_of_copies in consent.faults
 
     @property
+    def may_group_copies(self) -> bool:
+        """Whether several restored copies may run at the same time. A proposed consent asks for that too."""
+        consent = self.model.consent
+        return consent is None or self.asks_for_consent or CLOSED_NETWORK in consent.faults
+
+    @property
     def network_of_copies(self) -> str:
         """The consent's word for the closed network of copies. That for a standby covers no other copy."""
         return COPY_NETWORK if self.model.standby is None else CLOSED_NETWORK

@@ -43,7 +43,7 @@ FAULT_KINDS: Final[dict[str, str]] = {
     "maintenance": "clean reboots, maintenance mode, rolling updates",
     "restore": "guests restored beside the originals",
     COPY_NETWORK: "such a copy, running with its original's MAC addresses on temporary, closed bridges",
-    CLOSED_NETWORK: "a standby's copies, running together with their own MAC addresses on temporary, closed bridges",
+    CLOSED_NETWORK: "several such copies, or a standby's, running together and reaching only each other",
     "saturation": "the migration and storage networks, filled for some seconds",
     "load": "writes to a scratch image in Ceph, which guests may feel",
     TEST_GUESTS: "test guests, created and removed; production guests, migrated out of their way",

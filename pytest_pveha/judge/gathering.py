@@ -149,7 +149,7 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
     closes = [close for close in event.closes if close.error]  # its failure counts even if the test was cut off
     if event.closes and test.closes:  # the test is finished only if the event is, too
         closes = [*event.closes, *test.closes]
-    return replace(
+    merged = replace(
         event,
         id=test.id,
         title=test.title,
@@ -167,6 +167,21 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
         closes=closes,
         spoilt=[*event.spoilt, *test.spoilt],
         stood_still=max(event.stood_still, test.stood_still),
+    )
+    return _part_of(test.guest, merged, event) if test.guest else merged
+
+
+def _part_of(sid: str, test: TestFacts, event: TestFacts) -> TestFacts:
+    """Return the test as if the event had restored only that guest. What the site did meanwhile stays."""
+    return replace(
+        test,
+        event="",
+        group=event.id,
+        expects=[line for line in test.expects if line.only_for in ("", sid)],
+        audits=[line for line in test.audits if line.only_for in ("", sid)],
+        claims=[*(line for line in event.claims if line.only_for == sid), *test.claims],
+        faults=[fault for fault in test.faults if fault.restores == sid],
+        boots=[line for line in test.boots if line.guest == sid or not line.of_copy],
     )
 
 
@@ -251,7 +266,8 @@ def _add_fault(facts: RunFacts, plan: FaultPlan, test_id: str | None) -> FaultRe
     facts.faults.append(fault)
     if test_id:
         test = _get_or_add_test(facts, test_id)
-        if plan.about is not None and plan.about.background:
+        is_for_another_copy = bool(plan.params.get("is_needed"))
+        if is_for_another_copy or (plan.about is not None and plan.about.background):
             test.background.append(fault)
         else:
             test.faults.append(fault)
@@ -365,7 +381,7 @@ def _add_step(test: TestFacts, data: LineData, mono: int) -> None:
         case kinds.Trial():
             test.trials.append(data)
         case kinds.EventLine():
-            test.event = data.event
+            test.event, test.guest = data.event, data.guest
         case kinds.UpdateLine():
             test.update = data
         case kinds.Played():

@@ -120,7 +120,7 @@ def _row(facts: RunFacts, name: str, test: TestFacts, sid: str, outage: Downtime
 
 def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:
     """Return the tests with faults or moves by their ids. Those that judge one event count once, under its id."""
-    return {test.event or test.id: test for test in facts.tests.values() if test.faults or test.moves}
+    return {test.event or test.group or test.id: test for test in facts.tests.values() if test.faults or test.moves}
 
 
 def _with_its_boot(move: TestFacts, sid: str, outage: Downtime) -> Downtime:

@@ -217,6 +217,10 @@ class TestFacts:
     """Its results, if it is a trial."""
     event: str = ""
     """The event that the test judges."""
+    guest: str = ""
+    """The guest whose part of that event it judges, if the event restored several."""
+    group: str = ""
+    """The event from which such a test has its records. Its ``event`` is empty then, because its fault is its own."""
     played_at: int | None = None
     """When the event's script had ended (mono ns)."""
     runs: list[Samples] = field(default_factory=list)

@@ -443,7 +443,7 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
             continue
         responded_from, latest = marks[COPY_BOOTS]
         for report in reports:
-            latest = max(latest, report.at)
+            latest = max(latest, report.own_end)
         has_ended = any(report.ended for report in reports)
         boot = replace(
             _between(marks[COPY_RUNS], (responded_from, latest)),
@@ -453,7 +453,10 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
             services=reports[-1].services if reports else None,
             settings=_pairs(fault.params.get("boot_settings")),
             slow_start=_slow_start(test, str(fault.params.get("copy"))),
+            group=reports[-1].group if reports else None,
         )
+        if reports and reports[-1].alone_since:  # HA may spread the guests, so only the part without the others is sure
+            boot = replace(boot, low=min(boot.low, seconds_down(max(0, responded_from - reports[-1].alone_since))))
         if fault.params.get("live"):  # a live restore boots while its disks are still being copied
             yield sid, replace(boot, by=Timed.LIVE_COPY, low=0.0)
         else:

@@ -397,6 +397,8 @@ class EventLine(LineData):
     KIND = "event"
 
     event: str = ""
+    guest: Omitted[str] = ""
+    """If the event restores several guests: the one whose part this test judges."""
 
     @property
     def is_sound(self) -> bool:
@@ -478,6 +480,8 @@ class ExpectLine(LineData):
     topic: Omitted[str] = ""
     code: Omitted[str] = ""
     findings: Omitted[Sequence[Finding]] = ()
+    only_for: Omitted[str] = ""
+    """In an event: the guest whose test alone judges this line."""
 
     @classmethod
     def not_there(cls, condition: str, saw: str) -> Self:
@@ -510,6 +514,8 @@ class ClaimLine(LineData):
     module: Omitted[str] = ""
     limit_in_test: Omitted[bool] = False
     """Whether the objective is written in the test, so that the inventory can't change it."""
+    only_for: Omitted[str] = ""
+    """In an event: the guest whose test alone judges this line."""
 
 
 @model
@@ -522,6 +528,8 @@ class AuditLine(LineData):
     answer: str = ""
     saw: str = ""
     findings: Omitted[Sequence[Finding]] = ()
+    only_for: Omitted[str] = ""
+    """In an event: the guest whose test alone judges this line."""
 
     @property
     def is_sound(self) -> bool:

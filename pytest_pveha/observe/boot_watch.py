@@ -100,6 +100,8 @@ class BootWatch:
         self._looked_at = 0
         self._next_look = self._clock.deadline(0)
         self._advanced_at = self._clock.now().mono
+        self.booted_at = 0
+        """When systemd was first seen to have finished (mono ns); 0 until then."""
         self.node = node
         self.answer = cant_tell("it wasn't asked")
         """The result of the last look. A final "no" means that waiting won't show more."""
@@ -178,11 +180,16 @@ class BootWatch:
 
     def record(self, guest: str, *, of_copy: bool, afterwards: bool = False) -> None:
         """Write into the journal how far the boot has come, if we saw that."""
-        if self.was_seen:
-            at = self.at if self.has_ended else self._clock.now().mono
-            closed_at = 0 if of_copy or self.lacks_floating_address else self._closed_at
-            line = BootLine(guest, of_copy, at, self.has_ended, self.services, afterwards, closed_at)
-            line.write_to(self._observer.write)
+        if line := self.line(guest, of_copy=of_copy):
+            replace(line, afterwards=afterwards).write_to(self._observer.write)
+
+    def line(self, guest: str, *, of_copy: bool) -> BootLine | None:
+        """Return how far the boot has come; None if we didn't see that."""
+        if not self.was_seen:
+            return None
+        at = self.at if self.has_ended else self._clock.now().mono
+        closed_at = 0 if of_copy or self.lacks_floating_address else self._closed_at
+        return BootLine(guest, of_copy, at, self.has_ended, self.services, closed_at=closed_at)
 
     # --- reading
 
@@ -230,7 +237,7 @@ class BootWatch:
                 return None
             raise
         if state in guest_system.BOOTED and self._state not in guest_system.BOOTED:
-            self._advanced_at = self._clock.now().mono
+            self.booted_at = self._advanced_at = self._clock.now().mono
         self._state, units = state, None
         if state == _DEGRADED or (state in guest_system.BOOTED and self._offer.idle_units is not None):
             units = systemd_units(inside, self._clock.deadline(GUEST_TIMEOUT), self._offer.units)

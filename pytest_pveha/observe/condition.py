@@ -265,14 +265,22 @@ def wait_until(
         NotThere: at once, if the condition is about a part that the site doesn't have.
     """
 
-    def pause_after(seconds_waited: float) -> float:
-        if condition.closely:
-            return every
-        return max(every, min(seldom, seconds_waited / share))
-
-    begin = observer.site.clock.now().mono
+    clock = observer.site.clock
     with no_pass(), observer.waiting():  # every poll must reach the site, so no_pass turns the read cache off
-        return _poll_until_met(condition, within, observer, pause_after, begin, give_up)
+        wait = Wait(condition, within, observer)
+        next_poll = wait.begin
+        while (met := wait.poll()) is None:
+            if not condition.closely:  # also poll the cluster, unless this wait measures a moment
+                observer.keep_looking()
+            reason = give_up(condition)
+            if reason is not None:
+                seconds_since_fault = round((wait.answered_at - observer.incident.broken_at) / SECOND)
+                raise _given_up_error(condition, seconds_since_fault, wait.answer, reason)
+
+            pause = every if condition.closely else wait.pause(every, share, seldom)
+            next_poll = max(next_poll + round(pause * SECOND), wait.answered_at)
+            clock.sleep_until(min(next_poll, wait.deadline))
+        return met
 
 
 def keep_trying(name: str, act: Callable[[], T], within: float, observer: Observer, *, every: float = 1.0) -> T:
@@ -290,57 +298,43 @@ def keep_trying(name: str, act: Callable[[], T], within: float, observer: Observ
     return results[0]
 
 
-def _poll_until_met(
-    condition: Condition,
-    within: float,
-    observer: Observer,
-    pause_after: Callable[[float], float],
-    begin: int,
-    give_up: Callable[[Condition], Answer | None],
-) -> Met:
-    """Poll from ``begin`` (mono ns) until the condition holds, and return when it came true.
+class Wait:
+    """One wait for a condition, which may go ``within`` seconds without progress. Its moments are mono ns."""
 
-    Raises NotMet or CantTell after ``within`` seconds without progress, or when ``give_up`` returns a reason. Raises
-    NotMet or NotThere at once if waiting can't help.
-    """
-    clock = observer.site.clock
-    deadline = begin + round(within * SECOND)
-    last_seen_false = begin
-    next_poll = begin
-    progress_interval = min(within / PROGRESS_POLLS, LONGEST_PROGRESS_INTERVAL)
-    work = Work(condition.progress, observer, every=progress_interval, begin=begin)
-    while True:
+    def __init__(self, condition: Condition, within: float, observer: Observer) -> None:
+        self._condition, self._within, self._observer = condition, within, observer
+        self.begin = self.answered_at = self._last_seen_false = observer.site.clock.now().mono
+        self.deadline = self.begin + round(within * SECOND)
+        self.answer = cant_tell("it wasn't asked")
+        progress_interval = min(within / PROGRESS_POLLS, LONGEST_PROGRESS_INTERVAL)
+        self._work = Work(condition.progress, observer, every=progress_interval, begin=self.begin)
+
+    def poll(self) -> Met | None:
+        """Ask once, and return when the condition came true; None if it may still. Raises as ``wait_until`` does."""
+        condition, within, clock = self._condition, self._within, self._observer.site.clock
         asked_at = clock.now().mono
-        answer = ask(condition.ask, observer)
-        answered_at = clock.now().mono
-        observer.tell(f"{_STATUS_PREFIX[answer.verdict]}{condition.name}", answer.saw)
+        self.answer = answer = ask(condition.ask, self._observer)
+        self.answered_at = now = clock.now().mono
+        self._observer.tell(f"{_STATUS_PREFIX[answer.verdict]}{condition.name}", answer.saw)
         if answer.verdict == "yes":
-            earliest, latest = answer.bounds or (last_seen_false, answered_at)
+            earliest, latest = answer.bounds or (self._last_seen_false, now)
             return Met(answer.saw, earliest, latest)
         if answer.verdict == "no":
-            last_seen_false = asked_at
+            self._last_seen_false = asked_at
         _raise_if_hopeless(condition, within, answer)
 
-        if work.has_advanced(answered_at, last_chance=answered_at >= deadline):
-            deadline = answered_at + round(within * SECOND)
-        if answered_at >= deadline:
-            break
+        if self._work.has_advanced(now, last_chance=now >= self.deadline):
+            self.deadline = now + round(within * SECOND)
+        if now < self.deadline:
+            return None
+        if self._work.advanced == self.begin:  # no progress has ever extended the deadline
+            raise _timeout_error(condition, within, answer)
+        stalled = replace(answer, saw=f"{answer.saw}; no progress for {durations.limit(within)}")
+        raise _timeout_error(condition, round((self.deadline - self.begin) / SECOND), stalled)
 
-        if not condition.closely:  # also poll the cluster, unless this wait measures a moment
-            observer.keep_looking()
-        reason = give_up(condition)
-        if reason is not None:
-            seconds_since_fault = round((answered_at - observer.incident.broken_at) / SECOND)
-            raise _given_up_error(condition, seconds_since_fault, answer, reason)
-
-        pause = pause_after((answered_at - begin) / SECOND)
-        next_poll = max(next_poll + round(pause * SECOND), answered_at)
-        clock.sleep_until(min(next_poll, deadline))
-
-    if work.advanced == begin:  # no progress has ever extended the deadline
-        raise _timeout_error(condition, within, answer)
-    stalled = replace(answer, saw=f"{answer.saw}; no progress for {durations.limit(within)}")
-    raise _timeout_error(condition, round((deadline - begin) / SECOND), stalled)
+    def pause(self, every: float = 1.0, share: float = SHARE, seldom: float = SELDOM) -> float:
+        """Return the seconds until the next poll; ``wait_until`` explains the arguments."""
+        return max(every, min(seldom, (self.answered_at - self.begin) / SECOND / share))
 
 
 def _raise_if_hopeless(condition: Condition, within: float, answer: Answer) -> None:

@@ -300,6 +300,17 @@ def runs(copy: RestoredCopy) -> Condition:
     return Condition(f"the copy of {copy.of.sid} runs", ask, limit=2 * progress.STALLED, progress=progress.migrations)
 
 
+def stopped(copy: RestoredCopy) -> Condition:
+    """The copy has no process."""
+
+    def ask(observer: Observer) -> Answer:
+        if copy.sid in observer.site.nodes[copy.node].processes().ages:
+            return no(f"{copy.sid} still runs on {copy.node}")
+        return yes(f"no process of {copy.sid} on {copy.node}")
+
+    return Condition(f"the copy of {copy.of.sid} has stopped", ask, limit=progress.STALLED)
+
+
 def _refuse_if_ended(observer: Observer, copy: RestoredCopy) -> None:
     """Raise PreflightRefused if a container that has lost settings in its restore has ended, or failed to start."""
     if not GuestId.of(copy.sid).is_container or not (lost := differences(observer, copy)):

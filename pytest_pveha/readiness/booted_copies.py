@@ -6,8 +6,8 @@ warns. ``copy.of`` is the original guest, which is only read.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.handles.backup.isolation import disks_left_out
@@ -92,20 +92,33 @@ def boot_ends(copy: RestoredCopy) -> Check:
             now = observer.site.clock.now().mono
             BootLine(sid, of_copy=True, at=now, services=Services(lost_settings=lost)).write_to(observer.write)
             return wrong(DIFFERS(sid, settings=lost))
-        watch = _watch(observer, copy)
+        watch = watch_of(observer, with_lasting_offer(observer, copy))
         watch.wait(f"the copy of {sid}", copy.patience)
         watch.record(sid, of_copy=True)
-        saw = watch.answer.saw
-        if watch.has_ended:
-            lacking = () if copy.compared else _lacking(copy, watch)  # ``same_services`` names that itself
-            return unless(lacking, yes(f"the copy of {sid} has booted: {saw}"))
-        if watch.was_seen:
-            return wrong(UNFINISHED(sid, saw))
-        if watch.is_forbidden and not (copy.file or copy.command):  # the checks of those report it themselves
-            return wrong(NO_PROGRAMS(sid))
-        return Answer("not_there", f"we can't see when the system of {sid} has started: {saw}")
+        return _how_it_booted(copy, watch)
 
+    return _boot_check(ask)
+
+
+def has_booted(copy: RestoredCopy, watch: BootWatch) -> Check:
+    """Return the same check as ``boot_ends``, for a boot that was followed to its end already."""
+    return _boot_check(lambda _: _how_it_booted(copy, watch))
+
+
+def _boot_check(ask: Callable[[Observer], Answer]) -> Check:
     return Check.of(UNFINISHED, "Copy booted", "The copy finishes its boot", ask)
+
+
+def _how_it_booted(copy: RestoredCopy, watch: BootWatch) -> Answer:
+    sid, saw = copy.of.sid, watch.answer.saw
+    if watch.has_ended:
+        lacking = () if copy.compared else _lacking(copy, watch)  # ``same_services`` names that itself
+        return unless(lacking, yes(f"the copy of {sid} has booted: {saw}"))
+    if watch.was_seen:
+        return wrong(UNFINISHED(sid, saw))
+    if watch.is_forbidden and not (copy.file or copy.command):  # the checks of those report it themselves
+        return wrong(NO_PROGRAMS(sid))
+    return Answer("not_there", f"we can't see when the system of {sid} has started: {saw}")
 
 
 def same_services(copy: RestoredCopy) -> Check:
@@ -113,7 +126,7 @@ def same_services(copy: RestoredCopy) -> Check:
     sid = copy.of.sid
 
     def ask(observer: Observer) -> Answer:
-        watch = _watch(observer, copy)
+        watch = watch_of(observer, with_lasting_offer(observer, copy))
         watch.wait(f"the copy of {sid}", min(PORTS, copy.patience))
         if watch.was_seen and not watch.has_ended:  # units that haven't started yet haven't failed either
             return wrong(UNITS_FAILED(sid, watch.answer.saw))
@@ -140,11 +153,15 @@ def await_boot(observer: Observer, copy: RestoredCopy) -> Boot:
     return Boot(watch.answer.saw if watch.services else "boot finished, no service failed", at=watch.at)
 
 
-def _watch(observer: Observer, copy: RestoredCopy) -> BootWatch:
-    """Return a watch that expects what the original offered before the restore, and still offers."""
-    offer = copy.offer
-    if offer.is_from_inside:
-        offer = offer.lasting(read_offer(observer, copy.of.sid, node_of_original(observer, copy)))
+def with_lasting_offer(observer: Observer, copy: RestoredCopy) -> RestoredCopy:
+    """Return the copy, which must offer only what its original offered before the restore, and still offers."""
+    if not copy.offer.is_from_inside:
+        return copy
+    return replace(copy, offer=copy.offer.lasting(read_offer(observer, copy.of.sid, node_of_original(observer, copy))))
+
+
+def watch_of(observer: Observer, copy: RestoredCopy) -> BootWatch:
+    """Return a watch that expects the copy's offer."""
 
     def try_ports(wanted: Collection[int]) -> frozenset[int]:
         return heard_from(observer, copy, wanted).ports
@@ -154,7 +171,7 @@ def _watch(observer: Observer, copy: RestoredCopy) -> BootWatch:
     for of_card in copy.cards.values():
         addresses.update(str(address.ip) for address in of_card)
     original = CopyOf(addresses, disks_left_out(copy.saved))
-    return BootWatch(observer, copy.sid, copy.node, offer, from_outside, copy=original, has_agent=copy.has_agent)
+    return BootWatch(observer, copy.sid, copy.node, copy.offer, from_outside, copy=original, has_agent=copy.has_agent)
 
 
 def _lacking(copy: RestoredCopy, watch: BootWatch) -> Iterator[Finding]:

@@ -142,12 +142,17 @@ class Guard:
         # no resync ends while an active fault keeps a copy away
         if storages.may_cost_copies(reach) and not any(map(storages.may_cost_copies, active_faults)):
             self._await_storages()
-        quiet = Condition("no backup or migration is under way", partial(_nobody_works, self.terms))
+        terms = self.terms
+        if reach.restoring is not None:
+            copies = [other.restoring.copy for other in active_faults if other.restoring is not None]
+            terms = replace(terms, own_copies=frozenset(GuestId.of(copy).number for copy in copies))
+        quiet = Condition("no backup or migration is under way", partial(_nobody_works, terms))
         with contextlib.suppress(NotMet, CantTell):  # the interlock says why
-            # wait only briefly while another fault is active
-            wait_until(quiet, PASSES if active_faults else ENDS, self._observer, every=5.0)
+            # wait only briefly while another fault keeps something away
+            is_urgent = any(other.restoring is None for other in active_faults)
+            wait_until(quiet, PASSES if is_urgent else ENDS, self._observer, every=5.0)
         with one_pass(self._observer.site.clock):  # a new one: nothing that was read before counts
-            survey = interlock(self._survey, reach, active_faults)
+            survey = interlock(partial(self._survey, terms), reach, active_faults)
         if (text := losses(survey, reach)) is not None:
             Note(f"expected losses: {text}").write_to(self._observer.write)
             self._observer.tell("", f"expected losses: {text}")
@@ -248,13 +253,13 @@ class Guard:
             with contextlib.suppress(NotMet, CantTell):  # the interlock says why
                 wait_until(_resynced(name), within, self._observer, every=5.0)
 
-    def _survey(self, reach: Reach) -> SiteSurvey:
+    def _survey(self, terms: Terms, reach: Reach) -> SiteSurvey:
         """Return a survey of the site. If HA services are only moving or starting, first wait up to a minute."""
-        survey = SiteSurvey(self._observer, self.terms, reach)
+        survey = SiteSurvey(self._observer, terms, reach)
         if survey.unsettled and PASSING.issuperset(survey.unsettled.values()):
             with contextlib.suppress(NotMet, CantTell):  # the interlock says why
                 wait_until(nobody_moves(), PASSES, self._observer)
-            return SiteSurvey(self._observer, self.terms, reach)
+            return SiteSurvey(self._observer, terms, reach)
         return survey
 
     @property

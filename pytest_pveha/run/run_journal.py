@@ -94,9 +94,9 @@ class RunJournal:
         if kind in _OF_THE_RUN:
             self._of_the_run.append(line)
 
-    def name_event(self, event: str) -> None:
-        """Write that the test under way judges this event."""
-        EventLine(event).write_to(self.write)
+    def name_event(self, event: str, guest: str = "") -> None:
+        """Write that the test under way judges this event, or that guest's part of it."""
+        EventLine(event, guest).write_to(self.write)
 
     @property
     def lines(self) -> Sequence[Line]:

@@ -29,6 +29,8 @@ class Claims:
         self._observer = observer
         self._begin = begin
         self._begun = False
+        self.only_for = ""
+        """In an event: the guest whose test alone judges the claims that are made now."""
 
     def claim(
         self,
@@ -92,6 +94,7 @@ class Claims:
                 package=defined_in.get("package", ""),
                 module=defined_in.get("module", ""),
                 limit_in_test=in_test,
+                only_for=self.only_for,
             ).write_to(self._observer.write)
 
     def _provable(

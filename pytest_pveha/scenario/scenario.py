@@ -26,10 +26,11 @@ from pytest_pveha.logbook.kinds import AuditLine, ExpectLine, Note, Played
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import Audit, asked, audit
-from pytest_pveha.observe.condition import Condition, ask, wait_until
+from pytest_pveha.observe.condition import Condition, Met, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.logs.news import expected
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.side_by_side import Steps
 from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.observe.site_facts.room_latency import measure
 from pytest_pveha.observe.state.addresses import Addresses
@@ -176,6 +177,15 @@ class Scenario:
         finally:
             self._subject = outer_subject
 
+    @contextmanager
+    def only_for(self, sid: str) -> Iterator[None]:
+        """In an event, leave the checks of this block to the test of that guest."""
+        self._claims.only_for = sid
+        try:
+            yield
+        finally:
+            self._claims.only_for = ""
+
     def need_data_without(self, *nodes: Node) -> None:
         """Skip the test as not applicable if Ceph's pools don't have the copies to lose all these nodes at once."""
         need_data_without(self._observer, *nodes)
@@ -266,6 +276,17 @@ class Scenario:
                 self._time_limits.failed(condition)
         else:
             replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)
+
+    def expecting(self, condition: Condition, sid: str) -> Steps[Met]:
+        """Return the step for ``side_by_side`` that expects a condition of this guest's copy. It raises if unmet."""
+        line = ExpectLine(condition.name, self._time_limits.limit_of(condition), code=condition.code.name, only_for=sid)
+        try:
+            met = yield condition
+        except (NotMet, CantTell) as error:
+            self._write_failed_expectation(line, error)
+            raise
+        replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)
+        return met
 
     def _write_failed_expectation(self, line: ExpectLine, error: NotMet | CantTell) -> None:
         """Record the expectation as not met, or as can't tell, with the error's findings.
@@ -383,7 +404,8 @@ class Scenario:
         with cached_reads.open():
             answer = ask(check.ask, self._observer)
         if answer.verdict == "not_there":
-            ExpectLine.not_there(check.title, answer.saw).write_to(self._observer.write)
+            line = ExpectLine.not_there(check.title, answer.saw)
+            replace(line, only_for=self._claims.only_for).write_to(self._observer.write)
             return
         self._write_audit(check, answer)
         self.claim(violations([check]), none=True)
@@ -458,7 +480,9 @@ class Scenario:
     def _write_audit(self, check: Audit | Check, answer: Answer) -> None:
         """Write the answer of an audit or readiness check to the journal, with its findings."""
         findings = answer.found(check.code, check.title)
-        AuditLine(check.name, answer.verdict, answer.saw, findings).write_to(self._observer.write)
+        AuditLine(check.name, answer.verdict, answer.saw, findings, self._claims.only_for).write_to(
+            self._observer.write
+        )
 
     def _facts_for_audits(self) -> FinishedScene:
         """Return the facts about this test that the audits need."""

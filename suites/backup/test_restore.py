@@ -1,7 +1,7 @@
 """A guest is restored from its newest backup as a copy beside it, and the copy is removed.
 
-The copy has an id of its own, and is alone on a closed bridge, or else has its links down. The restore counts as
-complete when the copy offers the original's services. A VM without an agent answers on that bridge.
+The copy has an id of its own, and is on a closed bridge, or else has its links down. In an acceptance, the copies of
+one node's guests are started at once. The restore counts as complete when the copy offers the original's services.
 """
 
 from functools import partial
@@ -11,7 +11,6 @@ import pytest
 from pytest_pveha.api import (
     application_checks,
     backup_age,
-    backup_verified,
     copies,
     copy_finishes_boot,
     copy_has_same_content,
@@ -27,20 +26,9 @@ BLAST = (
 )
 
 
-def restore_beside_itself(guest, faults, run, objectives):
-    """Restore the guest, check its copy, and remove that."""
-    run.check(backup_verified(guest))
-    with faults.guest_restored(guest, connected=True) as copy:
-        run.expect(copies.restored(copy))
-        run.expect(copies.unlocked(copy))
-        run.start(copy)
-        run.expect(copies.runs(copy))
-        run.expect(copies.answers_inside(copy))
-        run.check(copy_isolated(copy))
-        run.check(copy_finishes_boot(copy))
-        run.check(copy_has_same_content(copy))
-        run.check_each(application_checks(copy))
-        run.check(original_untouched(copy))
+def restore_beside_itself(guest, copy_of, run, objectives):
+    """Restore the guest, boot and check its copy, and remove that."""
+    copy = copy_of(guest)
 
     marks = [copies.restored(copy), copies.runs(copy), copies.answers_inside(copy)]
     run.claim(restore_time(guest, until=marks), at_most=objectives.restore_rto)
@@ -49,9 +37,9 @@ def restore_beside_itself(guest, faults, run, objectives):
 
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(restore=True, target="sign-of-life")
-def test_restored_beside_itself(protected, faults, run, objectives):
+def test_restored_beside_itself(protected, copy_of, run, objectives):
     """Restoring a guest's newest backup yields the same guest."""
-    restore_beside_itself(protected, faults, run, objectives)
+    restore_beside_itself(protected, copy_of, run, objectives)
 
 
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
@@ -76,8 +64,8 @@ def test_live_restored_beside_itself(protected, guests, faults, run, objectives)
 
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(whole_tiers=True)
-def test_whole_tier_restored(whole_tier, faults, run, objectives):
+def test_whole_tier_restored(whole_tier, copy_of, run, objectives):
     """All guests of a tier are restored in time, one after the other in their start order."""
-    run.one_by_one(whole_tier.guests, partial(restore_beside_itself, faults=faults, run=run, objectives=objectives))
+    run.one_by_one(whole_tier.guests, partial(restore_beside_itself, copy_of=copy_of, run=run, objectives=objectives))
 
     run.claim(tier_restore_time(whole_tier), at_most=whole_tier.restore_rto)

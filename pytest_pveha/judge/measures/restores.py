@@ -41,6 +41,7 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     if not marks:
         raise Inconclusive("the claim names no mark")
 
+    boot = next((line for line in reversed(test.boots) if line.of_copy and line.guest == subject), None)
     times: list[Measured] = []
     remarks = []
     for mark in marks:
@@ -51,23 +52,26 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
             return at_least(round(seconds * SECOND))
         if wait.outcome != "met" or wait.low is None or wait.high is None:
             raise Inconclusive(f"whether {mark} could not be told")
-        longest = max(0, wait.high - asked_low)
-        times.append(between(max(0, wait.low - asked_high), longest))
+        longest, shortest = max(0, wait.high - asked_low), max(0, wait.low - asked_high)
+        if times and boot and boot.alone_since:  # it has waited for other copies, which may also have slowed its boot
+            longest, shortest = max(0, longest - boot.queued), round(times[0].low * SECOND)
+        times.append(between(min(shortest, longest), longest))
         remarks.append(f"{mark} after {seconds_up(longest):.1f} s")
 
     took = times[-1]
-    boot = next((line for line in reversed(test.boots) if line.of_copy and line.guest == subject), None)
     if boot and params.get(_WITH_SERVICES) and _last_wait_for(test, marks[-1]).code == COPY_BOOTS:
         if why := _why_not_back(boot):
             took = replace(took, value=None, high=None, censored=True, lacks=why)
         else:
-            latest = max(took.high or 0.0, seconds_up(max(0, boot.at - asked_low)))
+            latest = max(took.high or 0.0, seconds_up(max(0, boot.own_end - boot.queued - asked_low)))
             took = replace(took, value=latest, high=latest)
             remarks.append(f"its services are back after {latest:.1f} s")
 
     copied_by = _last_wait_for(test, marks[0]).high  # the first mark ends the copying
     if throughput := _throughput(real(fault.params.get("size")), asked_low, copied_by):
         remarks.append(throughput)
+    if boot and boot.group and boot.group.copies > 1:
+        remarks.append(f"it was one of {boot.group.copies} copies")
     return replace(took, about="; ".join(remarks))
 
 

@@ -246,12 +246,16 @@ def _seconds(lines: list[Line], tests: Iterable[JudgedTest]) -> dict[str, float]
     seconds: dict[str, float] = {}
     first_test_of_event: dict[str, str] = {}
     moves_and_trials: set[str] = set()
+    groups: dict[str, list[str]] = {}
     for line in lines:
         if line.test is None:
             continue
         begin = start_by_test.setdefault(line.test, line.mono)
         if line.kind == EventLine.KIND:
-            first_test_of_event.setdefault(EventLine.from_json(line.data).event, line.test)
+            judged = EventLine.from_json(line.data)
+            first_test_of_event.setdefault(judged.event, line.test)
+            if judged.guest:
+                groups.setdefault(judged.event, []).append(plain(line.test))
         elif line.kind == TestOpen.KIND:
             opened = TestOpen.from_json(line.data)
             if opened.moves or opened.trial:
@@ -262,4 +266,8 @@ def _seconds(lines: list[Line], tests: Iterable[JudgedTest]) -> dict[str, float]
                 start_by_test = {test: start + took for test, start in start_by_test.items()}
             elif first_test_of_event.get(line.test, line.test) in qualifying:
                 seconds[plain(line.test)] = took / SECOND
+    for event, restores in groups.items():  # the copies of a group share its time
+        seconds.pop(plain(event), None)
+        share = sum(seconds.get(test, 0.0) for test in restores) / len(restores)
+        seconds |= {test: share for test in restores if test in seconds}
     return seconds

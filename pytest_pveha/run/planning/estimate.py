@@ -16,6 +16,9 @@ from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.run_plan import RunPlan
 
+FURTHER_COPY = 45.0
+"""Seconds that each further copy adds to its group: its restore and boot overlap with the others'."""
+
 
 @dataclass(frozen=True, slots=True)
 class Estimate:
@@ -63,6 +66,8 @@ def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace, among: S
     if test.declared is None:
         return 0.0
     nominal = test.declared.expected or usual_time(test.declared)
+    if test.group and test is not test.group[0]:
+        nominal = FURTHER_COPY
     node_pace = pace.emptied() if test.pin.emptied else pace
     predicted = nominal + node_pace.added(test.footprint, nominal, among)
     return known.get(plain(event_of(test)), predicted) + seconds_of_moves(test.pin, pace)

@@ -252,7 +252,7 @@ def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest, al
     families.update(trial.consent for trial in plan.trials)
     families.update(also, request.later_faults)
     if GuestRestored.family in families:
-        families.add(inventory.network_of_copies)
+        families.update((inventory.network_of_copies, ClosedNetwork.family))
     return tuple(family for family in FAULT_KINDS if family in families)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from pytest_pveha.errors import SiteError
@@ -10,9 +10,11 @@ from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.closed_network import ClosedNetwork
 from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.safety.objections.backups import NEARFULL, NO_ROOM_FOR_A_COPY
+from pytest_pveha.handles.backup.isolation import configured_memory, new_volumes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.observe.failover.memory import free_memory
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import one_pass
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, NOT_GRANTED, Evacuations
@@ -21,7 +23,9 @@ from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.preflights import Preflights
 from pytest_pveha.run.planning.prerequisites import granted_faults, refusing_some
 from pytest_pveha.run.read_only import unrecorded_observer, visited
+from pytest_pveha.run.selection.copy_groups import FIXTURE
 from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.copy_groups.group import restores_at_once
 from pytest_pveha.scenario.footprint import loses_a_node
 from pytest_pveha.scenario.takeover_steps import takeover_steps
 from pytest_pveha.staging.provision.layout import OwnGuest
@@ -116,6 +120,33 @@ def restores_without_room(
             if refusals and NO_ROOM_FOR_A_COPY.issuperset(why.code for why in refusals):
                 lacking[test] = refusals[0]
     return lacking
+
+
+def room_for_groups(inventory: InventoryFile, site: Site, tests: Sequence[SuiteTest]) -> list[str]:
+    """Return what the approver must know about restored copies that run together."""
+    groups = dict.fromkeys(test.group for test in tests if len(test.group) > 1)
+    lines = []
+    if groups and site.backups is not None and (restore := site.backups.block.restore) is not None:
+        try:
+            configs = [_configs(site, group) for group in groups]
+        except SiteError as error:
+            return [f"We can't tell how much memory and space the copies take: {error}."]
+        memory = max(sum(map(configured_memory, group)) for group in configs)
+        size = max(sum(sum(new_volumes(config, config)) for config in group) for group in configs)
+        at_once = restores_at_once(inventory.model.objectives.restore_rto)
+        lines.append(
+            f"Up to {max(map(len, groups))} restored copies boot at once, with {gib(memory)} of free memory and "
+            f"{gib(size)} of storage {restore.storage}; fewer if they don't fit. They are restored {at_once} at a "
+            "time, and may slow the guests on their storage and node."
+        )
+    if inventory.may_group_copies and any(FIXTURE in test.fixtures for test in tests):
+        lines.append("If a copy needs other guests, their copies join it. That adds about 10 min.")
+    return lines
+
+
+def _configs(site: Site, group: Sequence[SuiteTest]) -> list[Mapping[str, str]]:
+    state = ClusterState.of_pass(site)
+    return [hardware.config for test in group if (hardware := state.hardware(test.footprint.guest))]
 
 
 def room_for_drill(inventory: InventoryFile, site: Site) -> list[str]:

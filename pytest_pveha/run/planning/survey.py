@@ -44,7 +44,7 @@ from pytest_pveha.run.planning.planner import Planner, rates_of
 from pytest_pveha.run.planning.prerequisites import ask_trials
 from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_versions
 from pytest_pveha.run.planning.rights import ask_rights
-from pytest_pveha.run.planning.room import room_for_drill
+from pytest_pveha.run.planning.room import room_for_drill, room_for_groups
 from pytest_pveha.run.planning.trials import risks_of
 from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.selection.given import preset_of
@@ -174,6 +174,7 @@ class PlanSurvey:
         findings.risks += unseen(observer, self._staging.emptied)
         findings.risks += shared_link(observer, self._staging.emptied)
         findings.risks += risks_of(site, self._staging)
+        findings.risks += room_for_groups(self._inventory, site, self._tests)
         if any("standby_drill" in test.params for test in self._tests):
             findings.risks += room_for_drill(self._inventory, site)
         if not self._inventory.simulated:

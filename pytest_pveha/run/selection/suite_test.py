@@ -50,7 +50,7 @@ INVENTORY = pytest.StashKey[InventoryFile]()
 
 NODE_OPTION = "--pveha-node"
 
-_OF_FAULTS = frozenset({"faults", "victim", "minority", "room", "standby_drill", "operator"})
+_OF_FAULTS = frozenset({"faults", "victim", "minority", "room", "standby_drill", "copy_of", "operator"})
 """The fixtures that only a test with a fault needs."""
 
 _COMMON_FIXTURES = (*_OF_FAULTS, "run", "cluster", "node", "nodes", "guest", "guests", "residents", "objectives")
@@ -107,6 +107,8 @@ class SuiteTest:
         """The node that is fixed for the test beforehand, and whether it is emptied; the plan sets it."""
         self.due_nodes: Set[str] = frozenset()
         """If there are any, only these nodes may play its role."""
+        self.group: tuple[SuiteTest, ...] = ()
+        """The restore tests, with this one, whose copies boot together. They get an ``event`` when the first begins."""
 
     @property
     def id(self) -> str:

@@ -161,7 +161,7 @@ def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
     yield from (TASK(task.node, task=f"{task.type} {task.id}".strip()) for task in tasks)
     for sid, guest in survey.locked.items():
         # ``finishing`` names a node that has its update and must reboot; locks on other nodes don't hold that up
-        if survey.terms.finishing not in ("", guest.node):
+        if survey.terms.finishing not in ("", guest.node) or GuestId.of(sid).number in survey.terms.own_copies:
             continue
         stale = stale_lock(guest, survey.tasks)
         if stale is None:

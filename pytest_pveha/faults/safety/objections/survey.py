@@ -43,11 +43,13 @@ class Terms:
     """Guest → the only nodes on which the gate found it to work, if a second failure could take it to others."""
     finishing: str = ""
     """The emptied node that has new packages. Work that stays on other nodes must not keep it from its reboot."""
+    own_copies: frozenset[str] = frozenset()
+    """The numbers of the copies whose restores may go on beside this one."""
 
     def waits_for(self, task: RunningTask) -> bool:
         """Return whether a fault must wait for that task."""
         is_elsewhere = self.finishing not in ("", task.node) and task.type not in MIGRATIONS
-        return task_type(task.type).busy and not is_elsewhere
+        return task_type(task.type).busy and not is_elsewhere and task.id not in self.own_copies
 
 
 class FaultSurvey:

@@ -1,0 +1,67 @@
+"""Lets the restore tests of one node's guests share one event, in which their copies boot together."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_pveha.event import play
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.inventory import grants
+from pytest_pveha.judge.classic import RESTORE
+from pytest_pveha.observe.copies import RestoredCopy
+from pytest_pveha.run.planning.unseen_needs import untried_hardware
+from pytest_pveha.run.run import Run
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.waivers import waiver_of
+from pytest_pveha.scenario.claims import Claims
+from pytest_pveha.scenario.copy_groups.group import GroupTerms, boot_copies
+from pytest_pveha.scenario.objectives import Objectives
+from pytest_pveha.scenario.played_events import Event, Happening
+from pytest_pveha.scenario.scenario import Scenario
+
+_GUESTS = "guests"
+
+
+def share_event(run: Run, tests: Sequence[SuiteTest]) -> None:
+    """Give these restore tests one event. The first of them is about to begin."""
+    if len(tests) < 2:
+        return
+    sids = [test.footprint.guest for test in tests]
+    event = Happening(f"copies_together[{sids[0]}]", {_GUESTS: sids})
+    run.events[event.id] = event
+    for test in tests:
+        test.event = event.id
+
+
+def booted_copy(
+    whole_run: Run, test: SuiteTest, own: Scenario | Claims, objectives: Objectives, guest: Guest
+) -> RestoredCopy:
+    """Return the guest's copy, after it has booted and was removed. Raise what has kept it from that."""
+    terms = GroupTerms(objectives, lambda sid: _may_join(whole_run, sid), untried_hardware(whole_run.asked.staging))
+    if isinstance(own, Scenario):
+        results = boot_copies(own, [guest], terms)
+    else:
+        event = whole_run.events[test.event or ""]
+
+        def copies_together(run: Scenario) -> dict[str, RestoredCopy | BaseException]:
+            """The copies of one node's guests are started at once, and each gets its services back."""
+            return boot_copies(run, [run.site.guests[sid] for sid in event.values[_GUESTS]], terms)
+
+        if not event.begun:
+            assert test.declared is not None
+            play(whole_run, Event(copies_together.__name__, copies_together, test.declared), event, {})
+        if event.error is not None:
+            raise event.error
+        results = event.result
+    result = results[guest.sid]
+    if isinstance(result, BaseException):
+        raise result
+    return result
+
+
+def _may_join(run: Run, sid: str) -> bool:
+    """Return whether a copy of that guest may run beside another one that needs it."""
+    inventory = run.declared
+    is_production = sid in run.site.guests.sids and sid not in inventory.own_ids
+    is_waived = waiver_of(inventory, f"suites/{RESTORE}[{sid}]") is not None
+    return inventory.may_group_copies and is_production and grants(inventory, target=sid) and not is_waived

@@ -1,0 +1,42 @@
+"""Which restore tests boot their copies together: those of one node's guests, because these fail together."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+from pytest_pveha.run.selection.suite_test import SuiteTest
+
+FIXTURE: Final = "copy_of"
+
+
+def in_groups(tests: Sequence[SuiteTest], homes: Callable[[], Mapping[str, str]]) -> list[SuiteTest]:
+    """Set each restore test's ``group``, and return the tests so that those of a group follow its first.
+
+    ``homes`` asks the site for each production guest's node.
+    """
+    restores = [test for test in tests if FIXTURE in test.fixtures and test.footprint.guest]
+    node_of = homes() if len(restores) > 1 else {}
+    groups: dict[tuple[str, str], list[SuiteTest]] = {}
+    for test in restores:
+        sid = test.footprint.guest
+        groups.setdefault((test.place, node_of.get(sid, sid)), []).append(test)
+    for group in groups.values():
+        for test in group:
+            test.group = tuple(group)
+            test.pin = group[0].pin
+    return with_groups(tests)
+
+
+def with_groups(tests: Iterable[SuiteTest]) -> list[SuiteTest]:
+    """Return the tests, each with the others of its group."""
+    whole: dict[SuiteTest, None] = {}
+    for test in tests:
+        whole |= dict.fromkeys(test.group or [test])
+    return list(whole)
+
+
+def with_neighbours(sids: Collection[str], homes: Mapping[str, str | None]) -> frozenset[str]:
+    """Return the guests, and all others on their nodes."""
+    nodes = {homes.get(sid) for sid in sids} - {None}
+    return frozenset(sids).union(sid for sid, node in homes.items() if node in nodes)

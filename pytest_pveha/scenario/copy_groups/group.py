@@ -1,0 +1,162 @@
+"""Restores the copies of several guests, and starts them all at once, in the largest groups that fit on a node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Final
+
+from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.faults.backup_restore import Choice, chosen
+from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.observe.copies import RestoredCopy
+from pytest_pveha.observe.side_by_side import Steps, side_by_side
+from pytest_pveha.readiness.backups import verified
+from pytest_pveha.scenario.copy_groups.member import Member
+from pytest_pveha.scenario.copy_groups.needs import Needs
+from pytest_pveha.scenario.copy_groups.room import Room, node_for
+from pytest_pveha.scenario.objectives import Objectives
+from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.finding import carried_by
+from pytest_pveha.terms.refusals import NO_FREE_ID
+
+_SHORTEST_HOLD: Final = 60.0
+_NO_ROOM: Final = NO_ROOM_FOR_A_COPY | {NO_FREE_ID.name}
+
+
+@dataclass(frozen=True, slots=True)
+class GroupTerms:
+    """What the inventory and the plan say about a group."""
+
+    objectives: Objectives
+    may_join: Callable[[str], bool]
+    """Whether that guest may be restored for a copy that needs it."""
+    on_recovery_node: Collection[str] = ()
+    """The VMs whose copies must show their hardware where HA would start them."""
+
+    def hold(self, guest: Guest) -> float:
+        """Return the seconds that the guest's RTO leaves after its earliest start. A later need makes it late."""
+        return max(_SHORTEST_HOLD, self.objectives.rto.of(guest) - ha_timers.FENCED[0])
+
+
+def restores_at_once(restore_rto: float | None) -> int:
+    """Return how many copies are restored at a time. A restore whose time the inventory limits isn't slowed down."""
+    return 4 if restore_rto is None else 1
+
+
+def boot_copies(run: Scenario, guests: Sequence[Guest], terms: GroupTerms) -> dict[str, RestoredCopy | BaseException]:
+    """Restore, boot, check and remove a copy of each guest. Return that copy, or the error that has ended it."""
+    for guest in guests:
+        with run.only_for(guest.sid):
+            run.check(verified(guest))
+    results: dict[str, RestoredCopy | BaseException] = {}
+    while left := [guest for guest in guests if guest.sid not in results]:
+        for member in _Group(run, terms).boot(left):
+            results[member.sid] = member.error or member.copy
+    return results
+
+
+class _Group:
+    """The copies that run on one node at the same time."""
+
+    def __init__(self, run: Scenario, terms: GroupTerms) -> None:
+        self._run, self._observer, self._terms = run, run.observer, terms
+        self._members: dict[str, Member] = {}
+        self._needs = Needs(run.observer, self._members, terms.may_join, self._join)
+        self._removals = ExitStack()
+        self._room: Room | None = None
+        """Known once the first copy has its node."""
+        self._started: list[Member] = []
+        """Those that were started at once, and aren't checked yet."""
+        self._boot_ends: dict[str, int] = {}
+
+    def boot(self, guests: Sequence[Guest]) -> list[Member]:
+        """Take as many of the guests as fit, and at least one. Return those that have had their turn."""
+        node = ""
+        if len(guests) > 1:
+            node, guests = node_for(self._observer, guests, self._terms.on_recovery_node)
+        members = [self._member(guest) for guest in guests]
+        with self._removals:
+            self._restore(members, node)
+            members = [member for member in members if member.sid in self._members]
+            self._started = self._start(members)
+            self._boot_ends = {member.sid: member.first_wait_ended for member in self._started}
+            self._needs.settle()
+            for member in list(self._started):
+                self._finish(member)
+        return members
+
+    def _member(self, guest: Guest, *, is_needed: bool = False) -> Member:
+        member = Member(self._run, guest, self._terms.hold(guest), is_needed=is_needed)
+        self._removals.enter_context(member.removal)
+        return member
+
+    def _restore(self, members: Sequence[Member], node: str) -> None:
+        steps = (member.by_itself(self._restore_if_it_fits(member, node)) for member in members)
+        side_by_side(self._observer, steps, restores_at_once(self._terms.objectives.restore_rto))
+
+    def _restore_if_it_fits(self, member: Member, node: str) -> Steps[None]:
+        """Restore the guest as a member. If it doesn't fit beside the others, it stays for a later group."""
+        others = list(self._copies())
+        self._members[member.sid] = member
+        try:
+            choice = chosen(self._observer, member.guest, node)
+            if self._takes_room(choice, is_first=not others):
+                yield from member.restore(choice, others)
+                return
+        except PreflightRefused as refused:
+            reasons = {why.code for why in carried_by(refused)}
+            if not (others and reasons and reasons <= _NO_ROOM):
+                raise
+        if not member.is_needed:
+            del self._members[member.sid]
+
+    def _takes_room(self, choice: Choice, *, is_first: bool) -> bool:
+        """Reserve the copy's memory and space, if it fits. The safety check alone decides about the first."""
+        if self._room is None or is_first:
+            self._room = Room(self._observer.site, choice.node, choice.terms.storage)
+        elif not self._room.fits(choice):
+            return False
+        self._room.reserve(choice)
+        return True
+
+    def _start(self, members: Sequence[Member]) -> list[Member]:
+        restored = [member for member in members if member.is_there]
+        side_by_side(self._observer, (member.by_itself(member.boot(self._needs.may_be_helped)) for member in restored))
+        return restored
+
+    def _join(self, sids: Collection[str]) -> None:
+        """Restore and boot the copies of needed guests. If they don't fit, those that nobody needs make room."""
+        assert self._room is not None
+        members = [self._member(self._observer.site.guests[sid], is_needed=True) for sid in sorted(sids)]
+        self._restore(members, self._room.node)
+        if without_room := [member for member in members if not (member.is_there or member.error)]:
+            self._remove_unwanted(self._room)
+            self._restore(without_room, self._room.node)
+        self._start(members)
+
+    def _remove_unwanted(self, room: Room) -> None:
+        for member in list(self._started):
+            if member.is_there and not self._needs.is_wanted(member.sid):
+                self._finish(member)
+                member.remove()
+                room.release(member.sid)
+                del self._members[member.sid]  # so that it can join again
+
+    def _finish(self, member: Member) -> None:
+        self._started.remove(member)
+        if member.is_there:
+            side_by_side(self._observer, [member.by_itself(self._finishing(member))])
+
+    def _finishing(self, member: Member) -> Steps[None]:
+        others_booted = [end for sid, end in self._boot_ends.items() if sid != member.sid]
+        if others_booted or member.lacks_a_service:
+            member.require_room()
+        member.finish(self._needs.result(member, len(self._boot_ends)), alone_since=max(others_booted, default=0))
+        yield from ()
+
+    def _copies(self) -> Iterator[RestoredCopy]:
+        return (member.copy for member in self._members.values() if member.is_there)

@@ -1,0 +1,226 @@
+"""One copy of a group, from its restore to its removal. Its moments are mono ns."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
+from typing import Final
+
+from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.errors import CantTell, NoEffect, NotMet, PreflightRefused, SiteError, UnsafeTarget
+from pytest_pveha.faults.backup_restore import Choice, copy_of
+from pytest_pveha.handles.backup.neighbour import Heard
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.logbook.kinds import GroupBoot
+from pytest_pveha.observe import copies
+from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.observe.boot_watch import BootWatch
+from pytest_pveha.observe.condition import Condition, Met
+from pytest_pveha.observe.copies import RestoredCopy
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.side_by_side import Steps
+from pytest_pveha.readiness.booted_copies import boot_ends, has_booted, watch_of, with_lasting_offer
+from pytest_pveha.readiness.check import Check
+from pytest_pveha.readiness.copies import apart, same_content, untouched
+from pytest_pveha.readiness.inside_copies import application
+from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.terms.refusals import SITE_CHANGING, refusal
+
+LASTS: Final = 12 * 3600.0
+"""Seconds without progress after which a node removes a copy by itself."""
+_MINDS: Final = 30.0
+"""Seconds between two questions whether a copy that doesn't respond has made room for production."""
+_OWN_ERRORS: Final = (NotMet, CantTell, NoEffect, PreflightRefused, SiteError, UnsafeTarget)
+"""These end only the copy that they concern."""
+
+
+@dataclass(slots=True)
+class _Start:
+    """One start of the copy."""
+
+    began: int
+    responded: int
+    booted: int = 0
+    """When its system had finished, if that was seen before we connected it."""
+
+    def slower_than(self, other: _Start) -> int:
+        """Return how much longer the system took to respond or to finish than in the other start."""
+        delays = [0, (self.responded - self.began) - (other.responded - other.began)]
+        if self.booted and other.booted:
+            delays.append((self.booted - self.began) - (other.booted - other.began))
+        return max(delays)
+
+
+class Member:
+    """The copy of one guest.
+
+    Args:
+        hold: the seconds for which it must do without a guest that it needs.
+        is_needed: it is there only for other copies, and no test judges it.
+    """
+
+    def __init__(self, run: Scenario, guest: Guest, hold: float, *, is_needed: bool = False) -> None:
+        self._run, self._observer, self._clock = run, run.observer, run.site.clock
+        self.guest, self.sid, self.is_needed, self._hold = guest, guest.sid, is_needed, hold
+        self.removal = ExitStack()
+        self.error: BaseException | None = None
+        """What has ended it early."""
+        self.is_there = False
+        self.watch: BootWatch | None = None
+        """The newest; None if its boot isn't followed."""
+        self.first_wait_ended = 0
+        self._copy: RestoredCopy | None = None
+        self._restored_at = self._queued = 0
+        self._starts: list[_Start] = []
+
+    @property
+    def copy(self) -> RestoredCopy:
+        assert self._copy is not None
+        return self._copy
+
+    @property
+    def lacks_a_service(self) -> bool:
+        watch = self.watch
+        return self.is_there and watch is not None and watch.was_seen and watch.answer.verdict == "no"
+
+    @property
+    def started_at(self) -> int:
+        return self._starts[-1].began
+
+    @property
+    def was_restarted(self) -> bool:
+        return len(self._starts) > 1
+
+    @property
+    def after_first_response(self) -> float:
+        """The seconds of its newest boot that came after its system's first response."""
+        assert self.watch is not None
+        return max(0, self.watch.at - self._starts[-1].responded) / SECOND
+
+    def heard(self) -> Heard:
+        return copies.heard_from(self._observer, self.copy, self.copy.offer.ports)
+
+    # --- steps
+
+    def by_itself(self, steps: Steps[None]) -> Steps[None]:
+        """Take the steps. If they fail, keep the error and remove this copy, so that the others go on."""
+        try:
+            yield from steps
+        except _OWN_ERRORS as error:
+            if self._run.is_dirty:
+                raise
+            self.error = error
+            self.remove()
+
+    def restore(self, choice: Choice, beside: Iterable[RestoredCopy]) -> Steps[None]:
+        connected = self._run.site.may_connect_copies
+        restoring = copy_of(self._run, choice, LASTS, beside=beside, connected=connected, is_needed=self.is_needed)
+        self._copy = self.removal.enter_context(restoring)
+        self.is_there = True
+        yield from self._expect(copies.restored(self.copy))
+        yield from self._expect(copies.unlocked(self.copy))
+        self._copy = with_lasting_offer(self._observer, self.copy)
+        copies.keep_apart(self._observer, self.copy)
+        self._restored_at = self._clock.now().mono
+
+    def boot(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
+        """Start the copy for the first time, and follow its boot."""
+        self._queued = self._clock.now().mono - self._restored_at
+        yield from self._start(self._expect)
+        self._check(apart(self.copy))
+        if not copies.differences(self._observer, self.copy):
+            yield from self.follow(may_be_helped)
+        self.first_wait_ended = self.watch.at if self.watch and self.watch.has_ended else self._clock.now().mono
+
+    def restart(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
+        """Stop the copy, start it again, and follow that boot. A failure says nothing against its backup."""
+        self._run.site.copies.stop(self.copy.sid, self.copy.node, self._clock.deadline(READ))
+        try:
+            yield copies.stopped(self.copy)
+            copies.keep_apart(self._observer, self.copy)
+            yield from self._start(self._wait_for)
+        except NotMet as error:
+            raise CantTell(f"the copy of {self.sid} boots a second time", 0.0, error.last_seen) from None
+        yield from self.follow(may_be_helped)
+
+    def follow(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
+        """Wait until its services are back. After its hold, stop waiting if other copies may help it."""
+        is_new_boot = not self._starts[-1].booted and (self.watch is None or self.watch.at < self.started_at)
+        watch = self.watch = watch_of(self._observer, self.copy)
+        hold = self._clock.deadline(self._hold)
+
+        def ask(_: Observer) -> Answer:
+            answer = watch.look()
+            return yes(answer.saw) if hold.expired() and self.lacks_a_service and may_be_helped(self) else answer
+
+        with suppress(NotMet, CantTell):  # the watch says how it ended
+            yield from self._wait_for(Condition(f"the copy of {self.sid} has booted", ask, limit=self.copy.patience))
+        if is_new_boot:
+            self._starts[-1].booted = watch.booted_at
+
+    def finish(self, group: GroupBoot, alone_since: int) -> None:
+        """Record the boot, and check what is inside the copy."""
+        copy = self.copy
+        if self.watch is None:
+            self._check(boot_ends(copy))  # it says at once which settings the copy lacks
+        else:
+            if line := self.watch.line(self.sid, of_copy=True):
+                queued = self._queued if alone_since else 0
+                line = replace(line, group=group, queued=queued, alone_since=alone_since)
+                replace(line, held_back=self._held_back(line.at)).write_to(self._observer.write)
+            self._check(has_booted(copy, self.watch))
+        for check in (same_content(copy), *application(copy), untouched(copy)):
+            self._check(check)
+
+    def remove(self) -> None:
+        self.is_there = False
+        self.removal.close()
+
+    def _held_back(self, end: int) -> int:
+        """Return how much of the time since its first start wasn't its own boot.
+
+        Its last start had all that it needs, but not the load of the whole group. So that delay is added.
+        """
+        first, last = self._starts[0], self._starts[-1]
+        own_boot = end - last.began + first.slower_than(last)
+        return max(0, end - first.began - own_boot)
+
+    def _start(self, wait_for: Callable[[Condition], Steps[Met]]) -> Steps[None]:
+        self._run.site.copies.start(self.copy.sid, self.copy.node, self._clock.deadline(READ))
+        running = yield from wait_for(copies.runs(self.copy))
+        responding = yield from wait_for(copies.answers_inside(self.copy))
+        self._starts.append(_Start(running.low, responding.high))
+
+    def _check(self, check: Check) -> None:
+        if not self.is_needed:
+            with self._run.only_for(self.sid):
+                self._run.check(check)
+
+    def _expect(self, condition: Condition) -> Steps[Met]:
+        if self.is_needed:
+            return self._wait_for(condition)
+        return self._run.expecting(self._minding_room(condition), self.sid)
+
+    def _wait_for(self, condition: Condition) -> Steps[Met]:
+        return (yield self._minding_room(condition))
+
+    def _minding_room(self, condition: Condition) -> Condition:
+        """Return the same condition, which refuses the test if the copy has been stopped for production's sake."""
+        due = self._clock.deadline(_MINDS)
+
+        def ask(observer: Observer) -> Answer:
+            nonlocal due
+            if due.expired() and self._restored_at and self.copy.has_neighbour:
+                due = self._clock.deadline(_MINDS)
+                self.require_room()
+            return condition.ask(observer)
+
+        return replace(condition, ask=ask)
+
+    def require_room(self) -> None:
+        """Raise PreflightRefused if the copy was stopped because production needed its memory."""
+        with suppress(SiteError):
+            if self.copy.has_neighbour and self.heard().gave_way:
+                why = f"the copy of {self.sid} was stopped, because production needed the memory of {self.copy.node}"
+                raise refusal(SITE_CHANGING, why)

@@ -1,0 +1,219 @@
+"""Finds out which other guests a copy needs, and whether it waits for them or gives up.
+
+A lucky order of starts would hide both. So no copy reaches another at first, and one that comes up needs nothing. One
+that lacks a service gets only the guests that it has asked for, and only after its hold. It may then ask for more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.handles.backup import neighbour
+from pytest_pveha.handles.backup.neighbour import Request
+from pytest_pveha.logbook.kinds import GroupBoot
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.side_by_side import Steps, side_by_side
+from pytest_pveha.observe.site_facts.address_owners import AddressOwners
+from pytest_pveha.scenario.copy_groups.member import Member
+
+MOST_ROUNDS: Final = 8
+"""Each round connects a layer of needs, such as a name server before a database, or restarts those that gave up."""
+_A_RHYTHM: Final = 3
+"""From so many tries on, the pauses between them are those of a service that retries."""
+
+
+@dataclass(slots=True)
+class _Story:
+    """What we have done for one copy, and what came of it. Moments are mono ns."""
+
+    peers: dict[str, str] = field(default_factory=dict)
+    """An address that it may reach → the guest that has it."""
+    connected_at: int = 0
+    holds: list[float] = field(default_factory=list)
+    """The seconds that it went without each layer of its needs."""
+    was_restarted_since: bool = False
+    gives_up: bool = False
+    resumes: float = 0.0
+
+
+class Needs:
+    """The needs of one group's copies.
+
+    Args:
+        members: the copies by their guests' ids. ``join`` adds to them.
+        may_join: whether a guest's copy may run in the group.
+        join: restores and boots the copies of these guests, as far as that is possible.
+    """
+
+    def __init__(
+        self,
+        observer: Observer,
+        members: Mapping[str, Member],
+        may_join: Callable[[str], bool],
+        join: Callable[[Collection[str]], None],
+    ) -> None:
+        self._observer, self._clock = observer, observer.site.clock
+        self._members, self._may_join, self._join = members, may_join, join
+        self._stories: dict[str, _Story] = {}
+        self._owners: AddressOwners | None = None
+
+    def may_be_helped(self, member: Member) -> bool:
+        """Return whether a further connection or a restart may bring the copy's services back."""
+        return bool(self._wishes(member)) or self._may_restart(member)
+
+    def is_wanted(self, sid: str) -> bool:
+        """Return whether the guest's copy needs others, or another copy has it or asks for it."""
+        for asker, story in self._stories.items():
+            if story.peers and sid in (asker, *story.peers.values()):
+                return True
+        return any(sid == member.sid or sid in self._wishes(member).values() for member in self._lacking())
+
+    def settle(self) -> None:
+        """Connect and restart the copies that lack a service, until all are back or nothing more can help."""
+        for _ in range(MOST_ROUNDS):
+            if not (self._connect_wishes() or self._restart_who_gave_up()):
+                break
+        # the hold has hidden how long these boot by themselves
+        waiting = [member for member in self._members.values() if self._has_waited(member) and not member.is_needed]
+        self._take(member.by_itself(member.restart(lambda _: False)) for member in waiting)
+
+    def result(self, member: Member, copies: int) -> GroupBoot:
+        """Return what the copy has shown, among so many that were started at once."""
+        story = self._story(member)
+        if not (story.peers or member.lacks_a_service):
+            return GroupBoot(copies)
+        needs, unmet = set(story.peers.values()), set[str]()
+        for address, request in self._asked(member).items():
+            if address in story.peers:
+                for router in self._having(request.via, member):
+                    (needs if router in self._observer.site.guests.sids else unmet).add(router)
+            elif member.lacks_a_service:
+                unmet.update(self._having(address, member) or [address])
+        resumes = story.resumes
+        if len(story.holds) > 1:  # we haven't seen how long it works between two needs
+            resumes += member.after_first_response
+        return GroupBoot(
+            copies,
+            needs=sorted(needs),
+            unmet=sorted(unmet - needs),
+            gives_up=story.gives_up and not member.lacks_a_service,
+            waited=round(min(story.holds, default=0.0), 1),
+            resumes=0.0 if story.gives_up else round(resumes, 1),
+        )
+
+    # --- the two kinds of round
+
+    def _connect_wishes(self) -> bool:
+        """Give each copy the guests that it has asked for, and follow it. Return False if none has asked for more."""
+        while absent := self._absent():
+            self._join(absent)
+        wishes = {member: wished for member in self._lacking() if (wished := self._wishes(member))}
+        for member, wished in wishes.items():
+            self._connect(member, wished)
+        if wishes:
+            self._follow_again(restarting=())
+        return bool(wishes)
+
+    def _restart_who_gave_up(self) -> bool:
+        """Restart the copies that have all they asked for, and still lack a service. Return False if there is none."""
+        stuck = [member for member in self._lacking() if self._may_restart(member)]
+        # one whose need has given up may only be waiting for that
+        restarting = [member for member in stuck if set(stuck).isdisjoint(self._needs_of(member))] or stuck
+        for member in restarting:
+            story = self._story(member)
+            story.gives_up = story.was_restarted_since = True
+        if restarting:
+            self._follow_again(restarting)
+        return bool(restarting)
+
+    def _connect(self, member: Member, wishes: Mapping[str, str]) -> None:
+        story, site, now = self._story(member), self._observer.site, self._clock.now().mono
+        story.peers |= wishes
+        story.holds.append((now - max(story.connected_at, member.started_at)) / SECOND)
+        story.connected_at, story.was_restarted_since = now, False
+        networks = {address: self._members[sid].copy.network for address, sid in story.peers.items()}
+        peers = {address: network for address, network in networks.items() if network is not None}
+        assert member.copy.network is not None
+        neighbour.connect(site.nodes[member.copy.node], member.copy.network, peers, self._clock.deadline(READ))
+
+    def _follow_again(self, restarting: Collection[Member]) -> None:
+        followed = [member for member in self._lacking() if self._story(member).peers]
+        self._take(
+            member.by_itself((member.restart if member in restarting else member.follow)(self.may_be_helped))
+            for member in followed
+        )
+        for member in followed:
+            if self._has_waited(member):
+                self._story(member).resumes = self._time_to_resume(member)
+
+    def _time_to_resume(self, member: Member) -> float:
+        """Return the most seconds from its needs' return until its own. It may have tried again at a lucky moment."""
+        story = self._story(member)
+        assert member.watch is not None
+        back = member.watch.at
+        needs_back = [need.watch.at for need in self._needs_of(member) if need.watch and need.watch.at <= back]
+        requests = [request for address, request in self._asked(member).items() if address in story.peers]
+        repeated = [request for request in requests if request.tries >= _A_RHYTHM] or requests
+        pause = max((request.pause for request in repeated), default=0.0)
+        return (back - max([story.connected_at, *needs_back])) / SECOND + pause
+
+    def _take(self, steps: Iterator[Steps[None]]) -> None:
+        side_by_side(self._observer, steps)
+
+    # --- who asks for whom
+
+    def _story(self, member: Member) -> _Story:
+        return self._stories.setdefault(member.sid, _Story())
+
+    def _lacking(self) -> list[Member]:
+        return [member for member in self._members.values() if member.lacks_a_service]
+
+    def _needs_of(self, member: Member) -> list[Member]:
+        return [self._members[sid] for sid in self._story(member).peers.values()]
+
+    def _has_waited(self, member: Member) -> bool:
+        is_back = member.is_there and not member.lacks_a_service
+        return is_back and bool(self._story(member).peers) and not member.was_restarted
+
+    def _may_restart(self, member: Member) -> bool:
+        story = self._story(member)
+        return bool(story.peers) and not story.was_restarted_since
+
+    def _absent(self) -> set[str]:
+        wished: set[str] = set()
+        for member in self._lacking():
+            wished.update(self._wishes(member).values())
+        return wished - self._members.keys()
+
+    def _wishes(self, member: Member) -> dict[str, str]:
+        """Return address → guest for what the copy has asked for, hasn't got yet, and may still get."""
+        wishes = {}
+        for address in self._asked(member).keys() - self._story(member).peers.keys():
+            if reachable := list(filter(self._can_be_reached, self._having(address, member))):
+                wishes[address] = reachable[0]
+        return wishes
+
+    def _can_be_reached(self, sid: str) -> bool:
+        other = self._members.get(sid)
+        return self._may_join(sid) if other is None else other.is_there and other.copy.has_neighbour
+
+    def _asked(self, member: Member) -> Mapping[str, Request]:
+        return member.heard().asked if member.copy.has_neighbour else {}
+
+    def _having(self, address: str, asker: Member) -> list[str]:
+        """Return the other guests that have the address. A VM without an agent may have told it only as a copy."""
+        if not address:
+            return []
+        if self._owners is None:
+            self._owners = AddressOwners(self._observer.site, self._copy_ids())
+        sids = self._owners.of(address, asker.copy.node)
+        if not sids:
+            mute = [other for other in self._members.values() if other.is_there and not other.copy.has_agent]
+            sids = [other.sid for other in mute if other.copy.has_neighbour and address in other.heard().addresses]
+        return [sid for sid in sids if sid != asker.sid]
+
+    def _copy_ids(self) -> set[str]:
+        return {member.copy.sid for member in self._members.values() if member.is_there}

@@ -1,0 +1,99 @@
+"""Where a group of copies runs, and how many of them fit there."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Final, NamedTuple
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.backup_restore import Choice, recovery_nodes
+from pytest_pveha.faults.safety.objections.backups import NEARFULL
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.failover.memory import free_memory
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.passes import one_pass
+
+SHARE_OF_MEMORY: Final = 0.9
+"""The part of a node's free memory that a group may take."""
+
+
+class Room:
+    """What one node has left for copies. Its own figures lag, because a copy fills its memory and its disks later."""
+
+    def __init__(self, site: Site, node: str, storage: str) -> None:
+        self._site, self.node = site, node
+        self._reserved: dict[str, Choice] = {}
+        self._memory = self._space = 0.0
+        with suppress(SiteError):  # then no further copy fits
+            usage = site.storages.backups(storage).room(storage, node)
+            self._memory = SHARE_OF_MEMORY * free_memory(site.memory()).get(node, 0)
+            self._space = NEARFULL * usage.total - usage.used
+
+    def fits(self, choice: Choice) -> bool:
+        copies = [*self._reserved.values(), choice]
+        memory, size = sum(copy.memory for copy in copies), sum(copy.size(self._site) for copy in copies)
+        return choice.node == self.node and memory <= self._memory and size < self._space
+
+    def reserve(self, choice: Choice) -> None:
+        self._reserved[choice.guest.sid] = choice
+
+    def release(self, sid: str) -> None:
+        del self._reserved[sid]
+
+
+class _Merit(NamedTuple):
+    """How well a node suits a group. The highest wins."""
+
+    guests: int
+    is_another_node: bool
+    free_memory: int
+
+
+def node_for(observer: Observer, guests: Sequence[Guest], on_recovery_node: Collection[str]) -> tuple[str, list[Guest]]:
+    """Return the best node for these guests' copies, and the guests that may run there.
+
+    If we can't tell, the result is no node and the first guest, which then finds its own.
+    """
+    with suppress(SiteError), one_pass(observer.site.clock):
+        places = _Places(observer, on_recovery_node)
+        allowed = {guest.sid: places.of(guest.sid) for guest in guests}
+        free = free_memory(observer.site.memory())
+        homes = {places.state.running.get(guest.sid) for guest in guests}
+
+        def merit(node: str) -> _Merit:
+            return _Merit(sum(node in nodes for nodes in allowed.values()), node not in homes, free.get(node, 0))
+
+        if candidates := sorted(set[str]().union(*allowed.values())):
+            node = max(candidates, key=merit)
+            return node, [guest for guest in guests if node in allowed[guest.sid]]
+    return "", [guests[0]]
+
+
+class _Places:
+    def __init__(self, observer: Observer, on_recovery_node: Collection[str]) -> None:
+        self._observer, self._site, self._on_recovery_node = observer, observer.site, on_recovery_node
+        self.state = ClusterState.of_pass(observer.site)
+
+    def of(self, sid: str) -> set[str]:
+        """Return the nodes that have the storage for copies, and on which HA may run the guest."""
+        if sid not in self.state.running:
+            return set()
+        if sid in self._on_recovery_node:
+            return self._usable.intersection(recovery_nodes(self._observer, self.state, sid)[:1])
+        return self._usable.intersection(self.state.ha.candidates.get(sid, self._usable))
+
+    @cached_property
+    def _usable(self) -> set[str]:
+        backups = self._site.backups
+        assert backups is not None
+        assert backups.block.restore is not None
+        storages, usable = (backups.block.restore.storage, backups.block.storage), set()
+        for node in set(self.state.online).intersection(self._site.nodes.names):
+            with suppress(SiteError):  # the node lacks one of the storages
+                if all(backups.room(name, node).active for name in storages):
+                    usable.add(node)
+        return usable
