@@ -604,14 +604,15 @@ class ActiveFaults:
                 osd = (
                     f"osd.{plan.params['osd']} on " if about.proves.startswith("osd-") and "osd" in plan.params else ""
                 )
-                self._planned[plan.fault] = f"{about.proves.replace('-', ' ')} ({osd}{', '.join(about.of)}){trial}"
+                name = f"{about.proves.replace('-', ' ')} ({osd}{', '.join(about.of)}){trial}"
+                self._planned[plan.fault] = "" if about.restores else name  # a restored copy breaks nothing
             elif line.kind == FaultInject.KIND:
                 fault = FaultInject.from_json(line.data).fault
                 self._active[fault] = self._planned[fault]
             elif line.kind == FaultClose.KIND:
                 self._active.pop(FaultClose.from_json(line.data).fault, None)
         self._read = len(lines)
-        return ", ".join(self._active.values())
+        return ", ".join(filter(None, self._active.values()))
 
 
 def _judged(report: pytest.TestReport) -> bool:

@@ -17,7 +17,15 @@ def stand_in(
     declared: Declared | None, params: Mapping[str, str] | None = None, needs: tuple[Any, ...] = (), **more: Any
 ) -> Any:
     """A test with that marker. ``more`` are its other attributes."""
-    known = {"id": "test", "event": None, "pin": Pin(), "declared": declared, "params": params or {}, "needs": needs}
+    known = {
+        "id": "test",
+        "event": None,
+        "pin": Pin(),
+        "group": (),
+        "declared": declared,
+        "params": params or {},
+        "needs": needs,
+    }
     return SimpleNamespace(**known | more, footprint=footprint_of(declared, params, needs))
 
 
