@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import dataclass
 
@@ -44,6 +45,9 @@ class BondMemberLoss(Fault):
     @property
     def reach(self) -> Reach:
         return Reach(frozenset(), costs_membership=False)
+
+    def may_take_nics(self, nics: Collection[str]) -> bool:
+        return self.member in nics
 
     def preflight(self, observer: Observer) -> None:
         """Refuse unless the member is up, the bond would notice its loss, and another member carries traffic."""

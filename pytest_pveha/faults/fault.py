@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Hashable, Iterable
+from collections.abc import Collection, Hashable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, dataclass, field, replace
 from enum import Enum, IntEnum, auto
@@ -347,6 +347,14 @@ class Fault(ABC):
     def may_move_guests(self) -> bool:
         """Whether HA may migrate running guests because of this fault. Otherwise healing undoes no migration."""
         return bool(self.reach.nodes or self.reach.guests.emptied) or self.effect is Effect.MOVE
+
+    def may_take_nics(self, nics: Collection[str]) -> bool:
+        """Return whether a fault that takes cables may affect a bridge that goes over these NICs."""
+        return True
+
+    def takes_address(self, site: Site, address: str) -> bool:
+        """Return whether the fault is known to cut that address of a node off, so that we can't probe from it."""
+        return False
 
     def beyond(self, consent: Consent) -> str:
         """Return why the fault exceeds a consent that grants its family and target; empty if it doesn't."""

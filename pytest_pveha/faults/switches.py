@@ -19,6 +19,7 @@ from pytest_pveha.faults.rooms import carried_elsewhere, check_link_names, filte
 from pytest_pveha.faults.verbs import Broken, Faults, dry_run, verb
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.rack_operator import RackOperator
+from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
@@ -106,23 +107,29 @@ class SwitchPulled(Fault):
 
     def _require_other_way_in(self, observer: Observer) -> None:
         """Raise PreflightRefused if our SSH connection to a node uses a network that has no other switch."""
-        layout = observer.site.layout
-        rings = observer.site.cluster.link_addresses()
-        lost_networks = layout.on_switch(self.switch)
-        lost_subnets = {name: ip_network(layout.cidrs[name]) for name in lost_networks if name in layout.cidrs}
         for name in self.nodes:
             try:
                 at = observer.site.nodes[name].way().at
             except SiteError as error:
                 raise refusal(SITE_UNREADABLE, f"over which switch we reach {name} cannot be told: {error}") from error
-            lost = [f"link {link}" for link in self.links if rings.get(name, {}).get(link) == at]
-            lost += [network for network, cidr in lost_subnets.items() if ip_address(at) in cidr]
-            if lost:
+            if lost := self._lost_networks(observer.site, at):
                 raise refusal(
                     CUTS_US_OFF,
                     f"we reach {name} at {at}, which is {lost[0]}, over switch {self.switch} alone: without it what "
                     f"happens could be neither seen nor undone; give `nodes.{name}.address` on another network",
                 )
+
+    def takes_address(self, site: Site, address: str) -> bool:
+        return bool(self._lost_networks(site, address))
+
+    def _lost_networks(self, site: Site, address: str) -> list[str]:
+        """Return the corosync links and other networks of that address of a node that have no other switch."""
+        rings, cidrs = site.cluster.link_addresses().values(), site.layout.cidrs
+        lost = [f"link {link}" for link in self.links if any(ring.get(link) == address for ring in rings)]
+        for name in site.layout.on_switch(self.switch):
+            if name in cidrs and ip_address(address) in ip_network(cidrs[name]):
+                lost.append(name)
+        return lost
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Arm nothing: no node can plug in a cable."""

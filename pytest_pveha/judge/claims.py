@@ -160,8 +160,9 @@ def _explain_measured(test: TestFacts, claim: ClaimLine, result: ClaimVerdict, m
     if measured.findings:
         return replace(result, findings=measured.findings)
     if result.verdict == "rejected":
-        return replace(result, findings=(_missed_objective(claim, result, details),))
-    return replace(result, findings=(_too_close_to_tell(claim, result, details),))
+        missed = _missed_objective(claim, result, details)
+        return replace(result, findings=(missed.advising(measured.remedy) if measured.remedy else missed,))
+    return replace(result, findings=measured.doubts or (_too_close_to_tell(claim, result, details),))
 
 
 def _downtime_for_users(test: TestFacts, claim: ClaimLine, measured: Measured) -> Measured | None:

@@ -343,6 +343,8 @@ def _add_observation(test: TestFacts, data: LineData) -> bool:
             test.echoes.append(data)
         case kinds.RingLine():
             test.rings.append(data)
+        case kinds.GuestNetworkLine():
+            test.networks.append(data)
         case kinds.BootLine():
             test.boots.append(data)
         case kinds.OfferLine():

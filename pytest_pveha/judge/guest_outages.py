@@ -15,6 +15,7 @@ from itertools import chain, zip_longest
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene, standstills
+from pytest_pveha.judge.guest_networks import watched_networks
 from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import (
@@ -50,7 +51,7 @@ class Downtime:
     high: int | None
     observed: str
     """The most that was watched: ``application``, ``port`` or ``process``; ``migration`` if no probe saw its pause,
-    and ``move`` if only the watch on its move saw it."""
+    ``move`` if only the watch on its move saw it, and ``network`` if only the probe of its network did."""
 
     @property
     def began_by(self) -> int:
@@ -238,10 +239,11 @@ def _confirmed_outages(test: TestFacts, sid: str, gaps: Sequence[ValuePeriod]) -
 
 
 def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
-    """Return the outages of the probes that time the guest. Those of several probes at one time are one."""
-    outages_by_probe = downtime_probes(test, timing_probes(test, sid))
+    """Return the outages of the probes that time the guest or its networks. Simultaneous ones are one."""
+    own = list(chain(*downtime_probes(test, timing_probes(test, sid)).values()))
+    of_networks = [outage for network in watched_networks(test, sid) for outage in outages_of(test, network.probe)]
     merged: list[Downtime] = []
-    for outage in sorted(chain(*outages_by_probe.values()), key=lambda outage: outage.start_high):
+    for outage in sorted(own + of_networks, key=lambda outage: outage.start_high):
         spell, low = outage.period, outage.low
         began_within_previous = merged and outage.start_high < merged[-1].spell.end[1]
         if began_within_previous:
@@ -249,7 +251,9 @@ def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
             spell, low = earlier.spell.joined(spell), max(earlier.low, low)
         first_moment, last_moment = spell.possibly
         has_both_ends = first_moment and last_moment < NEVER  # an unseen begin is 0, and an unseen end ``NEVER``
-        merged.append(Downtime(spell, low, spell.longest if has_both_ends else None, observed(test, sid)))
+        is_its_own = not of_networks or touches(spell.possibly, [one.period.possibly for one in own])
+        seen_by = observed(test, sid) if is_its_own else "network"
+        merged.append(Downtime(spell, low, spell.longest if has_both_ends else None, seen_by))
     return merged
 
 

@@ -31,6 +31,10 @@ class Measured:
     """Details for the reason, such as whose value it is if it is the worst of many."""
     findings: tuple[Finding, ...] = ()
     """What it counts, if that has findings of its own. A claim that isn't accepted reports them instead of its own."""
+    doubts: tuple[Finding, ...] = ()
+    """Why it has no upper bound, if that has findings of its own. An inconclusive claim reports them."""
+    remedy: str = ""
+    """What to do if it misses its objective, where the cause is better known than the measure's remedy assumes."""
     lacks: str = ""
     """Why the test couldn't see its end, as a clause. Unless it has missed its objective, it is then not proven."""
 

@@ -249,7 +249,7 @@ def _first_on_each_node(lines: Iterable[Seen], begin: int) -> dict[str, Seen]:
 def _application(test: TestFacts) -> _Moment | None:
     """Return when the last guest that was down responded again for good; None if one of them never did."""
     moments = []
-    for subject in sorted({run.subject for run in test.runs if not run.subject.startswith("node:")}):
+    for subject in sorted({run.subject for run in test.runs if not run.subject.startswith(("node:", "network:"))}):
         try:
             recovered = recovery(test, subject)
         except Inconclusive:

@@ -244,6 +244,8 @@ class TestFacts:
     paths: list[PathLine] = field(default_factory=list)
     echoes: list[Echo] = field(default_factory=list)
     rings: list[kinds.RingLine] = field(default_factory=list)
+    networks: list[kinds.GuestNetworkLine] = field(default_factory=list)
+    """The guests' networks that a fault may have cut."""
     boots: list[kinds.BootLine] = field(default_factory=list)
     offers: list[kinds.OfferLine] = field(default_factory=list)
     nic_loads: list[kinds.NicLoad] = field(default_factory=list)

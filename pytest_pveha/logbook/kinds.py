@@ -1508,6 +1508,24 @@ class Echo(LineData):
 
 
 @model
+class GuestNetworkLine(LineData):
+    """A bridge or VLAN on one node that a fault may cut, and the probe that crosses it."""
+
+    KIND = "network"
+
+    node: str = ""
+    network: str = ""
+    guests: Sequence[str] = ()
+    """Those that run in it on that node."""
+    probe: str = ""
+    """Empty if nothing in it responded before the fault."""
+    witnesses: Sequence[str] = ()
+    """The guests, or the node, whose addresses the probe asks."""
+    size: int = 0
+    """Bytes of its pings; 0 if it connects to a port."""
+
+
+@model
 class RingLine(LineData):
     """What a node's corosync measured since its last such line, while its network was slow or full. Times are in ms."""
 

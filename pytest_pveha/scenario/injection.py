@@ -220,6 +220,7 @@ class Injection:
         self._wait_for_earlier_recoveries(pending)
         if not pending.active_faults:
             self.restarted.before(fault)
+        self._watch.networks.watch(fault)
         bmc_logs = self._mark_bmc_logs(pending)
         self.journals.mark()
         self._guard.announce(fault)

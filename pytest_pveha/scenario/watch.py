@@ -35,6 +35,7 @@ from pytest_pveha.observe.watchers.vm_counters import vm_counters
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.passes import no_pass
 from pytest_pveha.scenario.answer_times import AnswerTimes
+from pytest_pveha.scenario.guest_networks import GuestNetworks
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.scene_line import scene_line
 from pytest_pveha.terms.finding import Finding
@@ -114,6 +115,7 @@ class Watch:
         self._many_agents = many_agents(site.guests)
         self._ever_affected: set[str] = set()
         """The guests that a fault of this test has reached. Their agents are asked even if there are many."""
+        self.networks = GuestNetworks(observer)
         self.ledger = CanaryWrites(observer, run)
         """The record of the canaries' writes."""
         observer.afresh("watchdog/")  # this test's journal must name it too, although it hasn't changed
@@ -473,6 +475,7 @@ class Watch:
                 stopping.callback(witness.stop)
             stopping.callback(self._sampler.stop)
             stopping.callback(self._slow_probes.stop)
+            stopping.callback(self.networks.stop)
             stopping.callback(self._watchers.stop)
         self._observer.guest_answers.end()
 

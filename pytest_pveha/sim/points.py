@@ -207,6 +207,7 @@ ANSWERS: dict[str, Point] = {
     "architecture": _point("what `uname -m` says on the node", "node"),
     "gateway_address": _point("the node's address on a bridge on which it NATs for its guests", "node"),
     "disk_built_without": _point("the drivers, or `uefi`, that a test guest's disk from the node lacks", "node"),
+    "answers_pings": _point("whether a node's pings get through to the guest's kernel", "guest"),
     "sends_arp": _point("whether a VM sends an ARP packet when its network comes up", "guest"),
     "copy_address": _point("the IPv4 address that a copy shows in its closed network; empty: none", "guest"),
     "guest_boots": _point("whether anything answers in a guest that was started", "guest"),

@@ -25,8 +25,12 @@ class Takes(Enum):
     GUESTS = auto()
     """Only guests, which move or start again."""
     OSDS = auto()
+    CABLES = auto()
+    """A NIC or a switch, and so perhaps networks of guests that keep running."""
+    NODE_TRAFFIC = auto()
+    """All packets between the nodes' own addresses in some networks, and so perhaps the tunnel of a guests' network."""
     OTHER = auto()
-    """Something else, such as a link or a storage, or nothing."""
+    """Something else, such as a corosync link or a storage, or nothing."""
 
 
 class FaultKind(NamedTuple):
@@ -49,6 +53,11 @@ class FaultKind(NamedTuple):
     @property
     def shuts_node_down(self) -> bool:
         return self.takes in (Takes.NODE_CLEANLY, Takes.NODE_FOR_UPDATE)
+
+    @property
+    def may_cut_guests_off(self) -> bool:
+        """Whether guests may lose a network while their agents respond. Their downtime then needs more evidence."""
+        return self.takes in (Takes.CABLES, Takes.NODE_TRAFFIC)
 
     @property
     def times_boots(self) -> bool:
@@ -98,10 +107,10 @@ KINDS: Final[Mapping[str, FaultKind]] = {
         "Disk writes hang while their storage is cut off.",
     ),
     # networks
-    "switch-pulled": FaultKind("a disconnected switch", Takes.OTHER, _OF_A_SWITCH, Proofs.FAILOVER | Proofs.OSD, None),
-    "switch-loss": FaultKind("a failed switch", Takes.OTHER, _OF_A_SWITCH, Proofs.FAILOVER | Proofs.OSD, None),
+    "switch-pulled": FaultKind("a disconnected switch", Takes.CABLES, _OF_A_SWITCH, Proofs.FAILOVER | Proofs.OSD, None),
+    "switch-loss": FaultKind("a failed switch", Takes.NODE_TRAFFIC, _OF_A_SWITCH, Proofs.FAILOVER | Proofs.OSD, None),
     "bond-member-loss": FaultKind(
-        "a lost bond member", Takes.OTHER, (Topic.COROSYNC, Topic.NETWORK), Proofs.FAILOVER, None
+        "a lost bond member", Takes.CABLES, (Topic.COROSYNC, Topic.NETWORK), Proofs.FAILOVER, None
     ),
     "ceph-network-cut": FaultKind("a lost Ceph network", Takes.OSDS, _OF_CEPH, Proofs.FAILOVER | Proofs.OSD, None),
     "link-loss": FaultKind("a lost corosync link", Takes.OTHER, (Topic.COROSYNC,), Proofs.FAILOVER, None),

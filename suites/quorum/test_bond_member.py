@@ -9,7 +9,7 @@ from pytest_pveha.api import downtime, fences, ha, membership_changes, quorum, q
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(target="bond")
 def test_bond_member_loss(victim, nodes, guests, faults, run):
-    """When a network bond of a node loses any one member, no corosync link, membership or guest is lost."""
+    """When a node loses any one member of a bond, corosync keeps its links, and the guests there stay reachable."""
     members = nodes.bond_members(victim)
 
     def lose(member):

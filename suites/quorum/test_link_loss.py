@@ -8,7 +8,7 @@ from pytest_pveha.api import downtime, fences, ha, membership_changes, quorum, q
 @pytest.mark.destructive(blast="nothing", expected="1 min 20 s", breaks=("link-loss",))
 @pytest.mark.needs(second_link=True, proxmox=False, target="links-apart")
 def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
-    """When a corosync link fails on all nodes, no node loses its membership or quorum, and no guest is interrupted."""
+    """When corosync loses a link on all nodes, no node loses its membership or quorum, and no guest stops."""
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.link_loss(nodes, link):
@@ -26,7 +26,7 @@ def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
 @pytest.mark.destructive(blast="nothing", expected="50 s", breaks=("link-loss",))
 @pytest.mark.needs(second_link=True, proxmox=False, target="links-apart")
 def test_loss_of_a_link_of_one_node(link, node, nodes, guests, faults, run):
-    """When one node loses a corosync link, no node loses its membership or quorum, and no guest is interrupted."""
+    """When one node loses a corosync link, no node loses its membership or quorum, and no guest stops."""
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.link_loss(nodes.only(node), link):

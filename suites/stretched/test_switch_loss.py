@@ -47,7 +47,10 @@ def others_carry(loss, nodes, guests, run, objectives):
 )
 @pytest.mark.needs(switches=True, second_link=True)
 def test_switch_loss(switch, nodes, guests, faults, run, objectives):
-    """When a switch fails, no node loses membership or quorum, no guest is interrupted, and fencing still works."""
+    """When nodes lose their own traffic over a switch, all keep membership, quorum and guests, and fencing works.
+
+    The guests' own cables stay in use. Only ``test_switch_pulled`` takes them away.
+    """
     others_carry(faults.switch_loss(switch), nodes, guests, run, objectives)
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from math import inf
 
-from tests.oracle.figures import FAILS, ROUNDING, may_only_seem_down
+from tests.oracle.figures import FAILS, ROUNDING, may_only_seem_down, watches_network
 from tests.oracle.records import Command, Run
 from tests.oracle.truth import NANOSECONDS, Line, Spell, is_crash
 from tests.oracle.violation import Violation
@@ -117,6 +117,9 @@ class _Test:
         kinds = {line["data"]["what"] for line in self._probes_of(guest)}
         if guest.startswith("ct:"):  # it has no agent; a command in it works as soon as it runs
             kinds = {"process" if kind == "agent" else kind for kind in kinds}
+        takes_down = any(line["data"].get("about", {}).get("down") for line in self._of("fault.plan"))
+        if not takes_down and any(watches_network(line, guest) for line in self._of("network")):
+            return ["port"]
         return next((times for kind, times in _TIMES.items() if kind in kinds), list(FAILS))
 
     @cached_property

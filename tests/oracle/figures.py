@@ -20,11 +20,13 @@ FAILS = {
 _MAY_MEAN = {
     "port": ["port"],
     "migration": ["port"],
+    "network": ["port"],
     "process": ["process", "agent"],
     "application": ["port", "agent"],
     "move": ["port", "agent", "process"],
 }
 """What the verdict says was observed → the outages that it may have timed."""
+_OF_SOME_FRAMES = ("large_packets_arrive", "bond_member_passes")
 ROUNDING = 0.002
 _UNMISSABLE = 60
 """Seconds without a process that no run can overlook."""
@@ -155,9 +157,18 @@ def _fits(command: Command, run: Run, row: Line, watched: str) -> bool:
     return row["low"] <= most + ROUNDING and least <= high + ROUNDING
 
 
+def watches_network(line: Line, guest: str) -> bool:
+    """Return whether that ``network`` line of the journal names a probe across one of the guest's networks."""
+    return guest in line["data"]["guests"] and bool(line["data"]["probe"])
+
+
 def may_only_seem_down(command: Command, guest: str) -> bool:
     """Return whether a guest that the record calls responsive may have given late or wrong answers, or none to us."""
     is_altered = any(guest in act["about"] for act in command.events("defect_acts"))
     ran_twice = any(map(runs_twice, command.truth.of_guest(guest, "guest_is")))  # the record has the better instance
     was_cut_off = command.events("controller_network") and command.run.probes_over_network(guest)
+    # the record knows only small packets to the guest's first NIC
+    drops_some = any(act["point"] in _OF_SOME_FRAMES for act in command.events("defect_acts"))
+    if drops_some and any(watches_network(line, guest) for line in command.run.of("network")):
+        return True
     return is_altered or ran_twice or bool(was_cut_off or command.truth.of_guest(guest, "guest_address"))

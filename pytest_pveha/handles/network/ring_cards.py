@@ -120,6 +120,18 @@ class RingWiring:
         own = (str(row["local"]) for row in self.links.get(name, {}).get("addr_info", ()))
         return frozenset(address for address in own if not ip_address(address).is_link_local)
 
+    def addresses_in(self, bridge: str, vlan: int) -> frozenset[str]:
+        """Return the node's own addresses in a network of guests: on the bridge, or on its VLAN interface."""
+        if not vlan:
+            return self.addresses_on(bridge)
+        on_bridge = [name for name, row in self.links.items() if row.get("link") == bridge]
+        own = [name for name in on_bridge if self.kind(name) == "vlan" and self._settings(name).get("id") == vlan]
+        return frozenset[str]().union(*map(self.addresses_on, own))
+
+    def has_tunnel(self, bridge: str) -> bool:
+        """Return whether the bridge reaches other nodes by VXLAN, as a VNet of a VXLAN or EVPN zone does."""
+        return any(self.kind(link) == "vxlan" for link in self._all_below(bridge))
+
     def would_divert(self, bridge: str, vlan: int) -> bool:
         """Return whether a guest with that tag would take the VLAN's frames away from the bridge's other guests."""
         is_plain = self.kind(bridge) == "bridge" and not self._settings(bridge).get("vlan_filtering")

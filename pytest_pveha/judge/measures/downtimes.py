@@ -9,6 +9,7 @@ from typing import Any, Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
 from pytest_pveha.judge.guest_history import causes, failback_spans
+from pytest_pveha.judge.guest_networks import unwatched_networks, watched_networks
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.measured import Measured, at_least, greatest, outage_between, seconds_down, seconds_up
 from pytest_pveha.judge.measures.durations import gap_before_claim, usable_probes
@@ -22,6 +23,7 @@ from pytest_pveha.judge.outages import (
     hidden,
     is_secondary,
     longest_gap,
+    outages_of,
     readdressed,
 )
 from pytest_pveha.judge.records import SECOND, TestFacts, known
@@ -34,6 +36,8 @@ from pytest_pveha.terms.tasks import ASK_TO_MOVE, ChangeKind
 
 STOPS: Final = 90 * SECOND
 """Time (ns) in which HA stops a guest on request: two rounds, and a minute for its shutdown."""
+
+_CHECK_CABLES: Final = "Check that each of the node's other cables and switch ports carries that VLAN, at its full MTU"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +61,32 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     claim, only the longer of failover and failback counts. During an update every outage counts, because the whole
     update is people's work.
 
+    If a fault may have cut the guest's networks, their probes count too. Without one for each, there is no upper bound.
+
     Raises:
         Inconclusive: the guest wasn't watched, a probe has a gap of two periods at either end of an outage, or the
             guest was down and has also rebooted from inside.
     """
     del params
+    measured = _failover_or_failback(test, subject)
+    if cut := _cut_networks(test, subject):
+        measured = replace(measured, about="; ".join(filter(None, [*cut, measured.about])), remedy=_CHECK_CABLES)
+    if doubts := tuple(unwatched_networks(test, subject)):
+        return replace(measured, value=None, high=None, doubts=doubts)
+    return measured
+
+
+def _cut_networks(test: TestFacts, subject: str) -> list[str]:
+    """Return a clause for each of the guest's networks that was surely down for a while."""
+    clauses = []
+    for network in watched_networks(test, subject):
+        if any(outage.low for outage in outages_of(test, network.probe)):
+            what = f"pings of {network.size} bytes" if network.size else "connections"
+            clauses.append(f"{what} didn't reach {network.network} on {network.node}")
+    return clauses
+
+
+def _failover_or_failback(test: TestFacts, subject: str) -> Measured:
     # ``moves``: this is no test, but the step that empties a node or brings its guests back
     counts_every_outage = test.update or test.moves
     failbacks = () if counts_every_outage else failback_spans(test, subject)
@@ -117,14 +142,17 @@ def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool
     period = _counted_period(test)
     probes = _probes_for_downtime(test, subject)
     outages_by_probe = downtime_probes(test, probes)
+    of_networks = {network.probe: test.sampled(network.probe) for network in watched_networks(test, subject)}
+    outages_by_probe |= {probe: outages_of(test, probe) for probe in of_networks}
 
     certainly_down = 0
     possibly_down: list[Span] = []
     worst_gap = 0
     why_unbounded = ""
-    for probe, streaks in probes.items():
+    for probe, streaks in {**probes, **of_networks}.items():
         answers = known(streaks)
-        _require_baseline(test, probe, answers[0], period)
+        if probe in probes:  # a network's probe begins before the fault that may cut it, which needn't be the first
+            _require_baseline(test, probe, answers[0], period)
         counted = _counted_outages(test, subject, probe, outages_by_probe.get(probe, ()), period, include)
         if not counted and is_secondary(test, probe, probes):
             continue  # the gaps of a secondary probe without an outage don't widen the bounds

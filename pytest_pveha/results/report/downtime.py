@@ -24,6 +24,7 @@ _SEEN_BY: Final = {
     "port": "probes of its ports",
     "process": "its process or first ARP packet; the guest's boot comes on top",
     "move": "its address or agent, after we had moved it",
+    "network": "pings across one of its networks",
     "migration": "a live migration, whose pause no probe saw",
 }
 

@@ -11,7 +11,7 @@ from typing import Any
 from pytest_pveha.sim.servers.api_agent import AUDIT, answering
 from pytest_pveha.sim.servers.api_guests import guest_at
 from pytest_pveha.sim.servers.api_registry import Call, route
-from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.sim.world.configs import NETWORK, config_of
 from pytest_pveha.sim.world.model import Guest
 
 _VM = "/vms/{vmid}"
@@ -46,6 +46,9 @@ def _cards(call: Call, guest: Guest, family: str) -> list[dict[str, Any]]:
     floating = [(address, 32) for address in added]
     cards = [("lo", "00:00:00:00:00:00", [("127.0.0.1", 8)])]
     cards += [("eth0", own[0].lower(), [inside, *probed, *floating])] if own else []
+    for key, setting in sorted(config_of(call.world, guest).items()):
+        if NETWORK.fullmatch(key) and key != "net0" and (mac := _MAC.search(setting)):
+            cards.append((f"eth{key[3:]}", mac[0].lower(), [(call.world.network.guest_address(guest.vmid, key), 16)]))
     return [
         {
             "name": name,

@@ -144,9 +144,9 @@ class Network:
         return f"10.99.201.{10 + node.nodeid}"
 
     @staticmethod
-    def guest_address(vmid: int) -> str:
-        """Return the guest's address."""
-        return f"10.97.{vmid >> 8 & 255}.{vmid & 255}"
+    def guest_address(vmid: int, nic: str = "net0") -> str:
+        """Return the guest's address on that NIC."""
+        return f"10.{97 - int(nic.removeprefix('net'))}.{vmid >> 8 & 255}.{vmid & 255}"
 
     def addresses(self, node: Node) -> tuple[str, ...]:
         """Return the node's addresses on all corosync links."""

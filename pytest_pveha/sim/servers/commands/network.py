@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
+from pytest_pveha.sim.servers.commands.pings import guest_with
 from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
@@ -43,8 +44,9 @@ def _ping(call: Invocation) -> Result:
         room, heard = world.nodes[holder].spec.room, ceph.network.echoed(call.facts.node.name, host)
     elif world.network.node_at(host) is not None or host == world.spec.qdevice_host:
         room, heard = paths.room(host), world.network.echoed(call.facts.node, host)
-    elif vmid := next((vmid for vmid in world.guests if world.network.guest_address(vmid) == host), None):
-        room, heard = call.facts.node.spec.room, world.guest_answering(vmid)
+    elif guest := guest_with(call.facts, host)[0]:
+        room = call.facts.node.spec.room
+        heard = world.guest_answering(guest.vmid) and world.points.ask("answers_pings", True, guest)
     else:
         return Result(2, err=f"ping: {host}: Name or service not known\n")
     if world.spec.firewall and _answering(call.facts, host) not in (None, call.facts.node):

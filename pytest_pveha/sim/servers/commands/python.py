@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.servers.commands import rbd
+from pytest_pveha.sim.servers.commands import pings, rbd
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world import bridges, guest_services
@@ -20,7 +20,12 @@ _NEXT_ARP = 45.0
 
 @command("python3")
 def _python3(call: Invocation) -> Result:
-    programs = {"# pveha-ceph-load 1": rbd.load, "# pveha-neighbour 1": _neighbour, "# pveha-first-arp 1": _first_arp}
+    programs = {
+        "# pveha-ceph-load 1": rbd.load,
+        "# pveha-neighbour 1": _neighbour,
+        "# pveha-first-arp 1": _first_arp,
+        "# pveha-pings 1": pings.play,
+    }
     is_piped = call.args[:2] == ["-I", "-"] and len(call.args) == 4
     program = programs.get(call.input.partition("\n")[0]) if is_piped else None
     return program(call) if program else Result(1, err="python3: this program is not played here\n")
@@ -68,8 +73,8 @@ def _first_arp(call: Invocation) -> Result:
         return Result(1, err="[Errno 111] Connection refused\n")
     for guest in world.guests.values():
         process = guest.processes.get(node.name)
-        is_heard = any(bridges.port_of(guest, key) in listener.nics for key in bridges.nics(world, guest))
-        if process is None or not is_heard:
+        heard = [key for key in bridges.nics(world, guest) if bridges.port_of(guest, key) in listener.nics]
+        if process is None or not heard:
             continue
         if guest_services.has_network(world, guest) and world.points.ask("sends_arp", True, guest):
             age = (world.timeline.now - process.booted_at) / SECOND - process.boot_seconds * guest_services.EARLY
@@ -77,6 +82,6 @@ def _first_arp(call: Invocation) -> Result:
             if age > listened:
                 age = listened - _NEXT_ARP
             if age >= 0:
-                report = {"address": world.network.guest_address(guest.vmid), "age": age}
+                report = {"address": world.network.guest_address(guest.vmid, min(heard)), "age": age}
                 return Result(out=json.dumps(report) + "\n")
     return Result(out="{}\n")
