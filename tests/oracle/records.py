@@ -146,8 +146,12 @@ class Run:
         return next((line["data"]["event"] for line in self.of("event") if line["test"] == test), test)
 
     def planned(self, event: str) -> list[Line]:
-        """Return the plan's entries for that test or event."""
-        return [test for test in (self.plan or {}).get("tests", ()) if event in (test["id"], test["event"])]
+        """Return the plan's entries for that test or event. A plan lists each restore of a group by itself."""
+        in_group = {
+            line["test"] for line in self.of("event") if line["data"]["event"] == event and "guest" in line["data"]
+        }
+        tests = (self.plan or {}).get("tests", ())
+        return [test for test in tests if event in (test["id"], test["event"]) or test["id"] in in_group]
 
     def refused_by_plan(self, test: str) -> bool:
         rows = (row for line in self.of("plan") for row in line["data"]["tests"])

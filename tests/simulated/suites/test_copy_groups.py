@@ -1,0 +1,149 @@
+"""The copies of one node's guests boot together, and show whom they need."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support import whole_run
+
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
+RESTORES = ("-k", "test_restored_beside", "--pveha-restore-all")
+CONSENT = {
+    "destructive": True,
+    "cluster": "lab",
+    "granted_by": "J. Doe",
+    "ticket": "CHG-1",
+    "not_before": "2020-01-01T00:00:00Z",
+    "not_after": "2099-01-01T00:00:00Z",
+    "targets": "all",
+}
+ROTTEN = """
+from dataclasses import replace
+from pytest_pveha.sim.defects import defect
+
+@defect("a chunk of one backup has rotted")
+def rotten(site):
+    site.replace("backup", lambda backup, newer: replace(backup, corrupt=backup.vmid == 101))
+"""
+
+
+def guest(sid, node="pve1", needs=None, gives_up=False, retry=2, **more):
+    services = [{"port": 8080, "needs": needs, "gives_up": gives_up, "retry": retry}] if needs else []
+    return {"id": sid, "node": node, "boot_seconds": 10, "services": services, **more}
+
+
+def restored(*guests, faults=None, never_touch=(), words=RESTORES, **simulator):
+    """Return the run that restores these guests. An RTO of 3 minutes makes each hold a minute long."""
+    blocks = {
+        "guests": [{"id": one["id"], "tier": "gold"} for one in guests if one.get("ha", True)],
+        "objectives": {"tiers": {"gold": {"rto": "3 min"}}},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "shared", "boot_within": "2 min"}},
+    }
+    with whole_run.place() as here:
+        if faults:
+            cluster = whole_run.YAML().load(here.inventory())["cluster"]["name"]
+            protected = {"never_touch": {"guests": list(never_touch)}}
+            blocks["consent"] = CONSENT | protected | {"cluster": cluster, "faults": faults}
+        return whole_run.run(here.inventory(blocks, guests=list(guests), **simulator), here, *words)
+
+
+def groups(outcome):
+    return {line.data["guest"]: line.data["group"] for line in outcome.journal if line.kind == "boot"}
+
+
+def boots(outcome):
+    return {row["guest"]: row["boot"] for row in outcome.verdict["come_back"]["guests"]}
+
+
+def verdicts(outcome):
+    return {test["id"][-7:-1]: test["verdict"] for test in outcome.verdict["tests"] if "test_restored" in test["id"]}
+
+
+def restores(outcome):
+    return [line.data["params"]["sid"] for line in outcome.journal if line.kind == "fault.plan"]
+
+
+@pytest.mark.slow
+def test_the_copies_of_a_node_start_at_once_and_the_site_is_watched_once():
+    guests = [guest("vm:101"), guest("ct:102"), guest("vm:103"), guest("vm:104", "pve2")]
+    outcome = restored(*guests, boots_slow_down=1.0)
+    assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
+    assert [group["copies"] for group in groups(outcome).values()] == [3, 3, 3, 1]
+    assert boots(outcome)["vm:101"]["high"] > 25 > boots(outcome)["vm:104"]["high"]
+    assert sum(line.kind == "scene" for line in outcome.journal) == 2
+
+
+@pytest.mark.slow
+def test_each_kind_of_need_is_told_apart():
+    outcome = restored(
+        guest("ct:111", needs="vm:119"),
+        guest("ct:112", needs="vm:119", gives_up=True),
+        guest("ct:113", needs=["vm:120", "vm:119"], retry=20),
+        guest("vm:114", needs="192.0.2.7"),
+        guest("vm:115", needs="vm:121"),
+        guest("vm:119", also_asks=["vm:120"]),
+        guest("vm:120", "pve2"),
+        guest("vm:121", "pve2", ha=False),
+    )
+    assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
+    seen = groups(outcome)
+    assert {sid: (group.get("needs"), group.get("gives_up"), group.get("unmet")) for sid, group in seen.items()} == {
+        "ct:111": (["vm:119"], None, None),
+        "ct:112": (["vm:119"], True, None),
+        "ct:113": (["vm:119", "vm:120"], None, None),
+        "vm:114": (None, None, ["192.0.2.7"]),
+        "vm:115": (None, None, ["vm:121"]),
+        "vm:119": (None, None, None),
+        "vm:120": (None, None, None),
+    }
+    assert seen["ct:113"]["resumes"] >= 20 > seen["ct:111"]["resumes"]
+    assert min(seen[sid]["waited"] for sid in ("ct:111", "ct:113")) >= 60
+    assert all(boots(outcome)[sid]["high"] < 45 for sid in ("ct:111", "ct:112", "ct:113")), "the hold is no boot"
+    assert "vm:121" not in restores(outcome)
+
+
+@pytest.mark.slow
+def test_a_guest_that_gives_up_on_its_second_need_is_found_although_that_is_up_by_then():
+    services = [{"port": 8080, "needs": ["vm:102", "vm:103"], "gives_up": True}]
+    outcome = restored(guest("vm:101") | {"services": services}, guest("vm:102"), guest("vm:103"))
+    group = groups(outcome)["vm:101"]
+    assert (group["needs"], group["gives_up"]) == (["vm:102", "vm:103"], True)
+
+
+@pytest.mark.slow
+def test_a_slow_service_isnt_taken_for_one_that_waits():
+    """It opens soon after we connect it, only because its own time is up."""
+    services = [{"port": 8080, "late": 75}]
+    outcome = restored(guest("vm:101", also_asks=["vm:102"]) | {"services": services}, guest("vm:102"))
+    assert boots(outcome)["vm:101"]["high"] >= 85
+
+
+@pytest.mark.slow
+def test_copies_that_dont_fit_together_form_smaller_groups():
+    guests = [guest(f"vm:10{number}", memory="20 GiB", memory_used="1 GiB") for number in (1, 2, 3)]
+    outcome = restored(*guests)
+    assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
+    assert [group["copies"] for group in groups(outcome).values()] == [2, 2, 1]
+
+
+@pytest.mark.slow
+def test_a_restore_that_fails_rejects_only_its_own_guest(tmp_path):
+    (defect := tmp_path / "rotten.py").write_text(ROTTEN)
+    outcome = restored(guest("vm:101"), guest("vm:102"), guest("vm:103"), defects=[str(defect)])
+    assert verdicts(outcome) == {"vm:101": "rejected", "vm:102": "accepted", "vm:103": "accepted"}, outcome.output
+
+
+def test_a_released_consent_has_one_copy_at_a_time():
+    outcome = restored(guest("vm:101", needs="vm:102"), guest("vm:102"), faults=["restore", "copy-network"])
+    assert groups(outcome) == {"vm:101": {"copies": 1, "unmet": ["vm:102"]}, "vm:102": {"copies": 1}}, outcome.output
+    assert restores(outcome) == ["vm:101", "vm:102"]
+
+
+@pytest.mark.slow
+def test_a_protected_guest_isnt_restored_for_a_copy_that_needs_it():
+    faults = ["restore", "copy-network", "closed-network"]
+    words = ("-k", "test_restored_beside and 101", "--pveha-restore-all")
+    guests = guest("vm:101", needs="vm:102"), guest("vm:102", "pve2")
+    outcome = restored(*guests, faults=faults, never_touch=["vm:102"], words=words)
+    assert (restores(outcome), groups(outcome)["vm:101"]["unmet"]) == (["vm:101"], ["vm:102"]), outcome.output
