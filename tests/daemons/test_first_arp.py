@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 from clusters import CLOCK, eventually
 from lab import AMPLE, needs, tool
-from test_neighbour import NODE, PORT, Played, played  # noqa: F401 (a fixture)
+from played_node import NODE
+from test_neighbour import PORT, Played, played  # noqa: F401 (a fixture)
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.staging.moves.first_arp import PROGRAM

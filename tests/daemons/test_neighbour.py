@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -14,15 +12,15 @@ from typing import Any
 import pytest
 from clusters import CLOCK, eventually
 from lab import AMPLE, needs, tool
+from played_node import NODE, PlayedNode
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.backup import closed_network, neighbour
 from pytest_pveha.handles.backup.closed_network import ClosedBridges
-from tests.support.fake_site import fake_node, printed
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs("busybox")]
 
-BRIDGE, PORT, NODE = "pveha0a1b2cn0", "veth9000i0", "192.0.2.1"
+BRIDGE, PORT = "pveha0a1b2cn0", "veth9000i0"
 NETWORK = ClosedBridges("pve1", {"vmbr0": BRIDGE}, frozenset({"ct:9000"}))
 LISTEN = """
 import socket, sys, time
@@ -41,32 +39,13 @@ for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
 """
 
 
-class Played:
-    """A node with a production bridge, another machine on that, and a copy on a closed bridge."""
+class Played(PlayedNode):
+    """A node with one copy on a closed bridge."""
 
-    def __init__(self, stack: ExitStack) -> None:
-        self._stack = stack
-        self.space, self.copy, self.other = spaces = [f"br-test-{secrets.token_hex(4)}" for _ in range(3)]
-        for space in spaces:
-            tool("ip", "netns", "add", space)
-            stack.callback(tool, "ip", "netns", "delete", space)
-        self.node = fake_node("pve1", ssh=self._ssh)
-        self.ip(self.space, f"link add name vmbr0 up type bridge; addr add {NODE}/24 dev vmbr0")
-        self.ip(self.space, f"link add name eno1 up master vmbr0 type veth peer name eth0 netns {self.other}")
-        tool("sysctl", "-w", "net.ipv4.ip_forward=1", within=self.space)
-        self.ip(self.other, "link set eth0 up; addr add 192.0.2.53/24 dev eth0")
-        closed_network.create(self.node, BRIDGE, 1500, CLOCK.deadline(AMPLE), vlan_aware=False, forwards=False)
-        stack.callback(tool, *closed_network.removal(BRIDGE), within=self.space, check=False)
-
-    def _ssh(self, command: str, input: bytes | None = None) -> object:
-        words = ["ip", "netns", "exec", self.space, "sh", "-c", command.replace("python3", sys.executable, 1)]
-        done = subprocess.run(words, input=input or b"", capture_output=True, timeout=AMPLE, check=False)
-        return printed(done.stdout.decode(), done.returncode, done.stderr.decode())
-
-    @staticmethod
-    def ip(space: str, commands: str) -> None:
-        for command in commands.split("; "):
-            tool("ip", "-n", space, *command.split())
+    def __init__(self, stack: ExitStack, folder: Path) -> None:
+        super().__init__(stack, folder)
+        self.copy = self.namespace()
+        self.add_bridge(BRIDGE)
 
     def boot(
         self, address: str = "", *, told: str = "", lease: str = "", ipv6: bool = False, bridge: str = BRIDGE
@@ -79,15 +58,10 @@ class Played:
         self.ip(self.copy, "link set eth0 up" + (f"; addr add {address} dev eth0" if address else ""))
 
     def listen(self, *ports: int) -> None:
-        self._run(sys.executable, "-c", LISTEN, *map(str, ports))
+        self.spawn(self.copy, sys.executable, "-c", LISTEN, *map(str, ports))
 
     def serve(self, port: int) -> None:
-        self._run("busybox", "httpd", "-f", "-p", str(port), "-h", "/usr/share")
-
-    def _run(self, *words: str) -> None:
-        process = subprocess.Popen(["ip", "netns", "exec", self.copy, *words])
-        self._stack.enter_context(process)
-        self._stack.callback(process.kill)
+        self.spawn(self.copy, "busybox", "httpd", "-f", "-p", str(port), "-h", "/usr/share")
 
     def heard(self, *wanted: int) -> neighbour.Heard:
         return neighbour.heard(self.node, NETWORK, wanted, CLOCK.deadline(AMPLE))
@@ -102,9 +76,9 @@ class Played:
 
 
 @pytest.fixture
-def played() -> Iterator[Played]:
+def played(tmp_path: Path) -> Iterator[Played]:
     with ExitStack() as stack:
-        yield Played(stack)
+        yield Played(stack, tmp_path)
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from pytest_pveha.handles.backup.closed_network import ClosedBridges, links
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.waiting_program import WaitingProgram
 
-PROGRAM: Final = WaitingProgram("the program in the closed network", programs.text("neighbour.py"))
+PROGRAM: Final = WaitingProgram("the program in the closed network", programs.joined("neighbour.py"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +51,9 @@ def start(
 ) -> None:
     """Start the program. It ends by itself when the bridges are gone.
 
+    It stops the network's one copy when less than a reserve of the node's memory is available, counting what guests
+    that have arrived will still take. The reserve is 1 GiB, or a 32nd of a smaller node's memory.
+
     Args:
         leases: the node's name for each of the copy's NICs → its original's IPv4 address, or empty if that is unknown.
         hosts: the names or addresses at which the original is probed.
@@ -58,7 +61,9 @@ def start(
     known = {port: address for port, address in leases.items() if address}
     addresses = sorted(set(filter(_is_ipv4, [*hosts, *known.values()])))
     bridges, nearby = sorted(network.names.values()), sorted(_own_networks(node))
-    PROGRAM.start(node, deadline, bridges=bridges, nics=list(leases), addresses=addresses, leases=known, nearby=nearby)
+    (copy,) = network.copies
+    job = {"copy": copy, "nics": list(leases), "addresses": addresses, "leases": known, "nearby": nearby}
+    PROGRAM.start(node, deadline, bridges=bridges, **job)
 
 
 def connect(node: Node, network: ClosedBridges, peers: Mapping[str, ClosedBridges], deadline: Deadline) -> None:

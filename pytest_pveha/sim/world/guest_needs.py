@@ -85,10 +85,10 @@ class GuestNeeds:
         bridge = bridges.added(world, node).get(neighbour.peers.get(address, ""))
         if bridge is None or bridge.neighbour is None:
             return False
+        asked.was_handed_on = True
         for peer in world.guests.values():
             is_there = node.name in peer.processes and bridges.neighbour_of(world, peer) is bridge.neighbour
-            if is_there and bridges.copy_address(world, peer) == address and guest_services.has_network(world, peer):
-                asked.was_handed_on = True
+            if is_there and bridges.copy_address(world, peer) == address:
                 return self._works(peer)
         return False
 
